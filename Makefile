@@ -42,7 +42,7 @@ test: ## Run every test of the workspace, and the nodes' on etcd and PostgreSQL 
 	@tools/setup test
 	cargo test --workspace --locked
 	QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
-		--test decide --test collected --test killed --test restart --test streams --test roles
+		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
 
 # How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which
 # seed `make hunt` goes, a fresh one unless this is set.
@@ -81,13 +81,11 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked
 
 .PHONY: fix
-fix: ## Mend what can be mended by itself: formatting, simple lints, docs/surface.md
+fix: ## Mend what can be mended by itself: formatting, simple lints
 	@tools/setup verify
 	$(TOOLS)/bin/buf format -w
 	cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
 	rustfmt --edition 2024 $$(git ls-files "*.rs")
-	cargo build --locked $(BUILT)
-	tools/surface --write $(QUORATE)
 
 .PHONY: mutants
 mutants: ## Show that the simulator finds every deliberate defect of crates/sim/mutants
@@ -121,6 +119,11 @@ release: ## Build target/dist/quorate, the same bytes in any directory, and its 
 interop: build ## Drive a dev cluster with the real grpcurl and with a Python client
 	@tools/setup interop
 	$(TOOLS)/python/bin/python tools/interop/run.py $(QUORATE) $(TOOLS)
+
+.PHONY: browser
+browser: build ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures
+	@tools/setup browser
+	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: trace
 trace: build ## Drive four transactions with a real Jaeger beside the nodes, and check their traces

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
+use quorate_consensus::detector::accused_vote;
 use quorate_consensus::statement::{AbortBody, VoteBody, parse};
 use quorate_consensus::wire::ban_proof::Kind as BanKind;
 use quorate_consensus::wire::board_event::Event;
@@ -96,6 +97,10 @@ pub(crate) enum Change {
     Reputation { node_id: NodeId, thousandths: u32 },
     /// The board heard of a member.
     Heard { node_id: NodeId },
+    /// FAILED before it had a nonce, so there is no submission.
+    Superseded { tx_id: TxId, value: Option<Value> },
+    /// A key counts from now on.
+    Joined { node_id: NodeId, peer_id: PeerId },
 }
 
 impl Change {
@@ -110,12 +115,14 @@ impl Change {
             | Self::Certified { tx_id, .. }
             | Self::Seen { tx_id, .. }
             | Self::Ended { tx_id, .. }
+            | Self::Superseded { tx_id, .. }
             | Self::Undone { tx_id }
             | Self::Aborted { tx_id, .. } => Some(tx_id),
             Self::Violation { tx_id, .. } | Self::Accused { tx_id, .. } => tx_id.as_ref(),
             Self::Banned { .. }
             | Self::Unbanned { .. }
             | Self::Reputation { .. }
+            | Self::Joined { .. }
             | Self::Heard { .. } => None,
         }
     }
@@ -379,7 +386,7 @@ fn of_event(
                 }
             };
             out.push(Change::Violation {
-                peer_id: lineage.latest(&node_id).map(|member| member.peer_id),
+                peer_id: culprit(found.misbehaviour.as_ref(), &node_id, lineage),
                 node_id,
                 tx_id: some_tx()?,
                 kind: found.r#type(),
@@ -389,8 +396,12 @@ fn of_event(
         }
         Event::Banned(banned) => {
             let node_id = node(&banned.node_id)?;
-            let peer_id = lineage.latest(&node_id).map(|member| member.peer_id);
             let proof = banned.proof.as_ref().ok_or("lacks its proof")?;
+            let lie = match &proof.kind {
+                Some(BanKind::Misbehaviour(it)) => Some(it),
+                _ => None,
+            };
+            let peer_id = culprit(lie, &node_id, lineage);
             let proof_kind = match proof.kind.as_ref().ok_or("lacks its proof")? {
                 BanKind::Misbehaviour(it) => {
                     // As a rule the violation was found before.
@@ -433,9 +444,29 @@ fn of_event(
         Event::Booted(booted) => out.push(Change::Heard {
             node_id: node(&booted.node_id)?,
         }),
+        Event::RulesChanged(changed) => {
+            let digest = changed.digest[..]
+                .try_into()
+                .map_err(|_| "has a bad digest")?;
+            for node_id in &changed.joined {
+                let node_id = node(node_id)?;
+                let peer_id = lineage
+                    .member(&digest, &node_id)
+                    .ok_or("names unknown rules")?
+                    .peer_id;
+                // New keys answer for nothing that the old ones did.
+                out.push(Change::Unbanned {
+                    node_id: node_id.clone(),
+                });
+                out.push(Change::Joined { node_id, peer_id });
+            }
+        }
         // Leases are advice; giving up shows in how the submission ends; what the board
         // forgets, the audit keeps.
-        Event::GivenUp(_) | Event::LeaseChanged(_) | Event::Collected(_) => {}
+        Event::GivenUp(_)
+        | Event::LeaseChanged(_)
+        | Event::Collected(_)
+        | Event::RulesProposed(_) => {}
     }
     Ok(())
 }
@@ -466,6 +497,9 @@ fn moved(
             tx_id,
             state: SubmissionState::Confirmed,
         }),
+        BallotState::Failed if from != BallotState::Submitted => {
+            out.push(Change::Superseded { tx_id, value })
+        }
         BallotState::Failed => out.push(Change::Ended {
             tx_id,
             state: SubmissionState::Failed,
@@ -513,6 +547,20 @@ fn key_of(vote: &SignedStatement, node_id: &NodeId, lineage: &Lineage) -> Option
         peer_id: member.peer_id,
         public_key: member.vote_key.bytes.to_vec(),
     })
+}
+
+/// The key that has signed a lie; without one, the member's latest.
+fn culprit(
+    lie: Option<&wire::Misbehaviour>,
+    node_id: &NodeId,
+    lineage: &Lineage,
+) -> Option<PeerId> {
+    let signed = lie
+        .and_then(accused_vote)
+        .and_then(|vote| key_of(vote, node_id, lineage));
+    signed
+        .map(|key| key.peer_id)
+        .or_else(|| Some(lineage.latest(node_id)?.peer_id))
 }
 
 /// The accusations by which an entry bans a member; none if it does not.

@@ -1,96 +1,76 @@
 //! The rules that a store needs to know: whose keys are whose, and what a stranger
 //! needs to check a proof.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use quorate_consensus::rules::Member;
-use quorate_consensus::wire::{RulesChain, RulesLink};
+use quorate_consensus::wire::RulesChain;
 use quorate_consensus::{ClusterId, NodeId, PeerId, Rules, RulesDigest};
 
-/// The rules documents of a cluster from the genesis on. `Arc<Rules>` of a genesis
-/// turns into one.
+/// The latest rules that are known, with those before them. Copies learn together.
 #[derive(Clone, Debug)]
-pub struct Lineage {
-    cluster_id: ClusterId,
-    rules: Vec<Arc<Rules>>,
-    chain: RulesChain,
-}
+pub struct Lineage(Arc<RwLock<Arc<Rules>>>);
 
 impl Lineage {
-    /// From a chain that was checked, and what
-    /// [`verify_rules`](quorate_consensus::proof::verify_rules) gave for it. None
-    /// unless there are as many rules as links, and at least one.
-    pub fn new(chain: RulesChain, rules: Vec<Arc<Rules>>) -> Option<Self> {
-        let cluster_id = rules.first()?.cluster_id();
-        (rules.len() == chain.links.len()).then_some(Self {
-            cluster_id,
-            rules,
-            chain,
-        })
+    fn rules(&self) -> Arc<Rules> {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Whoever derives entries tells their rules here before it hands them over.
+    pub fn learn(&self, rules: &Arc<Rules>) {
+        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        if known.find(&rules.digest()).is_none() {
+            *known = rules.clone();
+        }
     }
 
     /// The cluster.
     pub fn cluster_id(&self) -> ClusterId {
-        self.cluster_id
+        self.rules().cluster_id()
     }
 
-    /// Everybody who is a member under some epoch, once per vote key.
-    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
-        self.rules.iter().flat_map(|rules| rules.members())
+    /// The members of the genesis; the log brings the others.
+    pub(crate) fn founders(&self) -> Vec<Member> {
+        self.rules().first().members().cloned().collect()
     }
 
     /// A member under the rules with this digest.
-    pub(crate) fn member(&self, digest: &RulesDigest, node_id: &NodeId) -> Option<&Member> {
-        self.rules
-            .iter()
-            .find(|rules| rules.digest() == *digest)?
-            .member(node_id)
+    pub(crate) fn member(&self, digest: &RulesDigest, node_id: &NodeId) -> Option<Member> {
+        self.rules().find(digest)?.member(node_id).cloned()
     }
 
     /// A member under the latest rules that have it.
-    pub(crate) fn latest(&self, node_id: &NodeId) -> Option<&Member> {
-        self.rules
-            .iter()
-            .rev()
+    pub(crate) fn latest(&self, node_id: &NodeId) -> Option<Member> {
+        self.rules()
+            .history()
             .find_map(|rules| rules.member(node_id))
+            .cloned()
     }
 
-    /// Whether a key may have been a member's latest one: under the rules up to some
-    /// epoch, the first or a later one. None: that it had no key then.
+    /// Whether a key was a member's in some epoch. None: that it had no key then.
     pub(crate) fn had_key(&self, node_id: &NodeId, peer_id: Option<&PeerId>) -> bool {
-        let mut latest = None;
-        self.rules.iter().any(|rules| {
-            latest = rules.member(node_id).map(|it| &it.peer_id).or(latest);
-            latest == peer_id
-        })
+        let had = |rules: &Arc<Rules>| rules.member(node_id).map(|it| &it.peer_id) == peer_id;
+        match peer_id {
+            Some(_) => self.rules().history().any(had),
+            None => had(self.rules().first()),
+        }
     }
 
     /// The chain up to the rules with this digest; whole when they are unknown.
     pub(crate) fn chain_to(&self, digest: Option<RulesDigest>) -> RulesChain {
-        let end = self
-            .rules
-            .iter()
-            .position(|rules| Some(rules.digest()) == digest)
-            .map_or(self.chain.links.len(), |position| position + 1);
-        RulesChain {
-            links: self.chain.links[..end].to_vec(),
-        }
+        let rules = self.rules();
+        digest
+            .and_then(|digest| rules.find(&digest))
+            .unwrap_or(&rules)
+            .proof()
     }
 }
 
 impl From<Arc<Rules>> for Lineage {
-    /// From the genesis. Rules of a later epoch need [`Lineage::new`], for a proof
-    /// with them alone does not verify.
     fn from(rules: Arc<Rules>) -> Self {
-        Self {
-            cluster_id: rules.cluster_id(),
-            chain: RulesChain {
-                links: vec![RulesLink {
-                    document: rules.document().to_vec(),
-                    justification: None,
-                }],
-            },
-            rules: vec![rules],
-        }
+        Self(Arc::new(RwLock::new(rules)))
     }
 }

@@ -227,6 +227,10 @@ impl Page {
                 }
             }
             Change::Ended { tx_id, state } => return self.ended(tx_id, state, at),
+            Change::Superseded { tx_id, value } => {
+                self.came_out(&tx_id, value);
+                self.keep_key(tx_id, SubmissionState::Failed, at);
+            }
             Change::Undone { tx_id } => return self.undone(tx_id),
             Change::Aborted {
                 tx_id,
@@ -277,6 +281,9 @@ impl Page {
                 node_id,
                 thousandths,
             } => self.each_member(&node_id, |member| member.thousandths = thousandths),
+            Change::Joined { node_id, peer_id } => self
+                .members
+                .put(peer_id, ReputationRow::new(peer_id, node_id)),
             Change::Heard { node_id } => {
                 self.each_member(&node_id, |member| member.last_seen_ms = Some(at));
             }
@@ -409,7 +416,7 @@ impl Page {
                 row.state = state;
                 row.confirmed_at_ms = (state == SubmissionState::Confirmed).then_some(at);
             }
-            // A change of rules needs no chain and has no submission.
+            // On the ledger a change of rules has no submission.
             None if tx_id.is_rules() => {}
             None => {
                 let state = state.as_str();

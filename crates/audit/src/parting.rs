@@ -187,16 +187,8 @@ where
     Read: Future<Output = Result<Vec<BoardEntry>, String>>,
 {
     let mut page = Page::of_new_store(lineage.cluster_id());
-    for member in lineage.members() {
-        let row = ReputationRow {
-            peer_id: member.peer_id,
-            node_id: member.node_id.clone(),
-            thousandths: 1000,
-            total_votes: 0,
-            violations_count: 0,
-            banned: false,
-            last_seen_ms: None,
-        };
+    for member in lineage.founders() {
+        let row = ReputationRow::new(member.peer_id, member.node_id);
         page.members.load(member.peer_id, row);
     }
     let mut ahead = BTreeMap::new();

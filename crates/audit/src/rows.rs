@@ -229,6 +229,21 @@ pub struct ReputationRow {
     pub last_seen_ms: Option<u64>,
 }
 
+impl ReputationRow {
+    /// Of a key that has signed nothing yet.
+    pub(crate) fn new(peer_id: PeerId, node_id: NodeId) -> Self {
+        Self {
+            peer_id,
+            node_id,
+            thousandths: 1000,
+            total_votes: 0,
+            violations_count: 0,
+            banned: false,
+            last_seen_ms: None,
+        }
+    }
+}
+
 /// A row of `accusations`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AccusationRow {

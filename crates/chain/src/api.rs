@@ -1,6 +1,9 @@
 //! The trait that every chain implements.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
+use quorate_consensus::Rules;
 use quorate_engine::{ChainAnswer, ChainAsk};
 
 /// A block.
@@ -75,6 +78,8 @@ pub struct Report {
     pub final_block: u64,
     /// The paying account's next nonce at the latest block.
     pub next_nonce: u64,
+    /// What is in it there, in wei.
+    pub balance: Option<u128>,
     /// Seconds between two blocks, as measured.
     pub block_seconds: f64,
     /// Seconds until a block is final, as measured; 0 until one was seen to become so.
@@ -169,6 +174,24 @@ pub trait Chain: Send + Sync + 'static {
         None
     }
 
+    /// Says who must own the paying account from now on.
+    fn expect_owners(&self, _owners: Ownership) {}
+
     /// Which kind this is: "ledger", "ethereum".
     fn kind(&self) -> &'static str;
+}
+
+/// Who must own the paying account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ownership {
+    /// The rules in force.
+    pub rules: Arc<Rules>,
+    /// Those that are decided: the chain shows their owners before the log does.
+    pub next: Option<Arc<Rules>>,
+}
+
+impl From<Arc<Rules>> for Ownership {
+    fn from(rules: Arc<Rules>) -> Self {
+        Self { rules, next: None }
+    }
 }

@@ -9,6 +9,8 @@ pub mod ledger;
 #[cfg(any(test, feature = "suite"))]
 pub mod suite;
 
-pub use api::{Block, BlockTransaction, Chain, ChainError, Report, Trouble, TroubleKind, Wallet};
+pub use api::{
+    Block, BlockTransaction, Chain, ChainError, Ownership, Report, Trouble, TroubleKind, Wallet,
+};
 pub use key::ChainKey;
 pub use ledger::{Ledger, LedgerOptions};

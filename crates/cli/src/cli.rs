@@ -5,9 +5,9 @@ use clap::{Parser, Subcommand};
 
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, completions, config, demo, dev,
-    doctor, drain, gc, give_up, info, keygen, list, log_level, man, monitor, peers, reconcile,
-    reputation, rules, run, safe, send, sim, status, surface, test_byzantine, trace, unban, verify,
-    version, violations, vote, watch,
+    doctor, drain, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers,
+    reconcile, reputation, rules, run, safe, send, sim, status, surface, test_byzantine, trace, ui,
+    unban, verify, version, violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
@@ -57,6 +57,8 @@ enum Command {
     GiveUp(give_up::GiveUpArgs),
     Send(send::SendArgs),
     Monitor(monitor::MonitorArgs),
+    Ui(ui::UiArgs),
+    Gateway(gateway::GatewayArgs),
     Benchmark(benchmark::BenchmarkArgs),
     Doctor(doctor::DoctorArgs),
     LogLevel(log_level::LogLevelArgs),
@@ -103,6 +105,8 @@ impl Cli {
             Command::GiveUp(args) => give_up::run(args, out).await,
             Command::Send(args) => send::run(args, out).await,
             Command::Monitor(args) => monitor::run(args, out).await,
+            Command::Ui(args) => ui::run(args, out).await,
+            Command::Gateway(args) => gateway::run(args, out).await,
             Command::Benchmark(args) => benchmark::run(args, out).await,
             Command::Doctor(args) => doctor::run(args, out).await,
             Command::LogLevel(args) => log_level::run(args, out).await,

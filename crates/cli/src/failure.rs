@@ -291,6 +291,7 @@ fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
         (_, Some("BANNED")) => {
             "`quorate violations` shows why; t trustees lift a ban with `quorate unban NODE_ID`"
         }
+        (_, Some("NOT_A_MEMBER")) => "`quorate rules show --history` says what has changed",
         (_, Some("WRONG_ROLE")) => {
             "use a certificate of the role that the message names; an operator's is made with \
              `quorate certs issue --role operator` and named with `quorate config set-context \

@@ -8,9 +8,10 @@ use clap::Args;
 use quorate_proto::v1::operator_service_client::OperatorServiceClient;
 use quorate_wire::v1::{
     BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
-    InfoRequest, InfoResponse, PeersRequest, PeersResponse, ReputationRequest, ReputationResponse,
-    SendRequest, SendResponse, SetLogLevelRequest, SetLogLevelResponse, UnbanRequest,
-    UnbanResponse, ViolationsRequest, ViolationsResponse,
+    InfoRequest, InfoResponse, PeersRequest, PeersResponse, ProposeRulesRequest,
+    ProposeRulesResponse, ReputationRequest, ReputationResponse, SendRequest, SendResponse,
+    SetLogLevelRequest, SetLogLevelResponse, UnbanRequest, UnbanResponse, ViolationsRequest,
+    ViolationsResponse,
 };
 use tonic::transport::Channel;
 
@@ -165,6 +166,8 @@ methods! {
     unban: UnbanRequest -> UnbanResponse;
     /// This node's part of giving a payment up.
     give_up: GiveUpRequest -> GiveUpResponse;
+    /// Puts the next rules up for a vote.
+    propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
     /// Hands a message to another node.
     send: SendRequest -> SendResponse;
     /// Changes what the process logs.

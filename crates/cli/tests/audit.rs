@@ -1,12 +1,10 @@
 //! `quorate audit`: the record of a running cluster is compared with the board's log,
 //! and the tables on PostgreSQL are made for a role that may do no more than it needs.
 
-mod common;
-
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
-use common::{Dev, Home, until};
+use crate::common::{Dev, Home, until};
 use quorate_testkit::servers::Postgres;
 
 #[test]

@@ -1,8 +1,6 @@
 //! `quorate benchmark` counts what the cluster has done, and says what it has not.
 
-mod common;
-
-use common::{Dev, Home};
+use crate::common::{Dev, Home};
 
 #[test]
 fn ballots_are_confirmed_and_counted() {
@@ -38,7 +36,7 @@ fn ballots_are_confirmed_and_counted() {
 
     home.run(&["ban", "node3", "--node", "node1,node2"])
         .expect(0);
-    let told = common::until("the ban", || {
+    let told = crate::common::until("the ban", || {
         let told = home.run(&["benchmark", "--ballots", "2", "--json"]);
         (told.json()["failed"] == 2).then_some(told)
     });

@@ -1,9 +1,7 @@
 //! `quorate test-byzantine` against a running `quorate dev`: each lie is caught, and
 //! the table says so.
 
-mod common;
-
-use common::{Dev, Home};
+use crate::common::{Dev, Home};
 
 /// The lie, its liar, how the ballot ends, and the charge in the ballot. Liars are
 /// banned and lost to the lies after theirs: an accusation needs four accusers to the

@@ -1,9 +1,7 @@
 //! Payments and calls that are typed wrongly: refused with a name, before anything is asked
 //! or signed.
 
-mod common;
-
-use common::{Dev, Home};
+use crate::common::{Dev, Home};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 

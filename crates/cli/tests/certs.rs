@@ -1,8 +1,6 @@
 //! Certificates after their first day: renewed, revoked, and the lists that say so.
 
-mod common;
-
-use common::Home;
+use crate::common::Home;
 use serde_json::Value;
 
 #[test]

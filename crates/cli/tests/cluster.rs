@@ -2,8 +2,6 @@
 //! plain gRPC client with the certificates that `quorate dev` made. One node is killed
 //! in the middle of a ballot.
 
-mod common;
-
 use std::time::Duration;
 
 use quorate_proto::v1::vote_service_client::VoteServiceClient;
@@ -16,7 +14,7 @@ use serde_json::Value;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use common::{Dev, Home, PATIENCE, is_alive, signal, until, until_gone, until_status};
+use crate::common::{Dev, Home, PATIENCE, is_alive, signal, until, until_gone, until_status};
 
 const NODES: [&str; 5] = ["node1", "node2", "node3", "node4", "node5"];
 

@@ -1,9 +1,7 @@
 //! What the command line promises without a cluster: help with examples, exit codes,
 //! errors that say what to try, contexts, certificates and rules.
 
-mod common;
-
-use common::{Home, NOBODY, enrol, until};
+use crate::common::{Home, NOBODY, enrol, until};
 
 /// Every command, with its subcommands.
 const COMMANDS: &[&[&str]] = &[
@@ -36,6 +34,8 @@ const COMMANDS: &[&[&str]] = &[
     &["give-up"],
     &["send"],
     &["monitor"],
+    &["ui"],
+    &["gateway"],
     &["benchmark"],
     &["doctor"],
     &["log-level"],
@@ -51,6 +51,10 @@ const COMMANDS: &[&[&str]] = &[
     &["rules", "init"],
     &["rules", "accept"],
     &["rules", "show"],
+    &["rules", "propose"],
+    &["rules", "diff"],
+    &["rules", "vote"],
+    &["rules", "export"],
     &["chain"],
     &["chain", "check"],
     &["safe"],
@@ -439,7 +443,7 @@ fn one_node_from_its_configuration_and_nothing_else() {
         let (_, after) = after.split_once('"').expect("its end");
         let config = format!("{before}level = \"{level}\"{after}");
         std::fs::write(home.path().join("node.toml"), config).expect("a file");
-        common::signal(node.id().into(), "HUP");
+        crate::common::signal(node.id().into(), "HUP");
         until(says, || logged(says).then_some(()));
     };
     // The client is answered first.
@@ -460,7 +464,7 @@ fn one_node_from_its_configuration_and_nothing_else() {
         assert!(secrets.clone().count() > 0 && !secrets.any(logged));
     }
 
-    common::signal(node.id().into(), "TERM");
+    crate::common::signal(node.id().into(), "TERM");
     let status = until("the node to end", || node.try_wait().expect("a child"));
     assert_eq!(status.code(), Some(0));
 }

@@ -1,9 +1,7 @@
 //! `quorate config check`: what is in force and where it comes from, secrets masked,
 //! and what would stop a node from starting.
 
-mod common;
-
-use common::{Home, enrol};
+use crate::common::{Home, enrol};
 use serde_json::Value;
 
 const NODE: &str = "\

@@ -1,8 +1,6 @@
 //! `quorate demo`: seven scenarios, every outcome as told, nothing left behind.
 
-mod common;
-
-use common::Home;
+use crate::common::Home;
 
 #[test]
 fn all_scenarios_come_out_as_told() {

@@ -1,8 +1,6 @@
 //! `quorate dev --etcd`: five processes, their board in an etcd that `dev` starts.
 
-mod common;
-
-use common::{Dev, Home, signal, until};
+use crate::common::{Dev, Home, signal, until};
 
 #[test]
 fn five_processes_on_etcd_agree_also_after_kill_9_and_after_a_restart() {

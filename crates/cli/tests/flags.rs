@@ -1,9 +1,7 @@
 //! Flags that no story needs: each does what its help says. (tools/surface holds that
 //! every flag has a test.)
 
-mod common;
-
-use common::{Dev, Home, until};
+use crate::common::{Dev, Home, until};
 use quorate_testkit::servers::Postgres;
 use serde_json::Value;
 
@@ -319,7 +317,7 @@ fn a_node_listens_and_logs_as_its_flags_say() {
         let said = text.contains("listens at 127.0.0.2:") && text.contains("INFO");
         said.then_some(())
     });
-    common::signal(node.id().into(), "TERM");
+    crate::common::signal(node.id().into(), "TERM");
     let status = until("the node to end", || node.try_wait().expect("a child"));
     assert_eq!(status.code(), Some(0));
 }

@@ -2,13 +2,11 @@
 //! directory that it may not write. Each is refused with what to do, and the node that
 //! runs goes on.
 
-mod common;
-
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use common::{Dev, Home, Run, metrics, signal, until, until_gone};
+use crate::common::{Dev, Home, Run, metrics, signal, until, until_gone};
 use serde_json::Value;
 
 /// Runs `quorate run` for a node of a dev cluster, which must refuse to start.

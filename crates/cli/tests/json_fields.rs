@@ -2,13 +2,13 @@
 //! and its fields are held against `json_fields.txt`: a name that goes away or is spelt
 //! otherwise is a break. New names are added with `QUORATE_REWRITE=1`.
 
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
+use std::process::Stdio;
 
-use common::chain::Chain;
-use common::{Dev, Home, until, until_streams};
+use crate::common::chain::Chain;
+use crate::common::{Dev, Home, Running, until, until_streams};
 use quorate_testkit::servers::Postgres;
 use serde_json::Value;
 
@@ -99,6 +99,7 @@ fn fields_keep_their_names() {
     with_a_cluster(&home, &mut seen);
     with_operators(&mut seen);
     with_ethereum(&mut seen);
+    with_rules_and_pages(&mut seen);
     none_is_missing(&home, &seen);
     compare(&seen);
 }
@@ -331,6 +332,47 @@ fn with_ethereum(seen: &mut Seen) {
     ];
     seen.run(home, "vote", &pay);
     seen.run(home, "give-up", &["late"]);
+}
+
+fn with_rules_and_pages(seen: &mut Seen) {
+    let home = &Home::new();
+    let _dev = Dev::start(home, &["--nodes", "2", "--threshold", "1"]);
+    seen.run(home, "rules propose", &["--threshold", "2"]);
+    seen.run(home, "rules diff", &[]);
+    seen.run(home, "rules vote", &["--wait", "confirmed"]);
+    seen.run(home, "rules export", &["-o", "cluster.rules"]);
+    seen.run(home, "rules show", &["cluster.rules", "--history"]);
+    // As Windows saves it.
+    let config = "\u{feff}listen_addr = '127.0.0.1:0'\r\ncert_path = 'node1/node1.crt'\r\nkey_path = 'node1/node1.key'\r\n[callers]\r\n";
+    std::fs::write(home.path().join("cluster/gateway.toml"), config).expect("a file");
+    let ui = [
+        "ui",
+        "--port",
+        "0",
+        "--no-open",
+        "--jaeger-url",
+        "http://jaeger",
+    ];
+    let gateway = [
+        "gateway",
+        "--config",
+        "cluster/gateway.toml",
+        "--jaeger-url",
+        "http://jaeger",
+    ];
+    for line in [&ui[..], &gateway] {
+        let child = home
+            .command()
+            .args(line)
+            .arg("--json")
+            .stdout(Stdio::piped())
+            .spawn();
+        let mut server = Running(child.expect("it runs"));
+        let first = BufReader::new(server.0.stdout.take().expect("a pipe"))
+            .lines()
+            .next();
+        seen.note(line[0], &first.expect("a line").expect("text"));
+    }
 }
 
 /// A command that is not run here could change its fields unseen.

@@ -1,11 +1,9 @@
 //! A cluster of 25 on one machine: its statements travel along a mesh.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use common::{Dev, Home, metrics, until};
+use crate::common::{Dev, Home, metrics, until};
 
 const N: usize = 25;
 

@@ -1,11 +1,9 @@
 //! The operator's commands on a cluster that `quorate dev` has just started, by the
 //! contexts that it wrote.
 
-mod common;
-
 use serde_json::Value;
 
-use common::{Dev, Home, PATIENCE, until, until_status, until_streams};
+use crate::common::{Dev, Home, PATIENCE, until, until_status, until_streams};
 
 const NODES: [&str; 4] = ["node1", "node2", "node3", "node4"];
 
@@ -41,6 +39,7 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
     fields(
         info,
         &[
+            "alerts",
             "node_id",
             "peer_id",
             "version",
@@ -110,6 +109,9 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
             "banned",
             "refused",
             "generation",
+            "certificate_not_after_ms",
+            "last_heard_ms",
+            "version",
         ],
     );
     assert_eq!(peers["peers"].as_array().map(Vec::len), Some(3));
@@ -514,7 +516,7 @@ fn the_monitor_prints_lines_without_a_terminal_and_goes_on_when_the_node_is_gone
         look.get("error").is_some().then_some(look)
     });
     fields(&lost, &["time_ms", "node", "error"]);
-    common::signal(monitor.id().into(), "TERM");
+    crate::common::signal(monitor.id().into(), "TERM");
     let ended = until("the monitor to end", || {
         monitor.try_wait().expect("a child")
     });

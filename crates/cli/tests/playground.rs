@@ -1,14 +1,12 @@
 //! `quorate dev` while one hurts it: every act, with nodes as tasks and as processes,
 //! and what becomes of ballots meanwhile.
 
-mod common;
-
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use common::{Dev, Home, Run, is_alive, signal, until, until_status};
+use crate::common::{Dev, Home, Run, is_alive, signal, until, until_status};
 use serde_json::Value;
 
 /// `quorate dev ACT` against the test's cluster.

@@ -1,10 +1,8 @@
 //! `quorate reconcile`: the board is put back to an older copy under five nodes.
 
-mod common;
-
 use std::path::Path;
 
-use common::{Dev, Home, until_status};
+use crate::common::{Dev, Home, until_status};
 
 const NODES: &str = "node1,node2,node3,node4";
 

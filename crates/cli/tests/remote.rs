@@ -1,9 +1,7 @@
 //! Which node a command reaches: contexts that people make, several addresses with
 //! failover, and files that come from a context.
 
-mod common;
-
-use common::{Dev, Home, NOBODY};
+use crate::common::{Dev, Home, NOBODY};
 
 #[test]
 fn contexts_are_made_and_changed_by_hand() {

@@ -1,9 +1,7 @@
 //! `quorate sim`: the same seed gives the same schedule, threads change nothing, a
 //! schedule can be taken away as text and run again, and wrong wishes are told.
 
-mod common;
-
-use common::Home;
+use crate::common::Home;
 use serde_json::Value;
 
 /// What a run came to, without how long it took.

@@ -92,6 +92,8 @@ pub struct Ballot {
     pub given_up: bool,
     /// Their acts, which approve its cancellation where trustees own the paying account.
     pub cancellation: Vec<SignedStatement>,
+    /// A change of rules has left it without a way on (row 16): no proof will come.
+    pub superseded: bool,
     /// Who is submitting.
     pub lease: Option<Lease>,
     /// The roll was called at the deadline (row 15).
@@ -156,9 +158,16 @@ impl Ballot {
         )
     }
 
-    /// Its certificate or its abort proof is on the board.
+    /// Its certificate or its abort proof is on the board, or none can come any more.
     pub fn is_proven(&self) -> bool {
-        self.certificate.is_some() || !self.aborts.is_empty()
+        self.certificate.is_some() || !self.aborts.is_empty() || self.superseded
+    }
+
+    /// It has passed the point of no return. Only a change of rules on the ledger does so
+    /// without a reservation.
+    pub fn is_decided(&self) -> bool {
+        self.reservation.is_some()
+            || matches!(self.state, BallotState::Submitted | BallotState::Confirmed)
     }
 
     /// The votes that count: neither struck (row 2 under `outvote`) nor late.
@@ -269,6 +278,7 @@ impl Ballot {
     /// is still to come.
     pub fn awaits_decision(&self, body: &DecisionBody) -> bool {
         self.certificate.is_none()
+            && self.is_decided()
             && Some(&body.value) == self.value.as_ref()
             && body.reservation == self.reservation
     }

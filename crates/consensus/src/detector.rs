@@ -249,7 +249,7 @@ pub fn proof_digest(proof: &wire::BanProof) -> [u8; 32] {
 
 /// The vote that misbehaviour is about: the dissent, or the first of two. Nothing
 /// is verified.
-pub(crate) fn accused_vote(misbehaviour: &Misbehaviour) -> Option<&SignedStatement> {
+pub fn accused_vote(misbehaviour: &Misbehaviour) -> Option<&SignedStatement> {
     match misbehaviour.kind.as_ref()? {
         Kind::DoubleVote(proof) => proof.first.as_ref(),
         Kind::MinorityVote(proof) => proof.dissent.as_ref(),

@@ -55,57 +55,38 @@ fn check(
     }
 }
 
-/// How many characters a [`Name`] compares at once.
-const HEAD: usize = size_of::<u64>();
+/// How many characters a [`Name`] holds in place.
+const HEAD: usize = 31;
 
-/// A name that was checked. Engines and boards look everything up by names, so those
-/// that are short, as most are, are compared as one number.
-#[derive(Clone)]
+/// A name that was checked. Engines and boards look everything up by names, so those that are
+/// short, as most are, need no allocation and are compared as numbers.
+#[derive(Clone, PartialEq, Eq)]
 struct Name {
-    /// The first characters, the first one highest, zeros behind a shorter name: no
-    /// name holds a zero, so names are in the order of their heads.
-    head: u64,
-    text: Arc<str>,
+    /// The first characters, zeros behind a shorter name, and last how many they are: no name
+    /// holds a zero, so names are in the order of their heads.
+    head: [u8; HEAD + 1],
+    /// All of a longer one.
+    long: Option<Arc<String>>,
 }
 
 impl Name {
     fn new(text: &str) -> Self {
-        let mut head = [0; HEAD];
-        for (to, from) in head.iter_mut().zip(text.bytes()) {
-            *to = from;
-        }
-        Self {
-            head: u64::from_be_bytes(head),
-            text: text.into(),
-        }
+        let (mut head, len) = ([0; HEAD + 1], text.len().min(HEAD));
+        head[..len].copy_from_slice(&text.as_bytes()[..len]);
+        head[HEAD] = len as u8;
+        let long = (text.len() > HEAD).then(|| Arc::new(text.to_owned()));
+        Self { head, long }
     }
 
-    /// What the head does not hold.
     #[inline]
-    fn rest(&self) -> &[u8] {
-        self.text.as_bytes().get(HEAD..).unwrap_or_default()
-    }
-
-    /// The order of two names whose heads are equal.
-    #[inline]
-    fn cmp_rest(&self, other: &Self) -> Ordering {
-        match (self.rest(), other.rest()) {
-            // Said for itself, for else memcmp is called to compare nothing.
-            ([], []) => Ordering::Equal,
-            _ if Arc::ptr_eq(&self.text, &other.text) => Ordering::Equal,
-            (rest, other) => rest.cmp(other),
+    fn text(&self) -> &str {
+        match &self.long {
+            Some(text) => text,
+            // Names are ASCII.
+            None => str::from_utf8(&self.head[..usize::from(self.head[HEAD])]).unwrap_or_default(),
         }
     }
 }
-
-impl PartialEq for Name {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        self.head == other.head && self.cmp_rest(other).is_eq()
-    }
-}
-
-impl Eq for Name {}
 
 impl PartialOrd for Name {
     #[inline]
@@ -117,17 +98,21 @@ impl PartialOrd for Name {
 impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        match self.head.cmp(&other.head) {
-            Ordering::Equal => self.cmp_rest(other),
-            order => order,
-        }
+        let (own, theirs) = (
+            self.head.as_chunks::<16>().0,
+            other.head.as_chunks::<16>().0,
+        );
+        let half = |at: usize| u128::from_be_bytes(own[at]).cmp(&u128::from_be_bytes(theirs[at]));
+        half(0)
+            .then_with(|| half(1))
+            .then_with(|| self.long.cmp(&other.long))
     }
 }
 
 /// As its text's, for it can be looked up by that.
 impl Hash for Name {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.text.hash(state);
+        self.text().hash(state);
     }
 }
 
@@ -141,19 +126,19 @@ macro_rules! name {
             /// The name as text.
             #[inline]
             pub fn as_str(&self) -> &str {
-                &self.0.text
+                self.0.text()
             }
         }
 
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(&self.0.text)
+                f.pad(self.0.text())
             }
         }
 
         impl fmt::Debug for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Debug::fmt(&*self.0.text, f)
+                fmt::Debug::fmt(self.0.text(), f)
             }
         }
 
@@ -166,7 +151,7 @@ macro_rules! name {
 
         impl std::borrow::Borrow<str> for $type {
             fn borrow(&self) -> &str {
-                &self.0.text
+                self.0.text()
             }
         }
     };
@@ -345,7 +330,7 @@ mod tests {
     #[test]
     fn names_are_in_the_order_of_their_texts() {
         let mut texts = vec!["rules:1:1", "rules:1:2", "rules:1:10", "Z", "a.b", "a-b"];
-        let long = "0123456789abcdefghij";
+        let long = "0123456789abcdefghijklmnopqrstuvwxyz";
         texts.extend((1..=long.len()).map(|end| &long[..end]));
         texts.extend(["01234567", "01234568", "012345678", "01234567x9"]);
         let hash = |value: &dyn Fn(&mut std::hash::DefaultHasher)| {

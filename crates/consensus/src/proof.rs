@@ -6,7 +6,7 @@
 //!
 //! | proof | under the last rules of its chain |
 //! |---|---|
-//! | rules chain | the genesis' digest is the cluster id; every later document was decided by the epoch before as `rules:<epoch>:<try>` |
+//! | rules chain | the genesis' digest is the cluster id; every later document was decided by the epoch before as `rules:<epoch>:<try>`, and on Ethereum seen confirmed by t |
 //! | certificate | t votes for one value, t decisions for that value and one reservation |
 //! | abort proof | t abort statements for one transaction |
 //! | evidence | what [`convict`] accepts |
@@ -18,11 +18,12 @@ use prost::Message;
 
 use crate::choice::{Choice, Value};
 use crate::detector::{Conviction, DetectorError, convict};
+use crate::evm::Safe;
 use crate::ids::{ClusterId, NodeId, RulesDigest, TxId};
 use crate::rules::{Rules, RulesError, digest_of};
 use crate::statement::{
-    AbortBody, AccusationBody, Body, Decision, DecisionBody, Signed, StatementError, Vote,
-    VoteBody, open,
+    AbortBody, AccusationBody, Body, Decision, DecisionBody, ObservationBody, Signed,
+    StatementError, Vote, VoteBody, open,
 };
 use crate::verifier::Verifier;
 use crate::wire::{self, SignedStatement, proof::Kind};
@@ -77,7 +78,7 @@ pub enum Fact {
         tx_id: TxId,
         /// The value.
         value: Value,
-        /// The reservation; none for a change of rules.
+        /// The reservation; none for a change of rules on the ledger.
         reservation: Option<wire::Reservation>,
         /// Whose votes.
         voters: Vec<NodeId>,
@@ -117,7 +118,7 @@ pub struct Decided {
     pub tx_id: TxId,
     /// The value.
     pub value: Value,
-    /// The reservation; none for a change of rules.
+    /// The reservation; none for a change of rules on the ledger.
     pub reservation: Option<wire::Reservation>,
     /// Whose votes, ascending.
     pub voters: Vec<NodeId>,
@@ -213,7 +214,7 @@ fn verify_genesis(
         Err(RulesError::OtherCluster { found, pinned })
     };
     let genesis = genesis.map_err(|error| ProofError::Rules { epoch: 1, error })?;
-    if link.justification.is_some() {
+    if link.justification.is_some() || !link.observations.is_empty() {
         return unjustified(1, "a genesis certifies itself and carries none");
     }
     Ok(genesis)
@@ -242,9 +243,36 @@ pub fn verify_successor(
     if decided.value != rules_value(digest_of(&link.document)) {
         return unjustified(epoch, "another document was decided");
     }
-    rules
+    let next = rules
         .successor(&link.document, verifier)
-        .map_err(|error| ProofError::Rules { epoch, error })
+        .map_err(|error| ProofError::Rules { epoch, error })?;
+    if decided.reservation.as_ref().map(|it| &it.payload) != next.handover().as_ref() {
+        return unjustified(epoch, "the account was handed to other owners");
+    }
+    check_handed_over(&decided, &link.observations, rules, verifier)
+        .or_else(|error| unjustified(epoch, error.to_string()))?;
+    Ok(next.enacted(link.justification.clone(), link.observations.clone()))
+}
+
+/// A change that failed on the chain has a certificate too, and its keys never counted.
+fn check_handed_over(
+    decided: &Decided,
+    observations: &[SignedStatement],
+    rules: &Rules,
+    verifier: &dyn Verifier,
+) -> Result<(), ProofError> {
+    let nonce = decided.reservation.as_ref().map(|it| it.nonce);
+    if nonce.is_none() && observations.is_empty() {
+        return Ok(());
+    }
+    let all = exactly_t::<ObservationBody>("observations", observations, rules, verifier)?;
+    let seen = one_of_all("outcome", &all, |seen| seen)?;
+    match (&seen.tx_id, Some(seen.nonce), seen.outcome)
+        == (&decided.tx_id, nonce, wire::ChainOutcome::Confirmed)
+    {
+        true => Ok(()),
+        false => incomplete("the observations do not say that the change was confirmed"),
+    }
 }
 
 /// Checks t votes and t decisions under the rules that the ballot opened under:
@@ -303,12 +331,19 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
                 rules.epoch()
             ));
         }
-        if !matches!(value, Value::Data(digest) if digest.len() == 32) {
+        let Some(digest) = rules_digest(value) else {
             return incomplete("a change of rules is for the digest of a document");
-        }
-        return match reservation {
-            None => Ok(()),
-            Some(_) => incomplete("a change of rules needs no chain, and no reservation"),
+        };
+        // Its calls can be checked only with the document; its mark names that.
+        let hands_over = |safe: &Safe, it: &wire::Reservation| {
+            it.account == rules.chain().account
+                && it.payload.starts_with(&safe.handover(next, &digest.0, &[]))
+        };
+        return match (rules.safe(), reservation) {
+            (None, None) => Ok(()),
+            (None, Some(_)) => incomplete("a change of rules needs no chain, and no reservation"),
+            (Some(safe), Some(it)) if hands_over(safe, it) => Ok(()),
+            (Some(_), _) => incomplete("a change of rules hands the paying account over"),
         };
     }
     let Some(reservation) = reservation else {
@@ -370,13 +405,10 @@ pub fn rules_value(document: RulesDigest) -> Value {
     Value::Data(Box::new(document.0))
 }
 
-/// The chain that ends with the genesis.
-pub fn genesis_chain(genesis: &Rules) -> wire::RulesChain {
-    wire::RulesChain {
-        links: vec![wire::RulesLink {
-            document: genesis.document().to_vec(),
-            justification: None,
-        }],
+fn rules_digest(value: &Value) -> Option<RulesDigest> {
+    match value {
+        Value::Data(digest) => RulesDigest::try_from(&**digest).ok(),
+        Value::Number(_) => None,
     }
 }
 

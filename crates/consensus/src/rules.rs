@@ -2,7 +2,10 @@
 //! digest is the cluster id; [`crate::proof::verify_rules`] checks the epochs after
 //! it.
 
+mod change;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use prost::Message;
 
@@ -13,6 +16,8 @@ use crate::verifier::{Domain, PublicKey, Verifier};
 use crate::wire::{
     self, ChainKind, DissentPolicy, PayloadEncoding, RulesDocument, SignatureScheme, SilencePolicy,
 };
+
+pub use change::{Change, MAX_CHANGES};
 
 /// The most members that a cluster may have.
 pub const MAX_MEMBERS: usize = 200;
@@ -154,12 +159,14 @@ pub fn digest_of(document: &[u8]) -> RulesDigest {
     RulesDigest(*hasher.finalize().as_bytes())
 }
 
-/// A rules document that was checked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A rules document that was checked, with those before it.
+#[derive(Clone, Debug)]
 pub struct Rules {
+    previous: Option<Arc<Rules>>,
+    /// The document, and what proves that it came into force.
+    link: wire::RulesLink,
     cluster_id: ClusterId,
     digest: RulesDigest,
-    bytes: Vec<u8>,
     cluster_name: String,
     epoch: u64,
     predecessor: Option<RulesDigest>,
@@ -173,6 +180,15 @@ pub struct Rules {
     chain: wire::ChainTarget,
     safe: Option<Safe>,
 }
+
+/// The digest covers the document, and by it all before.
+impl PartialEq for Rules {
+    fn eq(&self, other: &Self) -> bool {
+        self.digest == other.digest
+    }
+}
+
+impl Eq for Rules {}
 
 impl Rules {
     /// Reads a genesis document; its digest is the cluster id.
@@ -219,7 +235,58 @@ impl Rules {
         if pays(&next) != pays(self) {
             return wrong("chain", "the chain and the paying account must not change");
         }
-        Ok(next)
+        let previous = Some(Arc::new(self.clone()));
+        Ok(Self { previous, ..next })
+    }
+
+    /// The same with the proof that it came into force, which the caller has checked.
+    pub(crate) fn enacted(
+        mut self,
+        justification: Option<wire::DecisionProof>,
+        observations: Vec<wire::SignedStatement>,
+    ) -> Self {
+        (self.link.justification, self.link.observations) = (justification, observations);
+        self
+    }
+
+    /// The rules of the epoch before; none for the genesis.
+    pub fn previous(&self) -> Option<&Arc<Self>> {
+        self.previous.as_ref()
+    }
+
+    /// These rules and all before them, the latest first.
+    pub fn history(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
+        std::iter::successors(Some(self), |rules| rules.previous())
+    }
+
+    /// The genesis.
+    pub fn first(self: &Arc<Self>) -> &Arc<Self> {
+        self.history().last().unwrap_or(self)
+    }
+
+    /// These rules or earlier ones, by their digest.
+    pub fn find(self: &Arc<Self>, digest: &RulesDigest) -> Option<&Arc<Self>> {
+        self.history().find(|rules| rules.digest == *digest)
+    }
+
+    /// The document, and what proves that it came into force.
+    pub fn link(&self) -> &wire::RulesLink {
+        &self.link
+    }
+
+    /// The way from the genesis to these rules, for a stranger to check.
+    pub fn proof(&self) -> wire::RulesChain {
+        let all = std::iter::successors(Some(self), |rules| rules.previous.as_deref());
+        let mut links: Vec<_> = all.map(|rules| rules.link.clone()).collect();
+        links.reverse();
+        wire::RulesChain { links }
+    }
+
+    /// Whether a member of `other` is one here too, with the same keys.
+    #[inline]
+    pub fn keeps(&self, other: &Self, node_id: &NodeId) -> bool {
+        let own = self.member(node_id);
+        own.is_some() && (self == other || own == other.member(node_id))
     }
 
     /// Without a cluster's id the document is one's genesis.
@@ -263,7 +330,11 @@ impl Rules {
         Ok(Self {
             cluster_id: cluster_id.unwrap_or(ClusterId(digest.0)),
             digest,
-            bytes: document.to_vec(),
+            previous: None,
+            link: wire::RulesLink {
+                document: document.to_vec(),
+                ..wire::RulesLink::default()
+            },
             epoch: wire.epoch,
             predecessor,
             members,
@@ -291,7 +362,7 @@ impl Rules {
 
     /// The document's canonical bytes.
     pub fn document(&self) -> &[u8] {
-        &self.bytes
+        &self.link.document
     }
 
     /// The cluster's name.
@@ -381,11 +452,12 @@ impl Rules {
         self.safe.as_ref()
     }
 
-    /// What the account is made with, in a genesis: its owners, t and the salt. None where
+    /// What the account is made with: its first owners, t and the salt. None where
     /// the trustees own none.
     pub fn account(&self) -> Option<Creation> {
         self.safe.as_ref()?;
-        Creation::of(&RulesDocument::decode(&*self.bytes).ok()?)
+        let genesis = self.previous().map_or(self, |previous| previous.first());
+        Creation::of(&RulesDocument::decode(genesis.document()).ok()?)
     }
 
     /// A value as people read it: what it does, where it is a call.

@@ -55,14 +55,15 @@ impl Head {
         })
     }
 
-    /// The head when these bytes stand behind this one, whatever they mean.
+    /// The head when these bytes stand behind this one, whatever they mean: so a log can be
+    /// checked by who does not know its rules yet.
     #[must_use]
-    pub fn next(&self, bytes: &[u8], rules: &Rules, verifier: &dyn Verifier) -> Self {
-        read(bytes, self, rules, verifier).map_or_else(|_| self.void(bytes), |read| read.head)
+    pub fn next(&self, bytes: &[u8]) -> Self {
+        unpack(bytes, self).map_or_else(|_| self.void(bytes), |(head, ..)| head)
     }
 
-    /// The head when these bytes stand behind this one and have no effect.
-    pub(crate) fn void(&self, bytes: &[u8]) -> Self {
+    /// The head when these bytes stand behind this one and are no segment there.
+    fn void(&self, bytes: &[u8]) -> Self {
         let bytes = blake3::hash(bytes);
         Self {
             number: self.number + 1,
@@ -140,17 +141,38 @@ pub fn read(
     rules: &Rules,
     verifier: &dyn Verifier,
 ) -> Result<Read, Void> {
-    let unreadable = |why: &str| Void::Unreadable(why.to_owned());
-    let decoded = |error: prost::DecodeError| Void::Unreadable(error.to_string());
+    let (head, time_ms, batch) = unpack(bytes, head)?;
+    let taker = open_field::<BatchBody>(&batch.taker, rules, verifier)?;
+    if taker.body.messages_digest != *blake3::hash(&batch.messages).as_bytes() {
+        return Err(unreadable("the messages are not those that were signed"));
+    }
+    let messages = LogMessages::decode(&*batch.messages).map_err(unreadable)?;
+    if messages.messages.len() > MAX_MESSAGES {
+        return Err(unreadable("there are too many messages"));
+    }
+    Ok(Read {
+        head,
+        time_ms,
+        taker,
+        messages: messages.messages,
+    })
+}
+
+fn unreadable(why: impl ToString) -> Void {
+    Void::Unreadable(why.to_string())
+}
+
+/// The head with a segment, its writer's clock and its batch, if its digests fit.
+fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, u64, LogBatch), Void> {
     if bytes.len() > MAX_SEGMENT_LEN {
         return Err(unreadable("it is too large"));
     }
-    let segment = Segment::decode(bytes).map_err(decoded)?;
+    let segment = Segment::decode(bytes).map_err(unreadable)?;
     // The digest covers header and batch, and so these very bytes only if nothing pads them.
     if segment.encode_to_vec() != bytes {
         return Err(unreadable("it is not canonical"));
     }
-    let header = SegmentHeader::decode(&*segment.header).map_err(decoded)?;
+    let header = SegmentHeader::decode(&*segment.header).map_err(unreadable)?;
     if header.number != head.number + 1 || header.previous != head.digest {
         return Err(Void::Elsewhere);
     }
@@ -160,22 +182,10 @@ pub fn read(
     if *digest != tagged(b"quorate.log-batch.v1\0", &[batch]) {
         return Err(unreadable("the batch is not the header's"));
     }
-    let batch = LogBatch::decode(&**batch).map_err(decoded)?;
-    let taker = open_field::<BatchBody>(&batch.taker, rules, verifier)?;
-    if taker.body.messages_digest != *blake3::hash(&batch.messages).as_bytes() {
-        return Err(unreadable("the messages are not those that were signed"));
-    }
-    let messages = LogMessages::decode(&*batch.messages).map_err(decoded)?;
-    if messages.messages.len() > MAX_MESSAGES {
-        return Err(unreadable("there are too many messages"));
-    }
-    Ok(Read {
-        head: Head {
-            number: header.number,
-            digest: tagged(b"quorate.segment.v1\0", &[&segment.header]),
-        },
-        time_ms: header.time_ms,
-        taker,
-        messages: messages.messages,
-    })
+    let batch = LogBatch::decode(&**batch).map_err(unreadable)?;
+    let head = Head {
+        number: header.number,
+        digest: tagged(b"quorate.segment.v1\0", &[&segment.header]),
+    };
+    Ok((head, header.time_ms, batch))
 }

@@ -9,7 +9,7 @@ use prost::Message;
 use prost::bytes::Bytes;
 
 use crate::evm::CallError;
-use crate::ids::{ClusterId, NodeId, RulesDigest};
+use crate::ids::{ClusterId, NodeId, RulesDigest, TxId};
 use crate::rules::Rules;
 use crate::verifier::{Domain, Verifier};
 use crate::wire::SignedStatement;
@@ -148,6 +148,11 @@ pub trait Body: Sized {
 
     /// The message to sign.
     fn to_wire(&self, header: &Header) -> Self::Wire;
+
+    /// The ballot under whose rules it stands; none for what stands under those in force.
+    fn ballot(&self) -> Option<TxId> {
+        None
+    }
 
     /// Reads a canonical message without decoding it first, for the kinds that there are
     /// many of. Where it gives none [`parse`] decodes, and says what is wrong.

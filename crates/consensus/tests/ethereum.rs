@@ -204,7 +204,7 @@ fn a_certificate_holds_only_with_every_approval() {
     let value = data(&pay(payee()).to_value());
     let good = certificate(&cluster, &value);
     let verify = |decisions: wire::DecisionProof| {
-        let whole = proof::certificate(proof::genesis_chain(rules), decisions);
+        let whole = proof::certificate(rules.proof(), decisions);
         let bytes = prost::Message::encode_to_vec(&whole);
         proof::verify(&bytes, &rules.cluster_id(), None, &FakeVerifier)
             .map(|verified| verified.fact)

@@ -1,13 +1,16 @@
 //! The genesis rules document, made from the members' records: `quorate rules init`.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use prost::Message;
+use quorate_consensus::ClusterId;
 use quorate_consensus::Rules;
-use quorate_consensus::rules::{self, RulesError};
+use quorate_consensus::proof::verify_rules;
+use quorate_consensus::rules::{self, RulesError, digest_of};
 use quorate_consensus::wire::{
-    ChainKind, ChainTarget, DissentPolicy, MemberRecord, PayloadEncoding, RulesDocument,
-    SignedMemberRecord, SilencePolicy,
+    ChainKind, ChainTarget, DissentPolicy, MemberRecord, PayloadEncoding, RulesChain,
+    RulesDocument, SignedMemberRecord, SilencePolicy,
 };
 
 use crate::file::{self, FileError};
@@ -140,6 +143,23 @@ pub fn init_rules(
 /// [`GenesisError::File`] or [`GenesisError::Rules`].
 pub fn read_genesis(path: &Path) -> Result<Rules, GenesisError> {
     Ok(Rules::genesis(&file::read(path)?, &Ed25519Verifier)?)
+}
+
+/// Reads a genesis, or the chain of documents from one on, and checks each step. Whether it is
+/// the right cluster's the caller knows.
+///
+/// # Errors
+/// Why not, for people.
+pub fn read_rules(path: &Path) -> Result<Arc<Rules>, String> {
+    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+    let neither = match Rules::genesis(&bytes, &Ed25519Verifier) {
+        Ok(genesis) => return Ok(Arc::new(genesis)),
+        Err(error) => format!("holds neither a genesis nor a chain of rules: {error}"),
+    };
+    let chain = RulesChain::decode(&*bytes).unwrap_or_default();
+    let cluster_id = ClusterId(digest_of(&chain.links.first().ok_or(&neither)?.document).0);
+    let all = verify_rules(&chain, &cluster_id, &Ed25519Verifier);
+    all.map_err(|error| error.to_string())?.pop().ok_or(neither)
 }
 
 #[cfg(test)]

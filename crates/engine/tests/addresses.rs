@@ -1,13 +1,11 @@
 //! Where members are reached, and which protocol versions run together.
 
-mod world;
-
+use crate::world::World;
 use quorate_consensus::statement::AddressBody;
 use quorate_consensus::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
 use quorate_consensus::{Address, Value};
 use quorate_engine::{Alert, PROTOCOL_MIN, PROTOCOL_VERSION, StreamId, Wait};
 use quorate_testkit::{Cluster, NOW, tx};
-use world::World;
 
 fn at(text: &str) -> Address {
     Address::new(text).unwrap()

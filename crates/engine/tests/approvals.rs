@@ -1,14 +1,12 @@
 //! Payments from an account that the trustees own: t approvals are handed over, nothing is
 //! leased or stored, and what was given up is cancelled by the same hands.
 
-mod world;
-
+use crate::world::World;
 use quorate_consensus::evm::{Amount, Call, ChainAddress};
 use quorate_consensus::wire::{BallotState, ChainOutcome};
 use quorate_consensus::{Domain, TxId, Value};
 use quorate_engine::{OperatorAct, Reject, Wait};
 use quorate_testkit::{Cluster, Options, data, tx};
-use world::World;
 
 fn four() -> World {
     let options = Options::default().ethereum().times(60_000, 100, 1_000);

@@ -1,18 +1,16 @@
 //! Bad days at the chain: lost answers, foreign transactions, reorganisations, a
 //! lease whose holder does nothing.
 
-mod world;
-
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use crate::world::{OnChain, World};
 use quorate_consensus::Domain;
 use quorate_consensus::wire::board_op::Op;
 use quorate_consensus::wire::frame::Body;
 use quorate_consensus::wire::{BallotState, Batch, OperatorActKind};
 use quorate_engine::{Alert, AuditAsk, Effect, Wait};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
-use world::{OnChain, World};
 
 fn four() -> World {
     World::new(Cluster::with(

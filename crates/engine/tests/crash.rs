@@ -1,16 +1,14 @@
 //! A crash between any two effects of any node, lost disks, old stores, and a second
 //! machine with the same keys.
 
-mod world;
-
 use std::collections::BTreeMap;
 
+use crate::world::World;
 use quorate_consensus::statement::{self, VoteBody};
 use quorate_consensus::wire::BallotState;
 use quorate_consensus::{Choice, Domain, TxId};
 use quorate_engine::{Alert, Effect, Reject, Wait};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
-use world::World;
 
 fn four() -> World {
     World::new(Cluster::with(

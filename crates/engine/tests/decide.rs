@@ -1,14 +1,12 @@
 //! One ballot, from the first vote to the chain, and the rows of the table that end
 //! it otherwise.
 
-mod world;
-
+use crate::world::World;
 use quorate_consensus::Choice;
 use quorate_consensus::Domain;
 use quorate_consensus::wire::{BallotState, Standing, ViolationType};
 use quorate_engine::{Alert, Reject, Wait};
 use quorate_testkit::{Cluster, Options, number, tx};
-use world::World;
 
 fn five() -> World {
     World::new(Cluster::with(

@@ -1,8 +1,7 @@
 //! Liars on streams, and blame that goes to the sender, never to the name on a
 //! forged message.
 
-mod world;
-
+use crate::world::World;
 use prost::Message as _;
 use quorate_consensus::Domain;
 use quorate_consensus::statement::KeyRole;
@@ -11,7 +10,6 @@ use quorate_consensus::wire::{
 };
 use quorate_engine::{Alert, Event, Handed, Reject, Submit, Wait};
 use quorate_testkit::{Cluster, Options, number, tx};
-use world::World;
 
 fn options() -> Options {
     Options::default().times(10_000, 100, 1_000)

@@ -1,12 +1,10 @@
 //! Statements in clusters of more than 12 nodes: relayed, announced, requested.
 
-mod world;
-
+use crate::world::World;
 use quorate_consensus::Domain;
 use quorate_consensus::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
 use quorate_engine::{StreamId, Wait};
 use quorate_testkit::{Cluster, number, tx};
-use world::World;
 
 /// All started and in service; each has a stream to the next one only.
 fn line(n: usize, t: usize) -> World {

@@ -1,8 +1,7 @@
 //! What operators do: one refuses for its own node, t ban, t lift a ban, and messages
 //! go from node to node.
 
-mod world;
-
+use crate::world::World;
 use quorate_consensus::detector::proof_digest;
 use quorate_consensus::statement::OperatorActBody;
 use quorate_consensus::wire::{
@@ -10,7 +9,6 @@ use quorate_consensus::wire::{
 };
 use quorate_engine::{MAX_MESSAGE, OperatorAct, Reject, Wait};
 use quorate_testkit::{Cluster, Options, number, tx};
-use world::World;
 
 /// Five, four of whom decide; the first is whom the others have something against.
 fn five() -> World {

@@ -1,13 +1,11 @@
 //! What an engine of version 1 said, recorded from it: with today's it has no log in common,
 //! and it must hear so in words that it knows.
 
-mod world;
-
+use crate::world::World;
 use prost::Message as _;
 use quorate_consensus::wire::{Frame, GoodbyeReason};
 use quorate_engine::Alert;
 use quorate_testkit::Cluster;
-use world::World;
 
 const PROTOCOL_1: &str = include_str!("recorded/protocol1.txt");
 

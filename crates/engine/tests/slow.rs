@@ -1,8 +1,7 @@
 //! Keys and journals that are slow or away, and what a liar wants kept from the board
 //! or asked of it for ever.
 
-mod world;
-
+use crate::world::World;
 use quorate_consensus::Domain;
 use quorate_consensus::statement::{self, AbortBody, ObservationBody};
 use quorate_consensus::wire::{
@@ -10,7 +9,6 @@ use quorate_consensus::wire::{
 };
 use quorate_engine::{Alert, Handed, Reject, Submit, Wait};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
-use world::World;
 
 fn five() -> World {
     let options = Options::default().times(20_000, 100, 1_000);

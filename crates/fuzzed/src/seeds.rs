@@ -90,7 +90,7 @@ impl Material {
     }
 
     fn chain(&self) -> wire::RulesChain {
-        proof::genesis_chain(self.cluster.rules())
+        self.cluster.rules().proof()
     }
 
     fn decided(&self) -> wire::DecisionProof {
@@ -251,6 +251,7 @@ impl Material {
         let mut chain = self.chain();
         let one = chain.encode_to_vec();
         chain.links.push(wire::RulesLink {
+            observations: Vec::new(),
             document: next.rules().document().to_vec(),
             justification: Some(justification),
         });

@@ -12,7 +12,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_chain::Chain;
+use quorate_chain::{Chain, Ownership};
 use quorate_consensus::statement::KeyRole;
 use quorate_consensus::wire::{Goodbye, GoodbyeReason, MessageReceived, SignedStatement};
 use quorate_consensus::words::goodbye_word;
@@ -34,6 +34,8 @@ use crate::kept::Kept;
 use crate::mailbox::{Mailbox, Message, Received};
 use crate::metrics::{Meter, number};
 use crate::payments::Payments;
+use crate::prewarm::Prewarmer;
+use crate::rules::InForce;
 use crate::seen::SeenAudit;
 use crate::service::Quota;
 use crate::told::tell;
@@ -48,6 +50,8 @@ const MOST_IN_A_BATCH: usize = 256;
 
 /// What the driver carries effects out with.
 pub(crate) struct Ports {
+    pub(crate) prewarmer: Prewarmer,
+    pub(crate) rules: InForce,
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) chain: Arc<dyn Chain>,
@@ -126,6 +130,8 @@ pub(crate) struct Driver {
     putting_back: PuttingBack,
     pulse: watch::Sender<Pulse>,
     warned: Option<String>,
+    /// What the other parts were told last.
+    owners: Option<Ownership>,
 }
 
 impl Driver {
@@ -157,6 +163,7 @@ impl Driver {
             putting_back: PuttingBack::default(),
             pulse,
             warned: None,
+            owners: None,
         }
     }
 
@@ -168,6 +175,7 @@ impl Driver {
             self.take_snapshot().await;
             self.engine.tidy();
             self.gather(&mut batch).await;
+            self.verify_small_frames(&mut batch);
             let size = number(batch.len() + self.own.len());
             self.ports.meter.batch_size.of(["driver"]).observe(size);
             let now = self.clock.now();
@@ -228,6 +236,23 @@ impl Driver {
                     () = alarm => {}
                 }
             }
+        }
+    }
+
+    fn verify_small_frames(&self, batch: &mut [Message]) {
+        let small = batch.iter_mut().filter_map(|message| match message {
+            Message::Frame(received) if received.is_small => Some(received),
+            _ => None,
+        });
+        let small: Vec<_> = small.collect();
+        if !small.is_empty() {
+            self.ports
+                .prewarmer
+                .small_frames(small.iter().map(|it| &it.frame));
+            let checked = Instant::now();
+            small
+                .into_iter()
+                .for_each(|it| it.arrival.checked = checked);
         }
     }
 
@@ -297,6 +322,7 @@ impl Driver {
                     arrival,
                     span,
                     room: _taken,
+                    is_small: _,
                 } = *received;
                 self.traces.frame(stream, &frame, arrival);
                 self.handle(now, Event::Frame { stream, frame }, span, effects);
@@ -370,6 +396,7 @@ impl Driver {
         if crashed {
             return Err(Stopped::Crash);
         }
+        self.follow_rules();
         for (effect, span) in rest {
             if self.ports.faults.crashes(&effect) {
                 return Err(Stopped::Crash);
@@ -483,7 +510,9 @@ impl Driver {
                 });
             }
             Effect::Believed { entries } => {
-                self.ports.meter.believed(&entries);
+                self.ports
+                    .meter
+                    .believed(&entries, self.engine.board().rules());
                 self.ports.alerts.believed(&entries);
                 self.ports.quota.believed(&self.engine, &entries);
                 let (rules, values) = (self.engine.board().rules(), self.ports.shows_values);
@@ -499,6 +528,23 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    /// Tells the other parts of new rules, before they hear of anything that stands under them.
+    fn follow_rules(&mut self) {
+        let board = self.engine.board();
+        self.ports.rules.learn(board.rules());
+        let next = board.changing().map(|change| change.rules.clone());
+        let owners = Ownership {
+            rules: self.ports.rules.get(),
+            next,
+        };
+        if self.owners.as_ref() != Some(&owners) {
+            self.ports.audit.store().lineage().learn(&owners.rules);
+            self.traces.rules = owners.rules.clone();
+            self.ports.chain.expect_owners(owners.clone());
+            self.owners = Some(owners);
+        }
     }
 
     /// t others hold another log: this node's ends where theirs parts from it.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_audit::AuditStore;
-use quorate_consensus::Rules;
 use quorate_consensus::board::Board;
 use quorate_consensus::segment::Head;
 use quorate_consensus::wire::BoardEntry;
@@ -68,7 +67,6 @@ pub(crate) struct Follower {
     pub(crate) kept: Arc<Kept>,
     pub(crate) beats: Arc<Beats>,
     pub(crate) faults: Faults,
-    pub(crate) rules: Arc<Rules>,
     pub(crate) peers: Whereabouts,
     pub(crate) tls: Arc<ClientTls>,
     pub(crate) data_dir: PathBuf,
@@ -272,10 +270,7 @@ impl Follower {
         while download.left() > 0 {
             for peer in self.peers.all() {
                 self.beats.waits(Loop::Follower, TURN);
-                match download
-                    .ask(&self.tls, &peer, &self.rules, self.verifier.as_ref())
-                    .await
-                {
+                match download.ask(&self.tls, &peer).await {
                     Ok(()) => break,
                     Err(why) => tell(format!(
                         "{} are still to come from its peers; {peer}: {why}",

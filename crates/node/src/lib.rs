@@ -40,6 +40,7 @@ mod prewarm;
 mod projector;
 pub mod reconcile;
 pub mod record;
+pub mod rules;
 mod seen;
 mod server;
 mod service;

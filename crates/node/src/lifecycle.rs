@@ -36,24 +36,23 @@ impl Node {
     /// [`StartError`], for instance when another process uses the data directory.
     pub async fn start(parts: Parts) -> Result<NodeHandle, StartError> {
         parts.check()?;
-        let rules = parts.rules()?.clone();
+        let rules = parts.rules.clone();
         let (dir, node_id) = (parts.data_dir.clone(), parts.node_id.clone());
         let (own, cluster_id) = (node_id.clone(), rules.cluster_id());
         let runtime_failed = |e: &dyn std::fmt::Display| StartError::Runtime(e.to_string());
-        let (in_force, verifier) = (rules.clone(), parts.verifier.clone());
+        let genesis = rules.first().clone();
         let opened = tokio::task::spawn_blocking(move || {
             let journal = Journal::open(&dir, &own, &cluster_id)?;
             let durable = (journal.durable()?, journal.addresses()?);
             let kept = Arc::new(Kept::open(&dir)?);
-            let holds = |head| journal.holds(head, &in_force, verifier.as_ref());
-            let board = kept.restore(&in_force, holds)?;
+            let holds = |head| journal.holds(head);
+            let board = kept.restore(&genesis, holds)?;
             Ok::<_, StartError>((journal, durable, kept, board))
         });
         let (mut journal, (durable, addresses), kept, board) =
             opened.await.map_err(|e| runtime_failed(&e))??;
         let config = EngineConfig {
             node_id: node_id.clone(),
-            rules_chain: parts.rules_chain.clone(),
             rules,
             signs_votes: parts.vote_key.is_some(),
             submits: parts.submits,

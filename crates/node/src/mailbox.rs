@@ -51,6 +51,8 @@ pub(crate) struct Received {
     pub(crate) stream: StreamId,
     pub(crate) frame: Frame,
     pub(crate) arrival: Arrival,
+    /// Its signatures are still to be verified, with those of others like it.
+    pub(crate) is_small: bool,
     pub(crate) span: Span,
     /// Its part of what may wait of its stream, until this is dropped.
     pub(crate) room: OwnedSemaphorePermit,

@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message as _;
-use quorate_audit::{AuditError, AuditStore, Lineage};
+use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain, ChainError};
-use quorate_consensus::proof::verify_rules;
 use quorate_consensus::statement::KeyRole;
-use quorate_consensus::{Address, ClusterId, NodeId, Rules, rules, wire};
+use quorate_consensus::{Address, NodeId, Rules};
 use quorate_coordinator::{LogStore, StoreError};
 use quorate_crypto::{CachedVerifier, EthereumKeyError, KeyError, SigningKey};
 use quorate_telemetry::LogHandle;
@@ -22,6 +20,7 @@ use crate::config::{Config, ConfigError, CoordinatorKind, PeerAddress, Telemetry
 use crate::faults::Faults;
 use crate::health::HealthLimits;
 use crate::journal::JournalError;
+use crate::rules::configured_rules;
 use crate::stores::{Purpose, open_stores, prepare_shared_dir};
 
 /// Why a node did not start.
@@ -46,7 +45,7 @@ pub enum StartError {
     ChainKey(#[from] EthereumKeyError),
     /// A key that the rules do not know as this trustee's.
     #[error(
-        "the {key} key is not the one that the rules name for {node_id}: use the key that its member record was made with"
+        "the {key} key is not the one that the rules name for {node_id}: use the key that its member record was made with. If it was replaced since, have a trustee run `quorate rules export -o cluster.rules`, and pin that file with `quorate rules accept`"
     )]
     WrongKey {
         /// "vote" or "node".
@@ -55,7 +54,9 @@ pub enum StartError {
         node_id: NodeId,
     },
     /// This node is not among the members.
-    #[error("{0} is not a member under these rules")]
+    #[error(
+        "{0} is not a member under these rules: if it has joined since, have a trustee run `quorate rules export -o cluster.rules`, and pin that file with `quorate rules accept`"
+    )]
     NotAMember(NodeId),
     /// Certificates.
     #[error(transparent)]
@@ -149,10 +150,8 @@ pub struct Parts {
     pub node_id: NodeId,
     /// Where the journal lies.
     pub data_dir: PathBuf,
-    /// The rules documents from the genesis to the one in force.
-    pub rules_chain: wire::RulesChain,
-    /// The same, checked; the last is in force.
-    pub rules: Vec<Arc<Rules>>,
+    /// Rules that name its keys; the log may bring later ones.
+    pub rules: Arc<Rules>,
     /// Signs votes; none if they are signed elsewhere.
     pub vote_key: Option<SigningKey>,
     /// Signs what the node itself says.
@@ -204,15 +203,7 @@ impl Parts {
     /// [`StartError`], the first that applies.
     pub fn open(config: &Config) -> Result<Self, StartError> {
         let verifier = Arc::new(CachedVerifier::default());
-        let cluster_id = config.consensus.cluster_id;
-        let (rules_chain, all) = read_rules(&config.consensus.rules_path, cluster_id, &verifier)?;
-        let Some((genesis, rules)) = all.first().zip(all.last()) else {
-            return Err(StartError::Rules {
-                path: config.consensus.rules_path.clone(),
-                reason: "holds no rules document".to_owned(),
-            });
-        };
-        config.check(rules)?;
+        let rules = configured_rules(config)?;
         let storage = &config.storage;
         let embeds = matches!(storage.coordinator, CoordinatorKind::Embedded)
             || storage.postgres_url.is_none()
@@ -221,10 +212,9 @@ impl Parts {
             prepare_shared_dir(storage)?;
         }
         let read_key = |path: &Path| SigningKey::read(path);
-        let lineage = Lineage::new(rules_chain.clone(), all.clone())
-            .unwrap_or_else(|| genesis.clone().into());
-        let (store, audit, outward) = open_stores(config, genesis, lineage, Purpose::Follow)?;
-        let chain = open_chain(config, rules)?;
+        let (store, audit, outward) =
+            open_stores(config, rules.first(), rules.clone().into(), Purpose::Follow)?;
+        let chain = open_chain(config, &rules)?;
         let tls = TlsMaterial::load(TlsPaths {
             ca_cert: config.mtls.ca_cert_path.clone(),
             clients_ca: Some(config.mtls.clients_ca_path.clone()),
@@ -253,8 +243,7 @@ impl Parts {
         Ok(Self {
             node_id: config.node.node_id.clone(),
             data_dir: config.node.data_dir.clone(),
-            rules_chain,
-            rules: all,
+            rules,
             vote_key: vote_key.transpose()?,
             node_key,
             tls,
@@ -283,16 +272,6 @@ impl Parts {
         })
     }
 
-    /// The rules in force.
-    ///
-    /// # Errors
-    /// [`StartError::NotAMember`] when there are none.
-    pub fn rules(&self) -> Result<&Arc<Rules>, StartError> {
-        self.rules
-            .last()
-            .ok_or_else(|| StartError::NotAMember(self.node_id.clone()))
-    }
-
     /// Where the others reach this node.
     pub(crate) fn advertised(&self) -> Option<Address> {
         let listens = || default_address(self.listener.local_addr().ok()?);
@@ -304,7 +283,7 @@ impl Parts {
     /// # Errors
     /// [`StartError`] when a key, a certificate or the rules are another trustee's.
     pub fn check(&self) -> Result<(), StartError> {
-        let rules = self.rules()?;
+        let rules = &self.rules;
         let own = &self.node_id;
         let member = rules
             .member(own)
@@ -354,54 +333,4 @@ impl Parts {
 /// 0.0.0.0 is everybody's own machine.
 pub(crate) fn default_address(listens: SocketAddr) -> Option<Address> {
     (!listens.ip().is_unspecified()).then(|| Address::new(&listens.to_string()).ok())?
-}
-
-/// The rules in force that a configuration names, held against it. Reads the rules file
-/// and nothing else.
-///
-/// # Errors
-/// [`StartError::Rules`], or [`StartError::Config`] when they differ.
-pub fn configured_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
-    let consensus = &config.consensus;
-    let verifier = CachedVerifier::default();
-    let (_, mut all) = read_rules(&consensus.rules_path, consensus.cluster_id, &verifier)?;
-    let rules = all.pop().ok_or_else(|| StartError::Rules {
-        path: consensus.rules_path.clone(),
-        reason: "holds no rules document".to_owned(),
-    })?;
-    config.check(&rules)?;
-    Ok(rules)
-}
-
-/// Reads a rules file: a genesis document, or the chain of documents from the genesis
-/// on. Which it is, the pinned cluster id tells.
-pub(crate) fn read_rules(
-    path: &Path,
-    pinned: ClusterId,
-    verifier: &CachedVerifier,
-) -> Result<(wire::RulesChain, Vec<Arc<Rules>>), StartError> {
-    let wrong = |reason: String| StartError::Rules {
-        path: path.to_owned(),
-        reason,
-    };
-    let bytes = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
-    let is_genesis = rules::digest_of(&bytes).0 == pinned.0;
-    let chain = match (is_genesis, Rules::genesis(&bytes, verifier)) {
-        (false, Ok(other)) => {
-            return Err(wrong(format!(
-                "these rules are of cluster {}, but {pinned} is pinned: use the rules of the pinned cluster, or pin this one with `quorate rules accept`",
-                other.cluster_id()
-            )));
-        }
-        (true, _) => wire::RulesChain {
-            links: vec![wire::RulesLink {
-                document: bytes,
-                justification: None,
-            }],
-        },
-        (false, Err(_)) => wire::RulesChain::decode(&*bytes)
-            .map_err(|_| wrong("holds neither a genesis nor a chain of rules".to_owned()))?,
-    };
-    let rules = verify_rules(&chain, &pinned, verifier).map_err(|e| wrong(e.to_string()))?;
-    Ok((chain, rules))
 }

@@ -5,7 +5,7 @@
 //! clocks that it could read say so, and it could read two of them, or that of everybody
 //! else in a cluster of two.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,10 +19,14 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::clock::Clock;
 use crate::config::PeerAddress;
 use crate::exchange::Roster;
+use crate::rules::InForce;
 
 /// Every answer of a node carries its wall clock under this name: milliseconds since the
 /// Unix epoch, in decimal.
 pub(crate) const HEADER: &str = "quorate-time-ms";
+
+/// And the version of its program under this one.
+pub(crate) const VERSION_HEADER: &str = "quorate-version";
 
 /// How often each peer's clock is read.
 const EVERY: Duration = Duration::from_secs(60);
@@ -65,8 +69,8 @@ impl fmt::Display for ClockOff {
 /// Where the peers are.
 #[derive(Clone)]
 pub(crate) struct Whereabouts {
-    /// All members but this node.
-    pub(crate) members: Vec<NodeId>,
+    pub(crate) own: NodeId,
+    pub(crate) rules: InForce,
     /// As configured.
     pub(crate) bootstrap: Vec<PeerAddress>,
     /// As learned.
@@ -76,8 +80,12 @@ pub(crate) struct Whereabouts {
 impl Whereabouts {
     /// Every address that may lead to a peer.
     pub(crate) fn all(&self) -> Vec<PeerAddress> {
+        let rules = self.rules.get();
         let learned = |member| Some(PeerAddress::at(member, &self.roster.learned(member)?));
-        let learned = self.members.iter().filter_map(learned);
+        let learned = rules
+            .members()
+            .map(|member| &member.node_id)
+            .filter_map(learned);
         learned.chain(self.bootstrap.iter().cloned()).collect()
     }
 }
@@ -87,15 +95,14 @@ impl Whereabouts {
 pub(crate) struct PeerClocks {
     clock: Clock,
     allowed_ms: u64,
-    /// All members but this node.
-    members: BTreeSet<NodeId>,
-    /// So many clocks must have been read before they are believed.
-    least: usize,
+    own: NodeId,
+    rules: InForce,
     readings: Mutex<BTreeMap<NodeId, Reading>>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Reading {
+    version: String,
     /// This clock less the peer's, in milliseconds.
     ahead_ms: i64,
     /// This wall clock less this monotonic one, when that was read: so it shows when
@@ -120,33 +127,34 @@ impl PeerClocks {
         stopping: &CancellationToken,
     ) -> Arc<Self> {
         let Whereabouts {
-            members,
+            own,
+            rules,
             bootstrap,
             roster,
         } = peers;
-        let clocks = Arc::new(Self::new(clock, allowed_ms, members.iter().cloned()));
-        for member in members {
+        let clocks = Arc::new(Self::new(clock, allowed_ms, own.clone(), rules.clone()));
+        for peer in bootstrap.iter().filter(|peer| peer.node_id.is_none()) {
+            let reads = clocks.clone().ask(tls.clone(), peer.clone());
+            tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
+        }
+        let (shared, tls, stopping) = (clocks.clone(), tls.clone(), stopping.clone());
+        tokio::spawn(rules.for_each_peer(own, move |member| {
             let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
             let configured = bootstrap.iter().find(of_member).cloned();
-            let reads = clocks
+            let reads = shared
                 .clone()
                 .follow(tls.clone(), member, configured, roster.clone());
             tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
-        }
-        for peer in bootstrap.into_iter().filter(|peer| peer.node_id.is_none()) {
-            let reads = clocks.clone().ask(tls.clone(), peer);
-            tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
-        }
+        }));
         clocks
     }
 
-    fn new(clock: Clock, allowed_ms: u64, members: impl IntoIterator<Item = NodeId>) -> Self {
-        let members: BTreeSet<_> = members.into_iter().collect();
+    fn new(clock: Clock, allowed_ms: u64, own: NodeId, rules: InForce) -> Self {
         Self {
             clock,
             allowed_ms,
-            least: members.len().min(2),
-            members,
+            own,
+            rules,
             readings: Mutex::default(),
         }
     }
@@ -164,7 +172,8 @@ impl PeerClocks {
             changes.borrow_and_update();
             let learned = roster.learned(&member);
             let learned = learned.map(|at| PeerAddress::at(&member, &at));
-            let is_read = match learned.as_ref().or(configured.as_ref()) {
+            let address = learned.as_ref().or(configured.as_ref());
+            let is_read = match address.filter(|_| self.rules.get().is_member(&member)) {
                 Some(address) => self.look(&tls, address).await,
                 None => false,
             };
@@ -213,19 +222,35 @@ impl PeerClocks {
             .and_then(|text| text.parse().ok())
             .ok_or("it does not tell its time")?;
         let middle = asked / 2 + answered / 2;
-        self.note(node_id, signed(middle) - signed(theirs))
+        let version = metadata
+            .get(VERSION_HEADER)
+            .and_then(|value| value.to_str().ok());
+        let version = format!("{:.32}", version.unwrap_or_default());
+        self.note(node_id, signed(middle) - signed(theirs), version)
     }
 
     /// Believes a clock, if it is another member's: an address may lead to this node
     /// itself, and a clock agrees with itself.
-    fn note(&self, node_id: NodeId, ahead_ms: i64) -> Result<(), String> {
-        if !self.members.contains(&node_id) {
+    fn note(&self, node_id: NodeId, ahead_ms: i64, version: String) -> Result<(), String> {
+        if node_id == self.own || !self.rules.get().is_member(&node_id) {
             return Err(format!("{node_id} is no other member"));
         }
         let base_ms = self.base_ms();
-        let reading = Reading { ahead_ms, base_ms };
+        let reading = Reading {
+            version,
+            ahead_ms,
+            base_ms,
+        };
         self.readings().insert(node_id, reading);
         Ok(())
+    }
+
+    /// The version that a peer has named beside its time; empty if none.
+    pub(crate) fn version(&self, node_id: &str) -> String {
+        self.readings()
+            .get(node_id)
+            .map(|reading| reading.version.clone())
+            .unwrap_or_default()
     }
 
     fn base_ms(&self) -> i64 {
@@ -240,13 +265,14 @@ impl PeerClocks {
     /// How far off this clock is, if more than half of the peers' say so.
     pub(crate) fn off(&self) -> Option<ClockOff> {
         let base_ms = self.base_ms();
-        let readings = self.readings();
+        let (rules, mut readings) = (self.rules.get(), self.readings());
+        readings.retain(|node_id, _| rules.is_member(node_id));
         let mut off: Vec<(i64, &NodeId)> = readings
             .iter()
             .map(|(peer, reading)| (reading.now_ms(base_ms), peer))
             .filter(|(ahead, _)| self.is_off(*ahead))
             .collect();
-        if readings.len() < self.least || off.len() * 2 <= readings.len() {
+        if readings.len() < (rules.total() - 1).min(2) || off.len() * 2 <= readings.len() {
             return None;
         }
         off.sort_unstable();
@@ -295,11 +321,11 @@ mod tests {
 
     /// Of a node that has so many others beside it.
     fn clocks(others: usize, readings: &[(&str, i64)]) -> PeerClocks {
-        let members = ["a", "b", "c", "d"].map(id);
-        let members = members.into_iter().take(others);
-        let clocks = PeerClocks::new(Clock::start(0), 30_000, members);
+        let cluster = quorate_testkit::Cluster::new(others + 1, 1);
+        let rules = InForce::new(cluster.rules().clone());
+        let clocks = PeerClocks::new(Clock::start(0), 30_000, cluster.node_id(others), rules);
         for (peer, ahead) in readings {
-            clocks.note(id(peer), *ahead).unwrap();
+            clocks.note(id(peer), *ahead, String::new()).unwrap();
         }
         clocks
     }
@@ -307,10 +333,10 @@ mod tests {
     #[tokio::test]
     async fn an_own_clock_and_a_strangers_say_nothing() {
         let clocks = clocks(1, &[]);
-        for stranger in ["self", "b"] {
-            clocks.note(id(stranger), 0).unwrap_err();
+        for stranger in ["self", "node2"] {
+            clocks.note(id(stranger), 0, String::new()).unwrap_err();
         }
-        clocks.note(id("a"), 300_000).unwrap();
+        clocks.note(id("node1"), 300_000, String::new()).unwrap();
         assert!(clocks.off().is_some(), "two agree with this clock");
     }
 
@@ -319,35 +345,41 @@ mod tests {
         let minutes = 300_000;
         let tried: [(&[(&str, i64)], bool); 7] = [
             (&[], false),
-            (&[("a", 5_000), ("b", -5_000)], false),
+            (&[("node1", 5_000), ("node2", -5_000)], false),
             // One alone proves nothing.
-            (&[("a", minutes)], false),
+            (&[("node1", minutes)], false),
             // Two that say opposite things, or one liar among three.
-            (&[("a", minutes), ("b", 0)], false),
-            (&[("a", minutes), ("b", 0), ("c", 10)], false),
-            (&[("a", minutes), ("b", minutes), ("c", 0)], true),
-            (&[("a", -minutes), ("b", -minutes)], true),
+            (&[("node1", minutes), ("node2", 0)], false),
+            (&[("node1", minutes), ("node2", 0), ("node3", 10)], false),
+            (
+                &[("node1", minutes), ("node2", minutes), ("node3", 0)],
+                true,
+            ),
+            (&[("node1", -minutes), ("node2", -minutes)], true),
         ];
         for (readings, off) in tried {
             assert_eq!(clocks(4, readings).off().is_some(), off, "{readings:?}");
         }
         assert!(
-            clocks(1, &[("a", minutes)]).off().is_some(),
+            clocks(1, &[("node1", minutes)]).off().is_some(),
             "there is no other"
         );
-        let ahead = clocks(4, &[("a", minutes), ("b", minutes + 100), ("c", 0)]);
+        let ahead = clocks(
+            4,
+            &[("node1", minutes), ("node2", minutes + 100), ("node3", 0)],
+        );
         let told = ahead.off().unwrap().to_string();
         assert!(
-            told.starts_with("this node's clock is 300.1 s ahead of a's and b's, and 30 s"),
+            told.starts_with("this node's clock is 300.1 s ahead of node1's and node2's, and 30 s"),
             "{told}"
         );
-        let behind = clocks(1, &[("a", -minutes)]).off().unwrap().to_string();
-        assert!(behind.contains("300.0 s behind a's"), "{behind}");
+        let behind = clocks(1, &[("node1", -minutes)]).off().unwrap().to_string();
+        assert!(behind.contains("300.0 s behind node1's"), "{behind}");
     }
 
     #[tokio::test]
     async fn a_clock_that_is_set_is_seen_without_a_new_reading() {
-        let clocks = clocks(4, &[("a", 300_000), ("b", 300_000)]);
+        let clocks = clocks(4, &[("node1", 300_000), ("node2", 300_000)]);
         assert!(clocks.off().is_some());
         // As if this clock had been set back by five minutes since.
         for reading in clocks.readings().values_mut() {

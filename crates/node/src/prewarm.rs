@@ -2,10 +2,10 @@
 //! the reactor before the engine asks for them one by one. Whatever is overlooked
 //! here is verified by the engine all the same: this is speed, never safety.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message as _;
+use quorate_consensus::Rules;
 use quorate_consensus::statement::{
     self, AbortBody, AccusationBody, BatchBody, Body, BootBody, DecisionBody, HeadBody, HelloBody,
     KeyRole, ObservationBody, OperatorActBody, VoteBody,
@@ -15,34 +15,42 @@ use quorate_consensus::wire::{
     self, BoardEntry, Frame, LogBatch, LogMessages, Misbehaviour, Segment, SignedStatement,
     ban_proof, board_op, frame, misbehaviour,
 };
-use quorate_consensus::{Rules, RulesDigest};
 use quorate_crypto::{CachedVerifier, VerifyItem};
+
+use crate::rules::InForce;
 
 /// Warms the cache of verified signatures.
 #[derive(Clone)]
 pub(crate) struct Prewarmer {
-    rules: Arc<BTreeMap<RulesDigest, Arc<Rules>>>,
+    rules: InForce,
     verifier: Arc<CachedVerifier>,
 }
 
 /// Signatures found so far.
 struct Found<'a> {
-    rules: &'a BTreeMap<RulesDigest, Arc<Rules>>,
+    rules: &'a Arc<Rules>,
     items: Vec<VerifyItem>,
 }
 
 impl Prewarmer {
-    pub(crate) fn new(rules: &[Arc<Rules>], verifier: Arc<CachedVerifier>) -> Self {
-        let rules = rules.iter().map(|r| (r.digest(), r.clone())).collect();
-        Self {
-            rules: Arc::new(rules),
-            verifier,
-        }
+    pub(crate) fn new(rules: InForce, verifier: Arc<CachedVerifier>) -> Self {
+        Self { rules, verifier }
     }
 
     /// Verifies what is in frames, on a thread where blocking is allowed.
     pub(crate) async fn frames(&self, frames: Vec<Frame>) -> Vec<Frame> {
         self.run(frames, |found, frame| found.frame(frame)).await
+    }
+
+    /// The same here and now, for small frames of all streams together: one by one a signature
+    /// costs three times as much.
+    pub(crate) fn small_frames<'a>(&self, frames: impl Iterator<Item = &'a Frame>) {
+        let mut found = Found {
+            rules: &self.rules.get(),
+            items: Vec::new(),
+        };
+        frames.for_each(|frame| found.frame(frame));
+        self.verifier.prewarm(found.items);
     }
 
     /// The same for segments of the log.
@@ -66,7 +74,7 @@ impl Prewarmer {
         let shared = things.clone();
         let work = move || {
             let mut found = Found {
-                rules: &this.rules,
+                rules: &this.rules.get(),
                 items: Vec::new(),
             };
             shared.iter().for_each(|thing| collect(&mut found, thing));
@@ -105,7 +113,7 @@ impl Found<'_> {
         };
         let member = self
             .rules
-            .get(&header.rules_digest)
+            .find(&header.rules_digest)
             .and_then(|rules| rules.member(&header.node_id));
         if let Some(member) = member {
             let key = match B::KEY {
@@ -173,7 +181,7 @@ impl Found<'_> {
             Said::Act(signed) => self.signed::<OperatorActBody>(signed),
             Said::Boot(signed) => self.signed::<BootBody>(signed),
             Said::Head(signed) => self.signed::<HeadBody>(signed),
-            Said::Note(_) => {}
+            Said::Proposal(_) | Said::Note(_) => {}
         }
     }
 
@@ -204,6 +212,9 @@ impl Found<'_> {
             | Op::Expire(_)
             | Op::Lease(_)
             | Op::Release(_)
+            | Op::Propose(_)
+            | Op::Enact(_)
+            | Op::Supersede(_)
             | Op::Collect(_) => {}
         }
     }

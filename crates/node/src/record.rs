@@ -23,9 +23,10 @@ use crate::follower::Earlier;
 use crate::health::monitor::ahead_of;
 use crate::journal::{Journal, Reached, Replica};
 use crate::kept::KeptCopy;
-use crate::parts::{StartError, read_rules};
+use crate::parts::StartError;
 use crate::reconcile::Reserved;
 use crate::reconcile::chain::compare;
+use crate::rules::pinned_rules;
 use crate::stores::{Purpose, open_audit, open_stores};
 
 /// Entries read at once.
@@ -81,7 +82,7 @@ impl ChainCheck {
 pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
-        let (genesis, lineage) = rules_of(&config, &verifier)?;
+        let (genesis, lineage) = rules_of(&config)?;
         let (store, audit, _) = open_stores(&config, &genesis, lineage.clone(), Purpose::Look)?;
         // Opening a ledger that is not there would make it.
         let is_there = genesis.safe().is_some() || ledger(&config).exists();
@@ -149,7 +150,7 @@ async fn check_chain(
 pub async fn collectable(config: Config, now_ms: u64) -> Result<usize, CheckError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
-        let (genesis, lineage) = rules_of(&config, &verifier)?;
+        let (genesis, lineage) = rules_of(&config)?;
         let (store, audit, _) = open_stores(&config, &genesis, lineage, Purpose::Look)?;
         Ok(Log::new(
             genesis,
@@ -187,7 +188,7 @@ pub async fn last_seen(config: &Config) -> Result<Option<Reached>, StartError> {
 /// [`StartError`].
 pub async fn open_record(config: Config, writes: bool) -> Result<Arc<dyn AuditStore>, StartError> {
     blocking(move || {
-        let (_, lineage) = rules_of(&config, &CachedVerifier::default())?;
+        let (_, lineage) = rules_of(&config)?;
         Ok(open_audit(&config.storage, lineage, writes)?)
     })
     .await
@@ -214,7 +215,7 @@ pub struct BoardLook {
 pub async fn look_at_board(config: Config) -> Result<BoardLook, StartError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
-        let (genesis, lineage) = rules_of(&config, &verifier)?;
+        let (genesis, lineage) = rules_of(&config)?;
         let (store, audit, _) = open_stores(&config, &genesis, lineage, Purpose::Look)?;
         Ok(Log::new(
             genesis,
@@ -250,18 +251,9 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 /// The genesis, and the rules documents from it on.
-pub(crate) fn rules_of(
-    config: &Config,
-    verifier: &CachedVerifier,
-) -> Result<(Arc<Rules>, Lineage), StartError> {
-    let consensus = &config.consensus;
-    let (chain, all) = read_rules(&consensus.rules_path, consensus.cluster_id, verifier)?;
-    let genesis = all.first().cloned().ok_or_else(|| StartError::Rules {
-        path: consensus.rules_path.clone(),
-        reason: "holds no rules document".to_owned(),
-    })?;
-    let lineage = Lineage::new(chain, all).unwrap_or_else(|| genesis.clone().into());
-    Ok((genesis, lineage))
+pub(crate) fn rules_of(config: &Config) -> Result<(Arc<Rules>, Lineage), StartError> {
+    let rules = pinned_rules(config)?;
+    Ok((rules.first().clone(), rules.into()))
 }
 
 /// The log as this program derives it, from its beginning on.
@@ -371,6 +363,7 @@ impl Log {
         let segments = segments.map_err(|error| error.to_string())?;
         for segment in &segments {
             let applied = self.board.apply_segment(segment, self.verifier.as_ref());
+            self.audit.lineage().learn(self.board.rules());
             self.entries.extend(applied.entries);
         }
         Ok(!segments.is_empty())

@@ -37,7 +37,7 @@ struct Changed {
 pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<Feed>) {
     let mut heads = feed.heads();
     let mut shown = feed.head();
-    let mut is_first = true;
+    let mut epoch = None;
     loop {
         if heads.wait_for(|head| *head > shown).await.is_err() {
             return;
@@ -55,6 +55,11 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
                 if let Some(Event::Banned(wire)) = &event.event {
                     changed.members.extend(NodeId::new(&wire.node_id));
                 }
+                if let Some(Event::RulesChanged(wire)) = &event.event {
+                    changed
+                        .members
+                        .extend(wire.left.iter().flat_map(|id| NodeId::new(id)));
+                }
                 if let Some(Event::Unbanned(wire)) = &event.event {
                     changed.members.extend(NodeId::new(&wire.node_id));
                 }
@@ -62,13 +67,18 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
         }
         let look = mailbox.look(move |engine, _| {
             let writes = engine.is_in_service() && engine.writes();
-            writes.then(|| keys(engine.board(), &changed))
+            writes.then(|| {
+                (
+                    keys(engine.board(), &changed),
+                    engine.board().rules().clone(),
+                )
+            })
         });
         let Ok(keys) = look.await else { return };
-        let Some(mut keys) = keys else { continue };
-        if std::mem::take(&mut is_first) {
-            let rules = mailbox.look(|engine, _| engine.board().rules().clone());
-            let Ok(rules) = rules.await else { return };
+        let Some((mut keys, rules)) = keys else {
+            continue;
+        };
+        if epoch.replace(rules.epoch()) != Some(rules.epoch()) {
             keys.extend([
                 (
                     "config/threshold".to_owned(),

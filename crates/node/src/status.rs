@@ -273,6 +273,7 @@ fn rejected(reject: Reject) -> Status {
             .with("tx_id", &tx_id)
             .precondition(&tx_id, &message)
             .status(message),
+        Reject::NotAMember(_) => Row::new(Code::PermissionDenied, "NOT_A_MEMBER").status(message),
         Reject::Banned { node_id, reason } => Row::new(Code::PermissionDenied, "BANNED")
             .with("node_id", node_id)
             .with("violation", reason)

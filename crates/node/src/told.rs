@@ -47,6 +47,14 @@ pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
             Some(E::Unbanned(unbanned)) => {
                 tracing::warn!(revision, node_id = %unbanned.node_id, "member.unbanned");
             }
+            Some(E::RulesProposed(proposed)) => tracing::warn!(
+                revision, %tx_id, node_id = %proposed.node_id, changes = %proposed.changes,
+                "rules.proposed: `quorate rules diff` shows them"
+            ),
+            Some(E::RulesChanged(changed)) => tracing::warn!(
+                revision, %tx_id, epoch = changed.epoch, changes = %changed.changes,
+                "rules.changed"
+            ),
             _ => tracing::trace!(revision, %tx_id, trace_id = trace(), "board.event"),
         }
     }

@@ -1,18 +1,16 @@
 //! Alerts that leave a node by the webhook: to an Alertmanager that this test plays.
 
-mod common;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::common::scrape::Samples;
+use crate::common::{Cluster, ballot_in, soon, vote_at};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use common::scrape::Samples;
-use common::{Cluster, ballot_in, soon, vote_at};
 use quorate_chain::{Chain as _, ChainKey, Ledger, LedgerOptions};
 use quorate_consensus::wire::{BallotState, Reservation};
 use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
@@ -86,7 +84,7 @@ async fn first_alerting(cluster: &mut Cluster, addr: SocketAddr) -> Vec<NodeHand
         nodes.push(cluster.start(i).await);
     }
     for node in &nodes {
-        common::connected(node, 3).await;
+        crate::common::connected(node, 3).await;
     }
     nodes
 }
@@ -241,7 +239,7 @@ async fn a_transaction_that_no_reservation_explains_is_told() {
     let (addr, mut arrived, _manager) = manager(Mood::FailsFirst(0)).await;
     let mut cluster = Cluster::new(1, 1);
     let node = cluster.start_with(0, alerting(addr)).await;
-    common::connected(&node, 0).await;
+    crate::common::connected(&node, 0).await;
     // What counts is what is new after its first look; the health monitor looks three
     // times at most.
     looked(&node, 5.0).await;
@@ -278,7 +276,7 @@ async fn a_webhook_that_never_answers_is_in_nobodys_way() {
         nodes.push(cluster.start_with(i, alerting(addr)).await);
     }
     for node in &nodes {
-        common::connected(node, 3).await;
+        crate::common::connected(node, 3).await;
     }
     abort(&cluster, "bad").await;
     soon("it is asked", async {

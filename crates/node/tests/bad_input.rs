@@ -1,10 +1,8 @@
 //! Bad input over the wire: each is a typed error, or dropped and counted; none
 //! changes a ballot, none stops a node.
 
-mod common;
-
-use common::calls::{Callers, METHODS, call, truncated};
-use common::*;
+use crate::common::calls::{Callers, METHODS, call, truncated};
+use crate::common::*;
 use prost::Message as _;
 use quorate_consensus::wire::{
     self, BallotState, GetCertificateRequest, ListRequest, RulesChain, RulesDocument, RulesLink,
@@ -244,6 +242,7 @@ fn unlawful_rules_stop_the_start() {
     let cluster = Cluster::new(3, 2);
     let genesis = RulesDocument::decode(cluster.rules.document()).unwrap();
     let link = |document: &RulesDocument| RulesLink {
+        observations: Vec::new(),
         document: document.encode_to_vec(),
         justification: None,
     };

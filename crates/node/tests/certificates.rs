@@ -1,16 +1,14 @@
 //! Certificates change while nodes run: nobody is cut off who need not be, and whoever
 //! is revoked is cut off at once.
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use common::scrape::Samples;
-use common::*;
+use crate::common::scrape::Samples;
+use crate::common::*;
 use quorate_consensus::NodeId;
 use quorate_consensus::wire::{self, BallotState};
 use quorate_node::exchange::RawSession;

@@ -1,10 +1,8 @@
 //! Ballots that ended long ago leave the board, and are answered for all the same.
 
-mod common;
-
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use prost::Message as _;
 use quorate_audit::rows::Filter;
 use quorate_consensus::TxId;

@@ -1,11 +1,9 @@
 //! What is old leaves etcd by the nodes' own doing, and nobody misses it: neither who has
 //! lost its disk, nor who compares the record with the log, nor an etcd that has lost all.
 
-mod common;
-
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use quorate_consensus::TxId;
 use quorate_consensus::wire::BallotState;
 use quorate_node::record::check_record;

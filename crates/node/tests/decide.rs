@@ -1,8 +1,6 @@
 //! The main road: five nodes decide, submit once, and prove it.
 
-mod common;
-
-use common::*;
+use crate::common::*;
 use prost::Message as _;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
 use quorate_consensus::proof::{Fact, verify};
@@ -241,6 +239,19 @@ async fn ballots_are_listed_page_by_page_newest_first() {
     names.sort();
     assert_eq!(names, ["a", "b", "c", "d", "e"], "each once");
     request.page_token.clear();
+    let search = ListRequest {
+        tx_id_contains: "d".into(),
+        ..request.clone()
+    };
+    let found = client.list(search).await.unwrap().into_inner();
+    assert_eq!(
+        (
+            found.ballots.len(),
+            &*found.ballots[0].tx_id,
+            &*found.next_page_token
+        ),
+        (1, "d", "")
+    );
     request.states = vec![BallotState::Confirmed.into()];
     let none = client.list(request).await.unwrap().into_inner();
     assert!(none.ballots.is_empty() && none.next_page_token.is_empty());

@@ -1,12 +1,10 @@
 //! One address is enough: nodes find each other, find each other again, and speak the
 //! protocol of whoever is a version behind.
 
-mod common;
-
 use std::time::Duration;
 
-use common::scrape::Samples;
-use common::*;
+use crate::common::scrape::Samples;
+use crate::common::*;
 use quorate_consensus::wire::{BallotState, frame};
 use quorate_consensus::words::goodbye_word;
 use quorate_consensus::{Address, NodeId};

@@ -1,12 +1,10 @@
 //! Real nodes whose board is in a real etcd: of three members, the leading one of which
 //! is killed; by TLS and with a user; and put back to an older copy under them.
 
-mod common;
-
 use std::sync::Arc;
 
-use common::scrape::Samples;
-use common::{Cluster, ballot_in, banned, connected, in_etcd, soon, vote_at};
+use crate::common::scrape::Samples;
+use crate::common::{Cluster, ballot_in, banned, connected, in_etcd, soon, vote_at};
 use quorate_consensus::wire::BallotState;
 use quorate_node::{NodeHandle, Parts, StartError};
 use quorate_testkit::servers::etcd::EtcdOptions;

@@ -1,13 +1,11 @@
 //! A node that says how it is: its loops are frozen, its stores stopped, its certificate
 //! runs out, and each time it says so, why, and when it is over.
 
-mod common;
-
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use common::scrape::{Samples, get};
-use common::{Cluster, ballot_in, in_etcd, soon, vote_at};
+use crate::common::scrape::{Samples, get};
+use crate::common::{Cluster, ballot_in, in_etcd, soon, vote_at};
 use quorate_consensus::wire::BallotState;
 use quorate_node::{Cause, Faults, Freezer, HealthLimits, Loop, NodeHandle, Parts};
 use quorate_proto::v1::vote_service_server::SERVICE_NAME;

@@ -4,13 +4,11 @@
 //! The bytes come from a seed that is printed; a failure is repeated with
 //! `QUORATE_TEST_SEED`.
 
-mod common;
-
 use std::num::NonZeroU32;
 
+use crate::common::calls::{Callers, DRAIN, METHODS, call};
+use crate::common::*;
 use bytes::Bytes;
-use common::calls::{Callers, DRAIN, METHODS, call};
-use common::*;
 use prost::Message as _;
 use quorate_consensus::Value;
 use quorate_consensus::wire::{

@@ -1,9 +1,7 @@
 //! A machine whose clock is wrong: a few seconds are nothing, minutes keep it from
 //! voting and from holding up the others, and it says why.
 
-mod common;
-
-use common::*;
+use crate::common::*;
 use quorate_consensus::wire::BallotState;
 use quorate_node::Faults;
 use quorate_node::health::Cause;

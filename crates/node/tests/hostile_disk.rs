@@ -4,15 +4,13 @@
 //! The limit on file sizes stands for the disk: to a process it is the same, every
 //! write fails, and it needs no privileges.
 
-mod common;
-
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use quorate_consensus::wire::{BallotState, DrainRequest, StatusRequest, SubmitRequest, WaitFor};
 use quorate_node::{Config, Node, Parts};
 use quorate_proto::v1::operator_service_client::OperatorServiceClient;
@@ -53,7 +51,7 @@ impl Process {
         let mut child = Command::new("sh")
             .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""])
             .arg(std::env::current_exe().unwrap())
-            .args(["--exact", "the_child_process", "--nocapture"])
+            .args(["--exact", "hostile_disk::the_child_process", "--nocapture"])
             .env(CONFIG, config)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

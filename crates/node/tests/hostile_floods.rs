@@ -3,14 +3,12 @@
 //! answered all the same. How fast is printed, and held by nothing: on a machine that
 //! does other things too that says nothing about the node.
 
-mod common;
-
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::*;
+use crate::common::*;
 use quorate_consensus::wire::{ListRequest, StatusRequest};
 use quorate_node::Limits;
 use quorate_proto::v1::vote_service_client::VoteServiceClient;

@@ -1,12 +1,10 @@
 //! One client that opens ballots on which nobody else votes: it uses up its own share,
 //! not its trustee's.
 
-mod common;
-
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use quorate_consensus::wire::BallotState;
 use quorate_node::Limits;
 use quorate_proto::v1::vote_service_client::VoteServiceClient;

@@ -1,11 +1,9 @@
 //! Those who send slowly and those who never read: they hold up themselves.
 
-mod common;
-
 use std::time::Duration;
 
+use crate::common::*;
 use bytes::Bytes;
-use common::*;
 use http_body_util::StreamBody;
 use quorate_consensus::Value;
 use quorate_consensus::wire::{BallotState, SubmitRequest, WatchRequest, submit_request};

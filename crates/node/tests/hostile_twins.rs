@@ -1,9 +1,7 @@
 //! Two machines run one trustee, by a mistake in a fail-over: the one that started first
 //! stops signing and says so, and nothing is signed twice.
 
-mod common;
-
-use common::*;
+use crate::common::*;
 use quorate_consensus::TxId;
 use quorate_consensus::wire::{BallotState, Standing};
 use quorate_node::{Cause, Node};

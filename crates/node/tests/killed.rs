@@ -2,8 +2,6 @@
 //! leaves exactly one entry on the ledger, or one payment on Ethereum, and a CONFIRMED row in
 //! the audit store.
 
-mod common;
-
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -12,8 +10,8 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use common::paying::{self, ETHER, payee, payment};
-use common::*;
+use crate::common::paying::{self, ETHER, payee, payment};
+use crate::common::*;
 use quorate_audit::rows::SubmissionState;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
 use quorate_consensus::TxId;
@@ -147,7 +145,7 @@ async fn the_child_process() {
 /// Starts the child and waits until it is in service.
 fn spawn(config: &Path, step: &str) -> Child {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "the_child_process", "--nocapture"])
+        .args(["--exact", "killed::the_child_process", "--nocapture"])
         .env(CONFIG, config)
         .env(STEP, step)
         .stdout(Stdio::piped())

@@ -1,9 +1,9 @@
 //! Votes through real nodes, and what `/metrics` says about them.
 
-mod common;
-
-use common::scrape::{Samples, get};
-use common::{Cluster, PATIENCE, ballot_in, banned, connected, number, refused, soon, vote_at};
+use crate::common::scrape::{Samples, get};
+use crate::common::{
+    Cluster, PATIENCE, ballot_in, banned, connected, number, refused, soon, vote_at,
+};
 use quorate_consensus::wire::BallotState;
 use quorate_node::NodeHandle;
 use quorate_telemetry::metrics::LIST;

@@ -1,16 +1,14 @@
 //! What operators see and do through real nodes, and who may not.
 
-mod common;
-
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use prost::Message as _;
 use quorate_consensus::wire::{
     AccusationKind, BallotState, BanRequest, DrainRequest, GetRulesRequest, GiveUpRequest,
-    InfoRequest, InfoResponse, PeersRequest, ReputationRequest, SendRequest, SetLogLevelRequest,
-    UnbanRequest, UnbanResponse, ViolationType, ViolationsRequest, ViolationsResponse,
-    WatchRequest,
+    InfoRequest, InfoResponse, PeersRequest, ProposeRulesRequest, ReputationRequest, SendRequest,
+    SetLogLevelRequest, UnbanRequest, UnbanResponse, ViolationType, ViolationsRequest,
+    ViolationsResponse, WatchRequest,
 };
 use quorate_consensus::{ClusterId, proof};
 use quorate_crypto::CachedVerifier;
@@ -421,4 +419,16 @@ async fn the_level_of_the_log_is_changed_and_told() {
     connected(&node, 0).await;
     let none = operator(&cluster, 0).set_log_level(set("off")).await;
     refused(none, Code::FailedPrecondition, "NO_LOG");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_not_the_next_rules_is_not_proposed() {
+    let mut cluster = Cluster::new(1, 1);
+    let _nodes = cluster.start_all().await;
+    for document in [vec![0xff], cluster.rules.document().to_vec()] {
+        let answer = operator(&cluster, 0)
+            .propose_rules(ProposeRulesRequest { document })
+            .await;
+        refused(answer, Code::InvalidArgument, "FIELD_INVALID");
+    }
 }

@@ -1,14 +1,12 @@
 //! Nodes whose trustees pay on Ethereum, on a chain that this test plays: what they approve
 //! and hand over, what they tell of it, and how t operators give a payment up.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::scrape::{Samples, get};
-use common::*;
+use crate::common::scrape::{Samples, get};
+use crate::common::*;
 use quorate_chain::{Block, Chain, ChainError, Report, Trouble, TroubleKind, Wallet};
 use quorate_consensus::evm::{Amount, Call, ChainAddress};
 use quorate_consensus::wire::{

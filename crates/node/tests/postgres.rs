@@ -1,10 +1,8 @@
 //! Real nodes whose audit record is on a real PostgreSQL server, which is stopped,
 //! killed, and put back to an older backup under them.
 
-mod common;
-
-use common::scrape::Samples;
-use common::{Cluster, ballot_in, connected, soon, vote_at};
+use crate::common::scrape::Samples;
+use crate::common::{Cluster, ballot_in, connected, soon, vote_at};
 use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;
 use quorate_audit::{AuditError, AuditStore};

@@ -1,11 +1,9 @@
 //! A board put back to an older copy under nodes that know better, and `reconcile`.
 
-mod common;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use quorate_audit::AuditStore;
 use quorate_audit::rows::SubmissionState;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};

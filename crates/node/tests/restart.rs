@@ -1,11 +1,9 @@
 //! What survives: kills, a crash after the sign guard, drains, a cut from the board.
 
-mod common;
-
 use std::time::{Duration, Instant};
 
-use common::scrape::Samples;
-use common::*;
+use crate::common::scrape::Samples;
+use crate::common::*;
 use quorate_consensus::TxId;
 use quorate_consensus::wire::{BallotState, StatusRequest, SubmitRequest, WaitFor};
 use quorate_engine::Effect;

@@ -1,11 +1,9 @@
 //! Who may call what, how often, and for how long.
 
-mod common;
-
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use quorate_consensus::wire::{
     BallotState, GetRulesRequest, Standing, StatusRequest, SubmitRequest, WaitFor,
 };

@@ -1,10 +1,8 @@
 //! What is over leaves a node's memory, and nobody can tell: not after a kill, and not after a
 //! start from a backup.
 
-mod common;
-
-use common::scrape::Samples;
-use common::*;
+use crate::common::scrape::Samples;
+use crate::common::*;
 use futures_util::StreamExt as _;
 use quorate_consensus::wire::{
     Ballot, BallotState, GetCertificateRequest, ListRequest, SubmitRequest, WaitFor, WatchRequest,

@@ -1,8 +1,6 @@
 //! What a liar can do on a stream, and what becomes of it.
 
-mod common;
-
-use common::*;
+use crate::common::*;
 use quorate_consensus::statement::{self, VoteBody};
 use quorate_consensus::wire::{
     self, AccusationKind, BallotState, GoodbyeReason, SignedStatement, frame,

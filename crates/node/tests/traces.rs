@@ -1,12 +1,10 @@
 //! What a collector gets of a transaction: one trace, in which nothing hangs in the
 //! air and the whole story can be read.
 
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::*;
+use crate::common::*;
 use quorate_consensus::wire::{self, BallotState, SignedStatement, SubmitRequest, WaitFor, frame};
 use quorate_consensus::{TxId, Value};
 use quorate_node::NodeHandle;

@@ -557,6 +557,8 @@ fn told(event: &BoardEvent) -> Option<String> {
             format!("bans {} for {kind}", banned.node_id)
         }
         Happened::Unbanned(unbanned) => format!("lifts the ban of {}", unbanned.node_id),
+        Happened::RulesProposed(it) => format!("{} proposes {tx}: {}", it.node_id, it.changes),
+        Happened::RulesChanged(it) => format!("epoch {} begins: {}", it.epoch, it.changes),
         Happened::GivenUp(_) => format!("{tx} is given up"),
         Happened::Accused(accused) => {
             let kind = accusation_word(accused.kind());

@@ -63,10 +63,11 @@ fn number(act: &Act) -> usize {
         Act::Twin { .. } => 31,
         Act::Astray { .. } => 32,
         Act::Poor { .. } => 33,
+        Act::Rules { .. } => 34,
     }
 }
 
-const ACTS: usize = 34;
+const ACTS: usize = 35;
 
 fn examples() -> Vec<(&'static str, Act)> {
     let vote = |choice, handed| Act::Vote {
@@ -108,6 +109,14 @@ fn examples() -> Vec<(&'static str, Act)> {
         ),
         ("crash node3 lost down 500", crash(0, Disk::Lost)),
         ("crash node3 restored down 500", crash(0, Disk::Restored)),
+        (
+            "rules 2 remove node1,node3 renew nobody",
+            Act::Rules {
+                remove: vec![0, 2],
+                renew: vec![],
+                threshold: 2,
+            },
+        ),
         ("backup node3", Act::Backup { node: 2 }),
         ("pause node3 for 200", Act::Pause { node: 2, for_ms }),
         (

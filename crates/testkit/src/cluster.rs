@@ -129,9 +129,7 @@ struct Keys {
 }
 
 impl Keys {
-    fn new(options: &Options, node_id: &str) -> Self {
-        let cluster = &options.name;
-        let owns = options.chain.kind() == ChainKind::Ethereum;
+    fn new(cluster: &str, owns: bool, node_id: &str) -> Self {
         let chain = || {
             let hash = blake3::hash(format!("{cluster}/{node_id}/chain").as_bytes());
             let mut address = ChainAddress::ZERO;
@@ -214,6 +212,62 @@ impl Cluster {
         let rules = self.rules.successor(&document, &FakeVerifier);
         let rules = Arc::new(rules.expect("good rules"));
         Self { rules, keys }
+    }
+
+    /// The next epoch's document: without some members, and with new keys for others, who may
+    /// have left before.
+    pub fn amended(&self, remove: &[usize], renew: &[usize], t: usize) -> Vec<u8> {
+        let (name, mut records) = (self.rules.cluster_name(), self.rules.records());
+        for i in remove {
+            records.remove(&self.node_id(*i));
+        }
+        for i in renew {
+            let seed = format!("{name}/{}", self.rules.epoch());
+            let keys = Keys::new(
+                &seed,
+                self.rules.safe().is_some(),
+                self.node_id(*i).as_str(),
+            );
+            records.insert(self.node_id(*i), keys.record(name));
+        }
+        self.rules.amended(records, t)
+    }
+
+    /// The same trustees under other rules; who is no member there keeps its index and its keys.
+    #[must_use]
+    pub fn under(&self, rules: &Arc<Rules>) -> Self {
+        let keys = self
+            .keys
+            .iter()
+            .map(|keys| match rules.member(&keys.node_id).cloned() {
+                Some(member) => Keys {
+                    node_id: member.node_id,
+                    vote: member.vote_key,
+                    node: member.node_key,
+                    chain: member.chain_address,
+                },
+                None => keys.clone(),
+            });
+        Self {
+            rules: rules.clone(),
+            keys: keys.collect(),
+        }
+    }
+
+    /// Member `i` proposes a document.
+    pub fn proposal(&self, i: usize, document: &[u8], time_ms: u64) -> wire::SignedProposal {
+        let digest = rules::digest_of(document).to_string();
+        let act = self.act(
+            i,
+            wire::OperatorActKind::Propose,
+            &digest,
+            Vec::new(),
+            time_ms,
+        );
+        wire::SignedProposal {
+            document: document.to_vec(),
+            act: Some(act),
+        }
     }
 
     /// The rules.
@@ -453,7 +507,13 @@ fn document(
 ) -> (Vec<Keys>, Vec<u8>) {
     let width = n.to_string().len();
     let keys: Vec<Keys> = (1..=n)
-        .map(|i| Keys::new(options, &format!("node{i:0width$}")))
+        .map(|i| {
+            Keys::new(
+                &options.name,
+                options.chain.kind() == ChainKind::Ethereum,
+                &format!("node{i:0width$}"),
+            )
+        })
         .collect();
     let mut document = wire::RulesDocument {
         cluster_name: options.name.clone(),

@@ -79,7 +79,10 @@ pub fn messages_of(op: &Op) -> Vec<LogMessage> {
         | Op::Expire(_)
         | Op::Lease(_)
         | Op::Release(_)
+        | Op::Enact(_)
+        | Op::Supersede(_)
         | Op::Collect(_) => Vec::new(),
+        Op::Propose(proposal) => vec![Said::Proposal(proposal.clone())],
     };
     let message = |said| LogMessage { said: Some(said) };
     said.into_iter().map(message).collect()

@@ -31,6 +31,8 @@ pub struct PeerInfo {
     pub certificate_digest: [u8; 32],
     /// The other end's certificate's serial number.
     pub serial: Serial,
+    /// When that certificate ends: milliseconds since the Unix epoch.
+    pub not_after_ms: u64,
     /// BLAKE3-256 of the certificate (DER) that this end showed.
     pub local_certificate_digest: [u8; 32],
     /// Where the other end is.

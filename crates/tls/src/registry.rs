@@ -105,6 +105,7 @@ impl Registry {
     }
 
     /// The same, unless its share of incoming connections is used up.
+    #[allow(clippy::result_large_err, reason = "once for a connection")]
     pub(crate) fn register_within(
         &self,
         new: NewConnection,
@@ -148,6 +149,7 @@ impl Registry {
             identity: new.identity,
             certificate_digest: new.certificate_digest,
             serial: new.serial,
+            not_after_ms: new.not_after_ms,
             local_certificate_digest: new.local_certificate_digest,
             remote_addr: new.remote_addr,
             outgoing: new.outgoing,
@@ -191,6 +193,7 @@ pub(crate) struct NewConnection {
     pub(crate) identity: Identity,
     certificate_digest: [u8; 32],
     serial: Serial,
+    not_after_ms: u64,
     local_certificate_digest: [u8; 32],
     remote_addr: SocketAddr,
     outgoing: bool,
@@ -218,6 +221,8 @@ impl NewConnection {
             identity: Identity::of_parsed(&parsed)?,
             certificate_digest: *blake3::hash(leaf).as_bytes(),
             serial: serial(&parsed),
+            not_after_ms: u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0)
+                * 1000,
             local_certificate_digest,
             remote_addr,
             outgoing: matches!(stream, TlsStream::Client(_)),

@@ -1,12 +1,10 @@
 //! Ten thousand connections, handshakes that never end, and clients that never speak:
 //! bounded in number and in time, and the honest client beside them is served.
 
-mod common;
-
 use std::time::Duration;
 
-use common::blunt::Blunt;
-use common::*;
+use crate::common::blunt::Blunt;
+use crate::common::*;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::{DialOptions, ExpectedPeer, ListenerOptions, connect};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -1,9 +1,7 @@
 //! Certificates with odd names, by a CA that this node trusts: none of them is anybody.
 
-mod common;
-
-use common::blunt::Blunt;
-use common::*;
+use crate::common::blunt::Blunt;
+use crate::common::*;
 use rcgen::SanType;
 
 /// Shows this certificate; gives the node's reason for refusing it.

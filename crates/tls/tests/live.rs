@@ -1,11 +1,9 @@
 //! Live connections: dialling, what both ends know, bans, revocations, reloads.
 
-mod common;
-
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use common::*;
+use crate::common::*;
 use quorate_tls::identity::{PersonRole, Serial};
 use quorate_tls::pki::{self, PersonFiles, Validity};
 use quorate_tls::{

@@ -1,11 +1,9 @@
 //! What openssl says of our certificates, and we of its requests.
 
-mod common;
-
 use std::path::Path;
 use std::process::Command;
 
-use common::*;
+use crate::common::*;
 use quorate_tls::Identity;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{

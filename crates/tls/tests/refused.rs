@@ -1,11 +1,9 @@
 //! Who is refused by a node, each with its reason, and beside them who is accepted.
 
-mod common;
-
 use std::sync::Arc;
 
-use common::blunt::Blunt;
-use common::*;
+use crate::common::blunt::Blunt;
+use crate::common::*;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::PersonFiles;
 use quorate_tls::{ClientTls, DialOptions, ExpectedPeer, ListenerOptions, Role, connect};

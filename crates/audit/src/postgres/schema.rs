@@ -162,8 +162,9 @@ pub(super) async fn enrol(all: &Transaction<'_>, lineage: &Lineage) -> Result<()
         let found = hex::encode(found);
         return Err(AuditError::OtherCluster { found, own });
     }
-    let (peers, nodes): (Vec<_>, Vec<_>) = lineage
-        .members()
+    let founders = lineage.founders();
+    let (peers, nodes): (Vec<_>, Vec<_>) = founders
+        .iter()
         .map(|member| (member.peer_id.0.to_vec(), member.node_id.as_str()))
         .unzip();
     let missing = "SELECT EXISTS (SELECT unnest($1::bytea[]) EXCEPT

@@ -408,14 +408,14 @@ async fn members(all: &Transaction<'_>, rows: &[&ReputationRow]) -> Done {
     if rows.is_empty() {
         return Ok(());
     }
-    let sql = "UPDATE node_reputation AS member
-               SET reputation_score = new.score, total_votes = new.votes,
-                   violations_count = new.violations, banned = new.banned,
-                   last_seen = new.last_seen
-               FROM unnest($1::bytea[], $2::float8[], $3::bigint[], $4::bigint[], $5::bool[],
-                   $6::timestamptz[])
-                   AS new (peer_id, score, votes, violations, banned, last_seen)
-               WHERE member.peer_id = new.peer_id";
+    let sql = "INSERT INTO node_reputation (peer_id, reputation_score, total_votes,
+                   violations_count, banned, last_seen, node_id)
+               SELECT * FROM unnest($1::bytea[], $2::float8[], $3::bigint[], $4::bigint[],
+                   $5::bool[], $6::timestamptz[], $7::text[])
+               ON CONFLICT (peer_id) DO UPDATE
+               SET reputation_score = excluded.reputation_score,
+                   total_votes = excluded.total_votes, violations_count = excluded.violations_count,
+                   banned = excluded.banned, last_seen = excluded.last_seen";
     let params: &[&(dyn ToSql + Sync)] = &[
         &column(rows, |row| &row.peer_id.0[..]),
         &column(rows, |row| f64::from(row.thousandths) / 1000.0),
@@ -423,6 +423,7 @@ async fn members(all: &Transaction<'_>, rows: &[&ReputationRow]) -> Done {
         &column(rows, |row| row.violations_count.cast_signed()),
         &column(rows, |row| row.banned),
         &column(rows, |row| row.last_seen_ms.map(Utc)),
+        &column(rows, |row| row.node_id.as_str()),
     ];
     run(all, sql, params).await
 }

@@ -151,7 +151,7 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
             return Err(AuditError::OtherCluster { found, own });
         }
     }
-    for member in lineage.members() {
+    for member in lineage.founders() {
         all.execute(
             "INSERT INTO node_reputation (peer_id, node_id, reputation_score) VALUES (?1, ?2, 1.0)
              ON CONFLICT (peer_id) DO NOTHING",

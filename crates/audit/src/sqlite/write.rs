@@ -388,9 +388,11 @@ impl Writer<'_> {
     ) -> rusqlite::Result<()> {
         members.written().try_for_each(|row| {
             one(self.run(
-                "UPDATE node_reputation SET reputation_score = ?2, total_votes = ?3,
-                     violations_count = ?4, banned = ?5, last_seen = ?6
-                 WHERE peer_id = ?1",
+                "INSERT INTO node_reputation (peer_id, reputation_score, total_votes,
+                     violations_count, banned, last_seen, node_id)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+                 ON CONFLICT (peer_id) DO UPDATE SET reputation_score = ?2, total_votes = ?3,
+                     violations_count = ?4, banned = ?5, last_seen = ?6",
                 params![
                     row.peer_id.0,
                     f64::from(row.thousandths) / 1000.0,
@@ -398,6 +400,7 @@ impl Writer<'_> {
                     row.violations_count.cast_signed(),
                     row.banned,
                     row.last_seen_ms.map(Utc),
+                    row.node_id.as_str(),
                 ],
             ))
         })

@@ -1,25 +1,11 @@
 //! What new seals do not hide: a violation is compared with the log, key and proof too.
 
-use std::sync::Arc;
-
-use quorate_consensus::wire::{Accusations, RulesChain, RulesLink, ViolationType, ban_proof};
-use quorate_consensus::{PeerId, Rules};
-use quorate_testkit::{Cluster, tx};
+use quorate_consensus::PeerId;
+use quorate_consensus::wire::{Accusations, ViolationType, ban_proof};
+use quorate_testkit::{Cluster, Options, tx};
 
 use super::*;
 use crate::suite::script::Script;
-
-/// Of those rules documents, as if one had followed the other.
-fn lineage(all: &[&Arc<Rules>]) -> Lineage {
-    let links = all.iter().map(|rules| RulesLink {
-        document: rules.document().to_vec(),
-        justification: None,
-    });
-    let chain = RulesChain {
-        links: links.collect(),
-    };
-    Lineage::new(chain, all.iter().map(|rules| Arc::clone(rules)).collect()).expect("a lineage")
-}
 
 /// A violation of each kind of proof.
 fn script() -> Script {
@@ -53,7 +39,7 @@ fn findings(expected: &[ViolationRow], found: &[ViolationRow], lineage: &Lineage
 #[test]
 fn key_and_proof_are_compared_with_the_log() {
     let script = script();
-    let lineage = lineage(&[script.cluster.rules()]);
+    let lineage = Lineage::from(script.cluster.rules().clone());
     let expected = rows(&script, &lineage);
     assert_eq!(findings(&expected, &expected, &lineage), [""; 0]);
     type Edit = fn(&mut ViolationRow);
@@ -92,18 +78,14 @@ fn key_and_proof_are_compared_with_the_log() {
 #[test]
 fn a_store_may_have_known_fewer_rules() {
     let script = script();
-    let later = Cluster::new(4, 3);
-    let (genesis, later) = (script.cluster.rules(), later.rules());
-    let (short, long) = (lineage(&[genesis]), lineage(&[genesis, later]));
+    let later = script.cluster.successor(4, 3, Options::default());
+    let [short, long] = [&script.cluster, &later].map(|it| Lineage::from(it.rules().clone()));
     let expected = rows(&script, &long);
     assert_eq!(findings(&expected, &rows(&script, &short), &long), [""; 0]);
-    // Of statements under the later rules, the first ones alone are not the proof.
-    let swapped = lineage(&[later, genesis]);
-    let expected = rows(&script, &swapped);
-    let found = rows(&script, &lineage(&[later]));
-    assert_eq!(findings(&expected, &found, &swapped), [""; 0]);
+    // Other rules than those of its statements are not the proof.
+    let other = Lineage::from(Cluster::new(5, 5).rules().clone());
     assert_eq!(
-        findings(&expected, &rows(&script, &short), &swapped),
+        findings(&expected, &rows(&script, &other), &long),
         ["edited 1", "edited 2"]
     );
 }
@@ -111,7 +93,7 @@ fn a_store_may_have_known_fewer_rules() {
 #[test]
 fn one_forged_number_is_one_finding() {
     let script = script();
-    let lineage = lineage(&[script.cluster.rules()]);
+    let lineage = Lineage::from(script.cluster.rules().clone());
     let expected = rows(&script, &lineage);
     let first = Head::before_all(lineage.cluster_id());
     let last = Head {

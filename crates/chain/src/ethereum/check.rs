@@ -114,7 +114,7 @@ async fn gas(
         chain_id: safe.chain_id,
     };
     let terms = Terms::new(
-        &options.rules,
+        tokio::sync::watch::channel(options.rules.clone().into()).1,
         &options.node_id,
         safe,
         wallet,

@@ -5,10 +5,10 @@
 mod books;
 mod queue;
 
+use quorate_consensus::NodeId;
 use quorate_consensus::evm::contracts::COURIER;
 use quorate_consensus::evm::{Amount, Safe};
 use quorate_consensus::wire::Reservation;
-use quorate_consensus::{NodeId, Rules};
 use quorate_engine::Delivery;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -21,6 +21,7 @@ use super::fees::{Fees, words};
 use super::rpc::RpcError;
 use super::wallet::{Call, GasWallet, Standing};
 use super::{GWEI, Head};
+use crate::Ownership;
 use crate::api::{Trouble, TroubleKind, Wallet};
 
 /// Blocks between two looks at a wallet that has nothing to do.
@@ -53,9 +54,8 @@ struct Status {
 pub(super) struct Terms {
     /// The paying account.
     pub(super) safe: Safe,
-    /// t.
-    pub(super) threshold: u64,
-    /// This node's place among the members, from 0.
+    pub(super) owners: watch::Receiver<Ownership>,
+    /// This node's place among the members when it started, from 0.
     pub(super) place: u64,
     /// What pays for gas.
     pub(super) wallet: GasWallet,
@@ -65,29 +65,34 @@ pub(super) struct Terms {
 
 impl Terms {
     pub(super) fn new(
-        rules: &Rules,
+        owners: watch::Receiver<Ownership>,
         node_id: &NodeId,
         safe: &Safe,
         wallet: GasWallet,
         max_fee_gwei: u64,
     ) -> Self {
+        let rules = owners.borrow().rules.clone();
         let before = rules.members().filter(|member| member.node_id < *node_id);
         Self {
             safe: safe.clone(),
-            threshold: rules.threshold() as u64,
+            owners,
             place: before.count() as u64,
             wallet,
             ceiling: u128::from(max_fee_gwei) * GWEI,
         }
     }
 
+    fn threshold(&self) -> u64 {
+        self.owners.borrow().rules.threshold() as u64
+    }
+
     /// What is in the wallet, and how far that goes.
     pub(super) fn describe(&self, wallet: &Standing) -> Wallet {
         let nothing = Reservation::default();
-        let one = self.safe.payment(&nothing).share(self.threshold);
+        let one = self.safe.payment(&nothing).share(self.threshold());
         let [payment, approval] = PAYMENT_GAS.map(u128::from);
         let price = wallet.base_fee + wallet.market.tip;
-        let cost = price.saturating_mul(payment + approval * u128::from(self.threshold));
+        let cost = price.saturating_mul(payment + approval * u128::from(self.threshold()));
         // The last one needs what it may take at most, too.
         let fees = wallet.market.up_to(self.ceiling);
         let last = fees.max.saturating_mul(courier::least_gas(one).into());
@@ -424,7 +429,7 @@ impl Worker {
         if let Some((nonce, since)) = self.queue.gap()
             && head.number.saturating_sub(since) >= queue::PATIENCE
         {
-            let t = self.terms.threshold;
+            let t = self.terms.threshold();
             troubles.push(blocked(format!(
                 "{} approved payments wait for the one with the account's nonce {nonce}, which \
                  {t} trustees have not approved yet: it goes on when {t} of their nodes run, or \

@@ -26,8 +26,9 @@ use tokio::sync::watch;
 use super::Head;
 use super::account::{self, nonce_slot, number_in};
 use super::blocks::{self, Header, LeftOut, away, trouble};
-use super::encoding::{Bytes, data};
+use super::encoding::{Bytes, Quantity, data};
 use super::rpc::{Endpoints, RpcError};
+use crate::Ownership;
 use crate::api::{Trouble, TroubleKind};
 
 /// The pause between two looks, beside half the time between two blocks.
@@ -78,13 +79,15 @@ pub(super) struct View {
     pub(super) account: Option<Result<(), String>>,
     pub(super) block_seconds: f64,
     pub(super) finality_seconds: f64,
+    /// What is in the account at the latest block, in wei.
+    pub(super) balance: Option<u128>,
     /// What else is wrong.
     pub(super) troubles: Vec<Trouble>,
 }
 
 pub(super) struct Follower {
     endpoints: Arc<Endpoints>,
-    rules: Arc<Rules>,
+    owners: watch::Receiver<Ownership>,
     safe: Safe,
     /// Where the last final block is kept.
     file: Option<PathBuf>,
@@ -129,7 +132,7 @@ impl Follower {
     /// Goes on where this node stopped.
     pub(super) fn new(
         endpoints: Arc<Endpoints>,
-        rules: Arc<Rules>,
+        owners: watch::Receiver<Ownership>,
         safe: Safe,
         data_dir: Option<&Path>,
     ) -> Result<Self, String> {
@@ -142,7 +145,7 @@ impl Follower {
         };
         Ok(Self {
             endpoints,
-            rules,
+            owners,
             safe,
             file,
             view: watch::Sender::new(view),
@@ -183,6 +186,9 @@ impl Follower {
     }
 
     async fn look(&mut self, view: &mut View) {
+        if self.owners.borrow_and_update().has_changed() {
+            self.checked = None;
+        }
         let mut left_out = BTreeMap::new();
         let unsure = match blocks::latest(&self.endpoints, &mut left_out).await {
             Ok((_, latest)) if view.unsure.is_none() && self.is_known(view, &latest) => return,
@@ -222,6 +228,10 @@ impl Follower {
         let nonce: Bytes<32> = nonce.map_err(away)?;
         view.nonce = number_in(&nonce.0).unwrap_or_default();
         view.latest = Some(latest);
+        // For people only: no payment waits for it.
+        let params = json!([self.safe.account.to_lower(), "latest"]);
+        let balance = self.endpoints.ask_one(of, "eth_getBalance", &params).await;
+        view.balance = balance.ok().map(|Quantity(wei)| wei);
         if view.is_broken() {
             return Ok(());
         }
@@ -231,19 +241,49 @@ impl Follower {
             self.believe(view, of, &block).await?;
         }
         if let Some(last) = view.last.filter(|last| self.checked != Some(last.number)) {
-            let check = async |at| account::check(&self.endpoints, &self.rules, &at).await;
-            let findings = match check(last.at()).await {
+            let check = async |at| self.check(&at).await;
+            let found = match check(last.at()).await {
                 // Endpoints forget old states, and finality may stand still.
                 Err(RpcError::Refused { .. }) if latest.number.0 > last.number => {
                     check(json!("latest")).await
                 }
-                findings => findings,
+                found => found,
             };
-            let wrong = account::wrong(&findings.map_err(away)?);
-            view.account = Some(wrong.map_or(Ok(()), Err));
+            view.account = found.map_err(away)?;
             self.checked = Some(last.number);
         }
         Ok(())
+    }
+
+    /// Whether the account is as it must be; none while this node's endpoints still show the
+    /// owners of the epoch before, and their latest block those of this one.
+    async fn check(&self, at: &serde_json::Value) -> Result<Option<Result<(), String>>, RpcError> {
+        let Ownership { rules, next } = self.owners.borrow().clone();
+        let Some(why) = self.wrong(&rules, at).await? else {
+            return Ok(Some(Ok(())));
+        };
+        if let Some(next) = next
+            && self.wrong(&next, at).await?.is_none()
+        {
+            return Ok(Some(Ok(())));
+        }
+        if let Some(before) = rules.previous()
+            && self.wrong(before, at).await?.is_none()
+            && self.wrong(&rules, &json!("latest")).await?.is_none()
+        {
+            return Ok(None);
+        }
+        Ok(Some(Err(why)))
+    }
+
+    async fn wrong(
+        &self,
+        rules: &Rules,
+        at: &serde_json::Value,
+    ) -> Result<Option<String>, RpcError> {
+        Ok(account::wrong(
+            &account::check(&self.endpoints, rules, at).await?,
+        ))
     }
 
     /// Believes a final block, if the one before is still there.

@@ -48,6 +48,7 @@ use self::encoding::Quantity;
 use self::follower::{Follower, View};
 use self::outcome::Outcomes;
 use self::wallet::GasWallet;
+use crate::Ownership;
 use crate::api::{Block, Chain, ChainError, Report, TroubleKind};
 
 /// In wei.
@@ -97,6 +98,7 @@ pub struct Ethereum {
     safe: Safe,
     approver: Option<Arc<dyn Signer>>,
     outcomes: Outcomes,
+    owners: watch::Sender<Ownership>,
     view: watch::Receiver<View>,
     /// None without a wallet.
     deliverer: Option<Deliverer>,
@@ -140,6 +142,7 @@ impl Ethereum {
             }
         }
         let endpoints = Arc::new(endpoints.of_chain(safe.chain_id));
+        let owners = watch::Sender::new(Ownership::from(rules));
         let terms = options.wallet.map(|signer| {
             let wallet = GasWallet {
                 endpoints: endpoints.clone(),
@@ -147,7 +150,7 @@ impl Ethereum {
                 chain_id: safe.chain_id,
             };
             Terms::new(
-                &rules,
+                owners.subscribe(),
                 &options.node_id,
                 &safe,
                 wallet,
@@ -155,8 +158,8 @@ impl Ethereum {
             )
         });
         let (ours, dir) = (endpoints.clone(), options.data_dir.as_deref());
-        let follower =
-            Follower::new(ours, rules, safe.clone(), dir).map_err(ChainError::Settings)?;
+        let follower = Follower::new(ours, owners.subscribe(), safe.clone(), dir)
+            .map_err(ChainError::Settings)?;
         let view = follower.view();
         let deliverer = terms.map(|terms| Deliverer::spawn(terms, follower.heads()));
         let mut tasks = JoinSet::new();
@@ -165,6 +168,7 @@ impl Ethereum {
             endpoints,
             safe,
             approver: options.approver,
+            owners,
             outcomes: Outcomes::default(),
             view,
             deliverer,
@@ -312,6 +316,7 @@ impl Chain for Ethereum {
             latest_seconds: latest.map_or(0, |latest| latest.timestamp.0),
             final_block: view.last.map_or(0, |last| last.number),
             next_nonce: view.nonce,
+            balance: view.balance,
             block_seconds: view.block_seconds,
             finality_seconds: view.finality_seconds,
             base_fee: latest
@@ -320,6 +325,10 @@ impl Chain for Ethereum {
             wallet: deliverer.and_then(Deliverer::wallet),
             troubles,
         })
+    }
+
+    fn expect_owners(&self, owners: Ownership) {
+        self.owners.send_replace(owners);
     }
 
     fn kind(&self) -> &'static str {

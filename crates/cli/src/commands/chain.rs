@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use quorate_chain::ethereum::check_chain;
 use quorate_consensus::Rules;
-use quorate_crypto::genesis::read_genesis;
+use quorate_node::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 
 use crate::doctor::Findings;
@@ -65,18 +65,11 @@ pub(super) fn paying(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
     let config = Config::load(Some(path), &[]).map_err(|error| {
         Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
     })?;
-    let rules = read_genesis(&config.consensus.rules_path).map_err(Failure::usage)?;
-    if rules.cluster_id() != config.consensus.cluster_id {
-        let message = format!(
-            "{} holds the rules of another cluster than consensus.cluster_id",
-            config.consensus.rules_path.display()
-        );
-        return Err(Failure::usage(message).hint("pin the right one with `quorate rules accept`"));
-    }
+    let rules = configured_rules(&config).map_err(Failure::usage)?;
     if rules.safe().is_none() {
         return Err(Failure::usage(
             "this cluster pays on its embedded ledger, and has no account on Ethereum",
         ));
     }
-    Ok((config, Arc::new(rules)))
+    Ok((config, rules))
 }

@@ -8,12 +8,14 @@ use quorate_telemetry::LogSettings;
 use serde_json::json;
 
 use super::dev_act::{self, DevAct};
+use super::ui::{JaegerArg, Ui};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::local::{Cluster, Layout, LocalAnvil, LocalEtcd, Mode, Plan, check_not_running, clean};
 use crate::output::{Out, Tone, clock, clock_ms};
 use crate::playground::{Act, Control, Playground};
+use crate::remote::Target;
 use crate::signals;
 
 const EXAMPLES: &str = "\
@@ -104,6 +106,9 @@ struct StartArgs {
     /// [default: warn with --processes, else error]
     #[arg(long, value_name = "LEVEL", env = "RUST_LOG")]
     log_level: Option<String>,
+
+    #[command(flatten)]
+    jaeger: JaegerArg,
 }
 
 /// A chain for a cluster on this machine.
@@ -229,7 +234,14 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
         playground = Playground::start(&plan, mode) => playground?,
         _ = &mut told_to_stop => return Ok(()),
     };
-    let served = serve(&args.ready_file, &mut playground, out, &mut told_to_stop).await;
+    let served = serve(
+        &args.ready_file,
+        args.jaeger,
+        &mut playground,
+        out,
+        &mut told_to_stop,
+    )
+    .await;
     if let Some(file) = &args.ready_file {
         remove(file)?;
     }
@@ -255,11 +267,13 @@ pub(crate) fn standing_ready_file(dir: &Path) -> PathBuf {
 
 async fn serve(
     ready_file: &Option<PathBuf>,
+    jaeger: JaegerArg,
     playground: &mut Playground,
     out: Out,
     told_to_stop: &mut (impl Future<Output = &'static str> + Unpin),
 ) -> Outcome {
     let contexts = write_contexts(playground.cluster())?;
+    let ui = Ui::start(first_node(playground.cluster())?, 0, jaeger.jaeger_url).await?;
     let mut control = Control::listen(playground.cluster().layout().control())?;
     let write_ready = |cluster: &Cluster| -> Outcome {
         let ready = cluster.ready();
@@ -268,7 +282,7 @@ async fn serve(
     };
     // The content is what the file promises: all nodes are in service.
     write_ready(playground.cluster())?;
-    print(playground.cluster(), &contexts, out);
+    print(playground.cluster(), &contexts, &ui, out);
     loop {
         let cluster = playground.cluster();
         let ids = cluster.node_ids();
@@ -305,6 +319,16 @@ async fn serve(
     }
 }
 
+fn first_node(cluster: &Cluster) -> Outcome<Target> {
+    let first = cluster.node_ids().into_iter().next();
+    let first = first.ok_or_else(|| Failure::failed("the cluster has no node"))?;
+    Ok(Target {
+        name: first.to_string(),
+        context: cluster.context(&first),
+        timeout: std::time::Duration::from_secs(30),
+    })
+}
+
 fn remove(file: &Path) -> Outcome {
     match std::fs::remove_file(file) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Failure::failed(format!(
@@ -326,9 +350,9 @@ fn write_contexts(cluster: &Cluster) -> Outcome<PathBuf> {
     Ok(path)
 }
 
-fn print(cluster: &Cluster, contexts: &Path, out: Out) {
+fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     let ready = cluster.ready();
-    out.json(&json!({ "event": "ready", "contexts": contexts, "cluster": ready }));
+    out.json(&json!({ "event": "ready", "contexts": contexts, "cluster": ready, "ui": ui.json() }));
     let rules = cluster.rules();
     out.line(format!(
         "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be away",
@@ -385,6 +409,10 @@ fn print(cluster: &Cluster, contexts: &Path, out: Out) {
         .take(rules.threshold())
         .map(|node| node.node_id.as_str())
         .collect();
+    out.line(format!(
+        "\nWatch it in a browser (the link works once; `quorate ui` gives another):\n  {}",
+        out.bold(&ui.link)
+    ));
     out.line("\nTry, in another terminal:");
     let (tx_id, what) = match &ready.chain {
         None => ("tx_001", "--value 42".to_owned()),

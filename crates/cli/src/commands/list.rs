@@ -80,6 +80,7 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
             .collect(),
         page_size: args.limit,
         page_token: args.page_token,
+        ..ListRequest::default()
     };
     let page = Client::connect(&args.remote.target()?)?
         .list(request)

@@ -1,14 +1,18 @@
-//! `quorate rules`: makes, pins and shows the rules document.
+//! `quorate rules`: makes, pins, shows and changes the rules document.
 
+mod change;
+mod history;
 mod init;
+mod review;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_consensus::evm::{ChainAddress, Safe};
 use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
 use quorate_consensus::{ClusterId, Rules};
-use quorate_crypto::genesis::read_genesis;
+use quorate_crypto::genesis::read_rules;
 use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
@@ -24,9 +28,12 @@ Examples:
   quorate rules init --help                those of a cluster that pays on Ethereum
   quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
   quorate rules show                       the rules that a node stands under
-  quorate rules show genesis.rules         those in a file";
+  quorate rules show genesis.rules         those in a file
+  quorate rules propose --add node6.member --threshold 5
+  quorate rules diff                       what is proposed
+  quorate rules vote rules:2:1";
 
-/// Make, accept and show the rules: who may decide, and how
+/// Make, accept, show and change the rules: who may decide, and how
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct RulesArgs {
@@ -39,6 +46,10 @@ enum RulesCommand {
     Init(init::InitArgs),
     Accept(AcceptArgs),
     Show(ShowArgs),
+    Propose(change::ProposeArgs),
+    Diff(change::DiffArgs),
+    Vote(change::VoteArgs),
+    Export(history::ExportArgs),
 }
 
 /// Compare the cluster id and pin it: what a node stands under from its first start on
@@ -49,7 +60,7 @@ enum RulesCommand {
 Take the cluster id from the other trustees, by a way that you trust, and not from the file: that
 is what this command compares it with.")]
 struct AcceptArgs {
-    /// The genesis document
+    /// The genesis document, or what `quorate rules export` has written
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -66,12 +77,17 @@ struct AcceptArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate rules show
+  quorate rules show --history
   quorate rules show --node node3 --json
   quorate rules show genesis.rules")]
 struct ShowArgs {
-    /// A genesis document; without it a node is asked
+    /// A rules file; without it a node is asked
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
+
+    /// Every epoch: what changed, and who signed for it
+    #[arg(long)]
+    history: bool,
 
     #[command(flatten)]
     remote: RemoteArgs,
@@ -81,9 +97,21 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     match args.command {
         RulesCommand::Init(args) => init::init(args, out).await,
         RulesCommand::Accept(args) => accept(args, out),
+        RulesCommand::Propose(args) => change::propose(args, out).await,
+        RulesCommand::Diff(args) => change::diff(args, out).await,
+        RulesCommand::Vote(args) => change::vote(args, out).await,
+        RulesCommand::Export(args) => history::export(args, out).await,
+        RulesCommand::Show(args) if args.history => {
+            let rules = match &args.file {
+                Some(file) => read(file)?,
+                None => current(&Client::connect(&args.remote.target()?)?.rules().await?)?,
+            };
+            history::show(&rules, out);
+            Ok(())
+        }
         RulesCommand::Show(args) => match &args.file {
             Some(file) => {
-                let rules = read_genesis(file).map_err(Failure::usage)?;
+                let rules = read(file)?;
                 print_rules(out, &rules);
                 Ok(())
             }
@@ -92,8 +120,12 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     }
 }
 
+fn read(file: &Path) -> Outcome<Arc<Rules>> {
+    read_rules(file).map_err(|why| Failure::usage(format!("{}: {why}", file.display())))
+}
+
 fn accept(args: AcceptArgs, out: Out) -> Outcome {
-    let rules = read_genesis(&args.file).map_err(Failure::usage)?;
+    let rules = read(&args.file)?;
     if rules.cluster_id() != args.cluster_id {
         return Err(Failure::failed(format!(
             "{} is the genesis of cluster {}, not of {}: nothing was pinned",
@@ -116,7 +148,7 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     };
     pin(config, rules.cluster_id(), &rules_path)?;
     let config = config.display();
-    out.line(match rules.safe() {
+    out.line(match rules.safe().filter(|_| rules.epoch() == 1) {
         None => format!("pinned in {config}. Next: quorate run --config {config}"),
         Some(safe) => format!(
             "pinned in {config}. Next, one of the trustees makes the account (again is \
@@ -209,7 +241,7 @@ async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
 }
 
 /// The document in force, checked from the genesis on.
-pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<std::sync::Arc<Rules>> {
+pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
     let bad = |why: String| Failure::failed(format!("the node's rules do not hold: {why}"));
     let cluster_id = ClusterId::try_from(&*answer.cluster_id).map_err(|e| bad(e.to_string()))?;
     let chain = answer.rules.clone().unwrap_or_default();

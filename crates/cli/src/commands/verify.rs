@@ -20,7 +20,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate verify tx_001.proof --cluster-id <64 hex digits>
   quorate verify lies/tx_002.evidence-1.proof --cluster-id <64 hex digits>
-  quorate verify tx_001.proof --cluster-id <64 hex digits> --least-epoch 3
+  quorate verify tx_001.proof --cluster-id <64 hex digits> --min-epoch 3
   quorate verify invoice-17.proof --cluster-id <64 hex digits> --transaction
 
 No node is asked and no file but this one is read. Take the cluster id from where you trust it
@@ -41,8 +41,8 @@ pub(crate) struct VerifyArgs {
 
     /// Refuse proofs under rules of an earlier epoch: keys that were rotated out could
     /// still sign for it
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    least_epoch: Option<u64>,
+    #[arg(long, alias = "least-epoch", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    min_epoch: Option<u64>,
 
     /// Print what pays it on Ethereum, for any wallet
     #[arg(long)]
@@ -56,11 +56,12 @@ pub(crate) fn run(args: VerifyArgs, out: Out) -> Outcome {
         None => claimed_cluster(&bytes)?,
     };
     let verified =
-        proof::verify(&bytes, &cluster_id, args.least_epoch, &Ed25519Verifier).map_err(|e| {
-            Failure::failed(format!("{} proves nothing: {e}", args.file.display())).hint(
-                "compare the cluster id with the one you trust; if it is right, the file was \
-                 changed or is incomplete",
-            )
+        proof::verify(&bytes, &cluster_id, args.min_epoch, &Ed25519Verifier).map_err(|e| {
+            let hint = match e {
+                proof::ProofError::OldEpoch { .. } => "keys that have left since could have signed it: ask a node of today's trustees for this ballot",
+                _ => "compare the cluster id with the one you trust; if it is right, the file was changed or is incomplete",
+            };
+            Failure::failed(format!("{} proves nothing: {e}", args.file.display())).hint(hint)
         })?;
     let pinned = args.cluster_id.is_some();
     let sendable = match args.transaction {

@@ -155,9 +155,14 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
         vote: Some(vote),
         wait: WaitFor::from(args.wait).into(),
     };
+    cast(&targets, request, out).await
+}
+
+/// Hands one vote to each node, and shows what came of it.
+pub(super) async fn cast(targets: &[Target], request: SubmitRequest, out: Out) -> Outcome {
     // All at once: with --wait, one of them alone would wait for the others.
     let answers = join_all(targets.iter().map(|target| submit(target, request.clone()))).await;
-    print(out, &targets, &answers);
+    print(out, targets, &answers);
     answers
         .into_iter()
         .try_for_each(|answer| answer.map(|_| ()))

@@ -5,7 +5,9 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_consensus::proof::verify_rules;
 use quorate_consensus::{NodeId, Rules};
+use quorate_crypto::Ed25519Verifier;
 use quorate_node::{Config, Faults, Hurt, Loop, Network, Node, NodeHandle, Parts, Stopped};
 use quorate_telemetry::LogHandle;
 use quorate_tls::pki;
@@ -219,7 +221,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until this node says that it is in service.
+    /// Waits until this node says that it is in service, or that its keys have left the rules.
     ///
     /// # Errors
     /// When it does not.
@@ -232,7 +234,13 @@ impl Cluster {
             };
             let answer = health.check(request).await;
             let serving = answer.is_ok_and(|a| a.into_inner().status() == ServingStatus::Serving);
-            Ok(serving.then_some(()))
+            let has_left = async || {
+                let rules = self.client(node_id).ok()?.rules().await.ok()?.rules?;
+                let rules =
+                    verify_rules(&rules, &self.rules.cluster_id(), &Ed25519Verifier).ok()?;
+                (!rules.last()?.keeps(&self.rules, node_id)).then_some(())
+            };
+            Ok(if serving { Some(()) } else { has_left().await })
         })
         .await;
         waited.map_err(|failure| {

@@ -122,6 +122,14 @@ pub(crate) fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone
             ),
         ),
         Event::Unbanned(ban) => (Tone::Warn, format!("the ban of {} was lifted", ban.node_id)),
+        Event::RulesProposed(it) => (
+            Tone::Warn,
+            format!("{} proposes: {}", it.node_id, it.changes),
+        ),
+        Event::RulesChanged(it) => (
+            Tone::Good,
+            format!("epoch {} begins: {}", it.epoch, it.changes),
+        ),
         Event::GivenUp(_) => (Tone::Warn, "the submission was given up".into()),
         Event::Accused(accused) => {
             let kind = accusation_word(accused.kind());

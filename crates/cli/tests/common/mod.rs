@@ -336,3 +336,34 @@ pub(crate) fn enrol(home: &Home) -> String {
 /// An address where nobody listens. No port that was free a moment ago: others who ask
 /// the system for a free one may be given it.
 pub(crate) const NOBODY: &str = "127.0.0.1:1";
+
+/// A command that goes on; it ends with the test.
+pub(crate) struct Running(pub(crate) Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Proposes other rules at the first of these nodes, has them all vote, and waits until they
+/// are in force there.
+#[track_caller]
+pub(crate) fn change_rules(home: &Home, flags: &[&str], voters: &str) {
+    let first = ["--node", voters.split(',').next().expect("one"), "--json"];
+    let proposed = home
+        .vote(&[&["rules", "propose"], flags, &first].concat())
+        .json();
+    let tx_id = proposed["tx_id"].as_str().expect("a ballot");
+    home.vote(&["rules", "vote", tx_id, "--node", voters]);
+    for node in voters.split(',') {
+        until("the next epoch", || {
+            let shown = home
+                .run(&["rules", "show", "--node", node, "--json"])
+                .expect(0)
+                .json();
+            (shown["digest"] == proposed["rules"]["digest"]).then_some(())
+        });
+    }
+}

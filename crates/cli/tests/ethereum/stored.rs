@@ -13,7 +13,7 @@ use quorate_testkit::servers::etcd::EtcdOptions;
 use quorate_testkit::servers::{Durability, Etcd, Postgres, free_port};
 
 use crate::common::chain::Chain;
-use crate::common::{Dev, Home, until_status};
+use crate::common::{Dev, Home, Running, change_rules, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
@@ -76,6 +76,22 @@ fn a_cluster_of_the_first_format_goes_on() {
     let four = ["--node", "node1,node2,node3,node4", "--wait", "confirmed"];
     home.vote(&[&["vote", "new", "--value", "5"][..], &four].concat());
     has_state(&home, "new", "CONFIRMED");
+
+    // It keeps its genesis, and can change its rules.
+    change_rules(&home, &["--remove", "node5", "--threshold", "3"], four[1]);
+    home.vote(&[
+        "vote",
+        "newer",
+        "--value",
+        "6",
+        "--node",
+        "node1,node2,node3",
+        "--wait",
+        "confirmed",
+    ]);
+    home.run(&["certificate", "newer", "-o", "newer.proof"])
+        .expect(0);
+    holds(&home, &dev, "newer.proof");
 }
 
 #[test]
@@ -147,7 +163,7 @@ fn a_cluster_on_etcd_and_postgresql_goes_on() {
         command.env("POSTGRES_URL", database.url_as("quorate_node"));
         let log = std::fs::File::create(dir.join(&node).join("log")).expect("a file");
         let child = command.stdout(Stdio::null()).stderr(log).spawn();
-        nodes.push(Node(child.expect("the binary runs")));
+        nodes.push(Running(child.expect("the binary runs")));
     }
     for (tx_id, state) in [("paid-1", "CONFIRMED"), ("split", "ABORTED_SPLIT")] {
         until_status(&home, "node1", tx_id, |ballot| ballot["state"] == state);
@@ -167,14 +183,4 @@ fn a_cluster_on_etcd_and_postgresql_goes_on() {
     audit.env("POSTGRES_URL", database.url_as("quorate_node"));
     let audited = audit.output().expect("it runs");
     assert!(audited.status.success(), "{audited:?}");
-}
-
-/// Ends with the test.
-struct Node(std::process::Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }

@@ -4,16 +4,17 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-use crate::common::{Home, until};
+use crate::common::{Home, Running, change_rules, until, until_status};
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, Etcd, Postgres, free_listener, stop_listening,
 };
 use serde_json::{Value, json};
 
-const TRUSTEES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
+/// The last one joins later.
+const TRUSTEES: [&str; 6] = ["alice", "bob", "carol", "dave", "erin", "frank"];
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
@@ -72,24 +73,17 @@ impl Trustee<'_> {
         std::fs::write(self.home.path().join(self.config()), text).expect("a file");
     }
 
-    fn start(&self) -> Child {
+    fn start(&self) -> Running {
         let log = std::fs::File::create(self.dir().join("log")).expect("a file");
         let mut command = self.home.command();
         command.args(["run", "--config", &self.config()]);
         command.stdout(Stdio::null()).stderr(log);
-        command.spawn().expect("the binary runs")
-    }
-}
-
-fn stop(nodes: Vec<Child>) {
-    for mut node in nodes {
-        node.kill().expect("it ran");
-        node.wait().expect("it ended");
+        Running(command.spawn().expect("the binary runs"))
     }
 }
 
 #[test]
-fn five_trustees_that_share_no_file_pay_once() {
+fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(Duration::from_secs(1)),
         slots_in_an_epoch: 1,
@@ -138,7 +132,7 @@ fn five_trustees_that_share_no_file_pay_once() {
             &cert,
         ];
         home.run(&sign).expect(0);
-        trustee.run(&["certs", "issue", "--name", "app"]);
+        trustee.run(&["certs", "issue", "--name", "app", "--role", "operator"]);
         let gas = format!("{name}/gas.key");
         let wallet = ["keygen", "--kind", "ethereum", "-o", &gas, "--json"];
         let wallet = home.run(&wallet).expect(0).json();
@@ -163,7 +157,7 @@ fn five_trustees_that_share_no_file_pay_once() {
         "--json",
         "--members",
     ];
-    let members: Vec<_> = members.iter().map(String::as_str).collect();
+    let members: Vec<_> = members[..5].iter().map(String::as_str).collect();
     let rules = home.run(&[&init[..], &members].concat()).expect(0).json();
     let text = |key: &str| rules[key].as_str().expect("text").to_owned();
     let (cluster_id, account) = (text("cluster_id"), text("account"));
@@ -187,7 +181,18 @@ fn five_trustees_that_share_no_file_pay_once() {
         let (name, addr) = (trustee.name, trustee.addr().to_string());
         let (cert, key) = (format!("{name}/app.crt"), format!("{name}/app.key"));
         let context = ["config", "set-context", name, "--endpoint", &addr];
-        let files = ["--cacert", "certs/ca.crt", "--cert", &cert, "--key", &key];
+        let files = [
+            "--cacert",
+            "certs/ca.crt",
+            "--cert",
+            &cert,
+            "--key",
+            &key,
+            "--operator-cert",
+            &cert,
+            "--operator-key",
+            &key,
+        ];
         home.run(&[&context[..], &files].concat()).expect(0);
     }
     let config = trustees[0].config();
@@ -204,7 +209,7 @@ fn five_trustees_that_share_no_file_pay_once() {
     for trustee in &trustees {
         stop_listening(&trustee.socket);
     }
-    let nodes = trustees.each_ref().map(Trustee::start);
+    let nodes: Vec<_> = trustees[..5].iter().map(Trustee::start).collect();
     let call = [
         "vote",
         "invoice-17",
@@ -217,8 +222,8 @@ fn five_trustees_that_share_no_file_pay_once() {
     // Else two would wait for a third that has refused, for it is still starting.
     home.vote(&[&three[..], &["recorded"]].concat());
     home.vote(&[&three[..], &["decided"]].concat());
-    stop(nodes.into());
-    let nodes = trustees.each_ref().map(Trustee::start);
+    drop(nodes);
+    let nodes: Vec<_> = trustees[..5].iter().map(Trustee::start).collect();
     let paid = home.vote(&[&three[..], &["confirmed", "--json"]].concat());
     for vote in paid.json()["votes"].as_array().expect("votes") {
         assert_eq!(vote["ballot"]["state"], json!("CONFIRMED"), "{vote}");
@@ -231,7 +236,62 @@ fn five_trustees_that_share_no_file_pay_once() {
         let said = home.run(&status);
         (said.code == 0 && said.json()["state"] == "CONFIRMED").then_some(())
     });
-    stop(nodes.into());
+
+    let frank = &trustees[5];
+    let early = home.run(&["run", "--config", &frank.config()]);
+    assert!(
+        early.code != 0 && early.stderr.contains("quorate rules export"),
+        "{}",
+        early.stderr
+    );
+    let pay = |tx_id, amount, nodes| {
+        home.vote(&[
+            "vote", tx_id, "--call", PAYEE, "--amount", amount, "--yes", "--node", nodes,
+        ])
+    };
+    pay("open", "1ether", "alice,bob");
+    // The first owner in the account's list, and one in its middle.
+    let flags = [
+        "--add",
+        "frank/frank.member",
+        "--remove",
+        "alice,carol",
+        "--threshold",
+        "2",
+    ];
+    change_rules(&home, &flags, "bob,dave,erin");
+    let open = until_status(&home, "bob", "open", |it| it["state"] == "FAILED");
+    assert!(open["reason"].to_string().contains("vote again"), "{open}");
+    home.run(&["rules", "export", "--node", "bob", "-o", "cluster.rules"])
+        .expect(0);
+    home.run(&[
+        "rules",
+        "accept",
+        "cluster.rules",
+        "--cluster-id",
+        &cluster_id,
+        "--config",
+        &frank.config(),
+    ])
+    .expect(0);
+    let _frank = frank.start();
+    // Behind a newcomer, which the list has in front.
+    change_rules(&home, &["--remove", "bob"], "dave,erin");
+    until_status(&home, "frank", "rules:3:1", |it| it["state"] == "CONFIRMED");
+    pay("invoice-18", "0.2ether", "frank,dave");
+    until_status(&home, "frank", "invoice-18", |it| {
+        it["state"] == "CONFIRMED"
+    });
+    assert_eq!(anvil.balance(payee), 3 * ETHER / 10);
+    for command in [["chain", "check"], ["audit", "verify"]] {
+        home.run(&[&command[..], &["--config", "dave/node.toml"]].concat())
+            .expect(0);
+    }
+    until("the record to know the newcomer", || {
+        let sql = "DO $$ BEGIN ASSERT (SELECT total_votes FROM node_reputation WHERE node_id = 'frank') = 1; END $$";
+        database.sql(sql).ok()
+    });
+    drop(nodes);
 }
 
 #[test]

@@ -35,11 +35,13 @@ pub fn subject(op: &BoardOp) -> Option<TxId> {
         Op::Lease(op) => named(&op.tx_id),
         Op::Release(op) => named(&op.tx_id),
         Op::Collect(op) => named(&op.tx_id),
+        Op::Enact(op) => named(&op.tx_id),
+        Op::Supersede(op) => named(&op.tx_id),
         Op::Ban(op) => match op.proof.as_ref()?.kind.as_ref()? {
             Kind::Misbehaviour(misbehaviour) => voted(accused_vote(misbehaviour)?),
             Kind::Accusations(_) | Kind::Silence(_) => None,
         },
-        Op::Unban(_) | Op::Accuse(_) | Op::Boot(_) => None,
+        Op::Unban(_) | Op::Accuse(_) | Op::Boot(_) | Op::Propose(_) => None,
     }
 }
 
@@ -60,6 +62,8 @@ impl Board {
             pardoned_lies: BTreeSet::new(),
             clocks: Clocks::default(),
             ahead: BTreeMap::new(),
+            proposals: BTreeMap::new(),
+            changing: None,
             ..*self
         }
     }

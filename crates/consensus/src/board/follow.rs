@@ -9,13 +9,13 @@ use crate::wire::ban_proof::Kind;
 use crate::wire::board_op::Op;
 use crate::wire::{
     Accusations, AdvanceOp, BallotState, BanOp, BanProof, ExpireOp, MarkSilentOp, ReserveOp,
-    Silence, SilencePolicy,
+    Silence, SilencePolicy, SupersedeOp,
 };
 
 /// What a ballot gives cause for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Due {
-    /// The operations that the board takes now; each may do away with those behind it.
+    /// The operations to try now; each may do away with those behind it.
     pub ops: Vec<Op>,
     /// When there may be another: milliseconds since the Unix epoch.
     pub later_ms: Option<u64>,
@@ -32,12 +32,16 @@ impl Due {
 }
 
 impl Board {
-    /// What a ballot gives cause for at `now_ms`: rows 2 to 8, 10 and 15, and bans for the
+    /// What a ballot gives cause for at `now_ms`: rows 2 to 8, 10, 15 and 16, and bans for the
     /// lies in it.
     pub fn due(&self, ballot: &Ballot, now_ms: u64) -> Due {
         let now_ms = now_ms.max(self.time_ms);
         let tx_id = || ballot.tx_id.as_str().to_owned();
         let mut due = Due::default();
+        if self.why_superseded(ballot).is_some() {
+            due.ops.push(Op::Supersede(SupersedeOp { tx_id: tx_id() }));
+            return due;
+        }
         // It comes before any ban that would change it.
         if let Some(next) = self.move_of(ballot, now_ms) {
             let (tx_id, to) = (tx_id(), next.to.into());
@@ -46,11 +50,10 @@ impl Board {
         }
         if ballot.state == BallotState::ThresholdReached
             && due.has_come(ballot.settled_ms().unwrap_or(ballot.since_ms), now_ms)
-            && let Some(reservation) = self.next_reservation(ballot)
         {
             due.ops.push(Op::Reserve(ReserveOp {
                 tx_id: tx_id(),
-                reservation: Some(reservation),
+                reservation: self.next_reservation(ballot),
                 observations: Vec::new(),
             }));
         }
@@ -76,8 +79,9 @@ impl Board {
     fn bans_for_lies(&self, ballot: &Ballot) -> impl Iterator<Item = BanOp> {
         let lies = ballot.violations.iter();
         // Evidence is large: it is put together only for a ban that is missing.
-        let missing = lies
-            .filter(|lie| detector::bans(lie.kind, &ballot.rules) && !self.is_banned(&lie.node_id));
+        let missing = lies.filter(|lie| {
+            detector::bans(lie.kind, &ballot.rules) && !self.is_out(ballot, &lie.node_id)
+        });
         missing.filter_map(|lie| {
             let kind = Kind::Misbehaviour(lie.misbehaviour.clone()?);
             self.ban_by(&lie.node_id, kind)

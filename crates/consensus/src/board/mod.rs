@@ -6,12 +6,13 @@
 //! already has no effect and is no error, for replies get lost. The handlers:
 //! `votes` (rows 1, 9 and 14 of the [table](crate::fsm)), `moves` (rows 2 to 8 and
 //! 15, and what is forgotten), `submission` (rows 10 to 13, certificates, leases),
-//! `members` (bans, accusations, starts). `follow` says which operations are due by
+//! `members` (bans, accusations, starts), `epochs` (rows 16 and 17). `follow` says which operations are due by
 //! themselves, `view` tells people about a ballot, `excerpt` is what a vote needs of the
 //! board; `ballots`, `snapshot` and `stored` let what is over leave memory.
 
 mod ballots;
 mod clocks;
+mod epochs;
 mod excerpt;
 mod follow;
 mod members;
@@ -24,6 +25,7 @@ mod stored;
 mod submission;
 mod view;
 mod votes;
+mod wants;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +44,7 @@ use crate::wire::{
 
 use ballots::Ballots;
 pub use ballots::{Archive, Archived, Place, Whole};
+pub use epochs::Proposal;
 pub use excerpt::subject;
 pub use follow::Due;
 pub use refusal::Refusal;
@@ -185,6 +188,10 @@ pub struct Board {
     /// Ballots with votes that are dated further ahead of the log's time than the skew, and
     /// who wrote the last of them.
     ahead: BTreeMap<TxId, NodeId>,
+    /// The latest of each member, for the next epoch.
+    proposals: BTreeMap<NodeId, Proposal>,
+    /// The change of rules that is decided, and neither in force nor failed.
+    changing: Option<TxId>,
 }
 
 impl Board {
@@ -198,6 +205,8 @@ impl Board {
             head: Head::first(rules.cluster_id()),
             clocks: clocks::Clocks::default(),
             ahead: BTreeMap::new(),
+            proposals: BTreeMap::new(),
+            changing: None,
             rules,
             revision: 0,
             time_ms: 0,
@@ -264,6 +273,9 @@ impl Board {
             Op::Unban(op) => self.unban(op, &mut step),
             Op::Accuse(op) => self.accuse(op, &mut step),
             Op::Boot(op) => self.boot(op, &mut step),
+            Op::Propose(op) => self.propose(op, &mut step),
+            Op::Enact(op) => self.enact(op, &mut step),
+            Op::Supersede(op) => self.supersede(op, &mut step),
         }?;
         if effect == Effect::None {
             return Ok(None);
@@ -328,7 +340,7 @@ impl Board {
 
     /// The rules with this digest, if the board knows them.
     pub fn rules_by_digest(&self, digest: &RulesDigest) -> Option<&Arc<Rules>> {
-        Some(&self.rules).filter(|rules| rules.digest() == *digest)
+        self.rules.find(digest)
     }
 
     /// A ballot that was not collected.

@@ -29,7 +29,7 @@ impl Board {
     /// [`Board::next_move`] of a ballot that was looked up already.
     pub fn move_of(&self, ballot: &Ballot, now_ms: u64) -> Option<Move> {
         let now_ms = now_ms.max(self.time_ms);
-        fsm::next_move(ballot, &|node_id| self.is_banned(node_id), now_ms)
+        fsm::next_move(ballot, &|node_id| self.is_out(ballot, node_id), now_ms)
     }
 
     pub(super) fn advance(
@@ -97,7 +97,7 @@ impl Board {
         not_before(deadline, step)?;
         let missing: Vec<NodeId> = ballot
             .without_vote()
-            .filter(|node_id| !self.is_banned(node_id))
+            .filter(|node_id| !self.is_out(ballot, node_id))
             .cloned()
             .collect();
         let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {

@@ -8,21 +8,20 @@ use std::sync::Arc;
 use crate::ballot::{Ballot, abort_reason, is_final};
 use crate::board::clocks::Clocks;
 use crate::board::{Board, MAX_LEASE_MS, RETENTION_MS};
-use crate::detector::contradict;
 use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Void, read};
 use crate::statement::{
-    AbortBody, AccusationBody, Body, BootBody, DecisionBody, HeadBody, ObservationBody,
-    OperatorActBody, Signed, VoteBody, open, open_parsed, parse,
+    AbortBody, Body, DecisionBody, HeadBody, ObservationBody, OperatorActBody, Signed, VoteBody,
+    open, open_parsed, parse,
 };
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
 use crate::wire::board_op::Op;
 use crate::wire::log_message::Said;
 use crate::wire::{
-    AccuseOp, BoardEntry, BoardOp, BootOp, CertifyOp, ChainOutcome, CollectOp, ConcludeOp,
-    GiveUpOp, LeaseOp, LogMessage, OperatorActKind, ProveAbortOp, RecordVoteOp, ReleaseOp,
-    ReserveOp, SignedStatement, UnbanOp,
+    AccuseOp, BoardEntry, BoardOp, BootOp, CertifyOp, ChainOutcome, CollectOp, ConcludeOp, EnactOp,
+    GiveUpOp, LeaseOp, LogMessage, ProveAbortOp, RecordVoteOp, ReleaseOp, ReserveOp,
+    SignedStatement, UnbanOp,
 };
 
 /// What became of a segment.
@@ -86,7 +85,7 @@ impl Board {
         let segment = match read(bytes, &self.head, &self.rules, verifier) {
             Ok(segment) => segment,
             Err(void) => {
-                self.head = self.head.void(bytes);
+                self.head = self.head.next(bytes);
                 return Applied {
                     void: Some(void),
                     ..Applied::default()
@@ -111,6 +110,12 @@ impl Board {
             }
         }
         self.follow(&mut step);
+        // Last of all, so that each segment stands under one document.
+        if let Some((change, _)) = self.due_change() {
+            let tx_id = change.tx_id.to_string();
+            self.order(Op::Enact(EnactOp { tx_id }), &mut step);
+            self.follow(&mut step);
+        }
         Applied {
             entries: step.entries,
             taker: Some(segment.taker.node_id),
@@ -197,6 +202,9 @@ impl Board {
             Said::Abort(signed) => self.take_abort(signed, step),
             Said::Observation(signed) => self.take_observation(signed, step),
             Said::Act(signed) => self.take_act(signed, step),
+            Said::Proposal(proposal) => {
+                self.order(Op::Propose(proposal.clone()), step);
+            }
             // Heads were taken with the time.
             Said::Head(_) | Said::Note(_) => {}
         }
@@ -208,7 +216,8 @@ impl Board {
             return;
         };
         let threshold = ballot.rules.threshold();
-        let takes_lease = step.submits && ballot.rules.safe().is_none();
+        let takes_lease =
+            step.submits && ballot.rules.safe().is_none() && ballot.reservation.is_some();
         let tx_id = said.body.tx_id.clone();
         if !ballot.awaits_decision(&said.body) {
             return;
@@ -252,7 +261,7 @@ impl Board {
         if !ballot.awaits_observation(&seen) {
             return;
         }
-        let anew = seen.outcome == ChainOutcome::NonceTaken && !ballot.given_up;
+        let anew = seen.outcome == ChainOutcome::NonceTaken && self.may_reserve_anew(ballot);
         let reservation = anew.then(|| self.next_reservation(ballot)).flatten();
         let tx_id = seen.tx_id.to_string();
         let Some(observations) = step.together(Matter::Seen(seen), said, threshold) else {
@@ -276,13 +285,9 @@ impl Board {
         let Ok((header, body)) = parse::<OperatorActBody>(&signed.statement) else {
             return;
         };
-        // A ballot's acts stand under the rules that it opened under.
-        let ballot = TxId::new(&body.subject).ok();
-        let ballot = ballot.filter(|_| body.kind == OperatorActKind::GiveUp);
-        let ballot = ballot.and_then(|tx_id| self.ballots.get(&tx_id));
-        let rules = match ballot {
-            Some(ballot) => &ballot.rules,
-            None => &self.rules,
+        let ballot = body.ballot().and_then(|tx_id| self.ballots.get(&tx_id));
+        let Some(rules) = self.rules_for(&header, &body) else {
+            return;
         };
         let threshold = rules.threshold();
         let opened = open_parsed(signed, header, body, rules, step.verifier);
@@ -314,7 +319,8 @@ impl Board {
     ) -> Option<(&Ballot, Signed<B>)> {
         let (header, body) = parse::<B>(&signed.statement).ok()?;
         let ballot = self.ballot(tx_id(&body))?;
-        let opened = open_parsed(signed, header, body, &ballot.rules, step.verifier);
+        let rules = self.rules_for(&header, &body)?;
+        let opened = open_parsed(signed, header, body, rules, step.verifier);
         Some((ballot, opened.ok()?))
     }
 
@@ -337,10 +343,17 @@ impl Board {
                     step.touched.extend(open.map(|ballot| ballot.tx_id.clone()));
                     step.members = true;
                 }
-                // What was not pardoned bans again, wherever it was proven.
-                Some(Event::Unbanned(_)) => {
+                // What was not pardoned bans again, wherever it was proven; and new rules may
+                // supersede any ballot.
+                Some(Event::Unbanned(_) | Event::RulesChanged(_)) => {
                     step.touched.extend(self.ballots.resident.keys().cloned());
                     step.members = true;
+                }
+                // A proposal replaces another, and a change that fails lets the others go on.
+                Some(Event::RulesProposed(_) | Event::Concluded(_))
+                    if event.tx_id.starts_with("rules:") =>
+                {
+                    step.touched.extend(self.ballots.resident.keys().cloned());
                 }
                 Some(Event::Accused(_) | Event::ReputationChanged(_)) => step.members = true,
                 _ => {}
@@ -403,7 +416,10 @@ impl Board {
             let (tx_id, node_id) = (tx_id(), lease.holder.to_string());
             ops.push(Op::Release(ReleaseOp { tx_id, node_id }));
         }
-        if !ballot.is_proven() || !ballot.roll_called && ballot.deadline_ms().is_some() {
+        if !ballot.is_proven()
+            || self.changing.as_ref() == Some(&ballot.tx_id)
+            || !ballot.roll_called && ballot.deadline_ms().is_some()
+        {
             return None;
         }
         let old_ms = ballot.since_ms.saturating_add(RETENTION_MS);
@@ -424,91 +440,6 @@ impl Board {
     /// writes.
     pub fn awaits_another_clock(&self, node_id: &NodeId) -> bool {
         self.ahead.values().any(|taker| taker != node_id)
-    }
-
-    /// Whether a message would still change something: what a writer leaves out. Nothing is
-    /// verified.
-    pub fn wants(&self, message: &LogMessage) -> bool {
-        match &message.said {
-            Some(Said::Vote(vote)) => self.wants_vote(vote),
-            Some(Said::Decision(signed)) => {
-                let said = parse::<DecisionBody>(&signed.statement).ok();
-                said.is_some_and(|(_, body)| {
-                    let ballot = self.ballot(&body.tx_id);
-                    ballot.is_some_and(|ballot| ballot.awaits_decision(&body))
-                })
-            }
-            Some(Said::Abort(signed)) => {
-                let said = parse::<AbortBody>(&signed.statement).ok();
-                said.is_some_and(|(_, body)| {
-                    self.ballot(&body.tx_id).is_some_and(|ballot| {
-                        ballot.aborts.is_empty() && abort_reason(ballot.state) == Some(body.reason)
-                    })
-                })
-            }
-            Some(Said::Observation(signed)) => {
-                let said = parse::<ObservationBody>(&signed.statement).ok();
-                said.is_some_and(|(_, body)| {
-                    let ballot = self.ballot(&body.tx_id);
-                    ballot.is_some_and(|ballot| ballot.awaits_observation(&body))
-                })
-            }
-            Some(Said::Accusation(signed)) => {
-                let said = parse::<AccusationBody>(&signed.statement).ok();
-                said.is_some_and(|(header, body)| {
-                    self.wants_accusation(&body.accused, &header.node_id, signed)
-                })
-            }
-            Some(Said::Act(signed)) => {
-                let said = parse::<OperatorActBody>(&signed.statement).ok();
-                said.is_some_and(|(_, body)| match body.kind {
-                    OperatorActKind::GiveUp => {
-                        let ballot = TxId::new(&body.subject).ok();
-                        let ballot = ballot.and_then(|tx_id| self.ballots.get(&tx_id));
-                        ballot.is_some_and(|ballot| ballot.is_given_up_by(&body))
-                    }
-                    _ => self.lifts(&body),
-                })
-            }
-            Some(Said::Boot(signed)) => {
-                let said = parse::<BootBody>(&signed.statement).ok();
-                said.is_some_and(|(header, body)| {
-                    let member = self.members.get(&header.node_id);
-                    member.is_some_and(|member| member.generation < body.generation)
-                })
-            }
-            Some(Said::Head(signed)) => {
-                let said = parse::<HeadBody>(&signed.statement).ok();
-                said.is_some_and(|(header, body)| self.wants_head(&header.node_id, &body))
-            }
-            Some(Said::Note(_)) => true,
-            None => false,
-        }
-    }
-
-    /// The same of a member's head.
-    pub fn wants_head(&self, node_id: &NodeId, head: &HeadBody) -> bool {
-        let last = self.clocks.head_of(node_id);
-        last < Some((head.number, head.time_ms)) || self.asks_back(head)
-    }
-
-    fn wants_vote(&self, vote: &SignedStatement) -> bool {
-        let Ok((header, body)) = parse::<VoteBody>(&vote.statement) else {
-            return false;
-        };
-        if self.is_banned(&header.node_id) || self.collected(&body.tx_id).is_some() {
-            return false;
-        }
-        let ballot = self.ballot(&body.tx_id);
-        let lifetime_ms = ballot.map_or(&self.rules, |b| &b.rules).vote_lifetime_ms();
-        match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(&header.node_id)?))) {
-            None => self.time_ms <= body.time_ms.saturating_add(lifetime_ms),
-            // A lie is one however late it is shown.
-            Some((ballot, first)) => {
-                !ballot.second_votes.contains_key(&header.node_id)
-                    && contradict(&first.vote.body, &body, &ballot.rules)
-            }
-        }
     }
 
     /// Whether a head says that the log's time stands far ahead.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Board;
 use super::ballots::{Archive, Archived, Ballots, Whole};
-use super::stored::{seal, unseal};
+use super::stored::{WithRules, seal, unseal};
 use crate::ballot::{Ballot, is_final};
 use crate::ids::TxId;
 use crate::rules::Rules;
@@ -68,18 +68,19 @@ impl Board {
             ballots.insert(tx_id, Some(Archived { state, whole }));
         }
         let nonces = std::mem::take(reserved);
+        let rest = WithRules(rest);
         Snapshot {
             state: seal(&rest),
             ballots,
             nonces,
-            rest,
+            rest: rest.0,
         }
     }
 
     /// The board of a snapshot's state, and the archive as it was then; none for bytes that
-    /// are damaged, another version's, or of other rules.
+    /// are damaged, another version's, or of another cluster.
     pub fn restore(state: &[u8], rules: &Arc<Rules>, archive: Arc<dyn Archive>) -> Option<Self> {
-        Some(unseal::<Self>(state, rules)?.over(archive))
+        Some(unseal::<WithRules>(state, rules)?.0.over(archive))
     }
 
     fn over(mut self, archive: Arc<dyn Archive>) -> Self {

@@ -10,18 +10,21 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::ballots::Ballots;
 use super::clocks::Clocks;
-use super::{Ban, Board, MemberState};
+use super::{Ban, Board, MemberState, Proposal};
 use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
 use crate::choice::Value;
-use crate::ids::{NodeId, TxId};
+use crate::evm::ChainAddress;
+use crate::ids::{NodeId, RulesDigest, TxId};
+use crate::proof::verify_rules;
 use crate::rules::Rules;
 use crate::segment::Head;
 use crate::statement::{Body, ObservationBody, Signed, parse};
+use crate::verifier::{Domain, PublicKey, Verifier};
 use crate::wire;
 
 /// Changes with any list of fields below. No migration is needed: a node that cannot read its
 /// snapshot reads its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v1\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v2\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -40,12 +43,13 @@ pub(super) fn seal(value: &impl Stored) -> Vec<u8> {
 
 pub(super) fn unseal<T: Stored>(sealed: &[u8], rules: &Arc<Rules>) -> Option<T> {
     let (bytes, found) = sealed.split_last_chunk()?;
+    let rules = rules.clone();
     (*found == digest(bytes)).then(|| T::take(&mut Input { bytes, rules }))?
 }
 
 pub(super) struct Input<'a> {
     bytes: &'a [u8],
-    rules: &'a Arc<Rules>,
+    rules: Arc<Rules>,
 }
 
 pub(super) trait Stored: Sized {
@@ -110,7 +114,58 @@ impl Stored for Arc<Rules> {
         self.digest().0.put(out);
     }
     fn take(input: &mut Input<'_>) -> Option<Self> {
-        (<[u8; 32]>::take(input)? == input.rules.digest().0).then(|| input.rules.clone())
+        let digest = RulesDigest(Stored::take(input)?);
+        input.rules.find(&digest).cloned()
+    }
+}
+
+/// For what was verified before it was stored.
+struct Verified;
+
+impl Verifier for Verified {
+    fn verify(&self, _: &PublicKey, _: Domain, _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+    fn is_sound_key(&self, _: &PublicKey) -> bool {
+        true
+    }
+    fn approves(&self, _: &ChainAddress, _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+}
+
+/// A board behind its rules documents, which all else names by their digests.
+pub(super) struct WithRules(pub(super) Board);
+
+impl Stored for WithRules {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.rules.proof().put(out);
+        self.0.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let chain = wire::RulesChain::take(input)?;
+        input.rules = verify_rules(&chain, &input.rules.cluster_id(), &Verified)
+            .ok()?
+            .pop()?;
+        Board::take(input).map(Self)
+    }
+}
+
+impl Stored for Proposal {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.rules.link().document.put(out);
+        self.tx_id.put(out);
+        self.time_ms.put(out);
+        self.observations.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let document = Vec::<u8>::take(input)?;
+        Some(Self {
+            rules: Arc::new(input.rules.successor(&document, &Verified).ok()?),
+            tx_id: Stored::take(input)?,
+            time_ms: Stored::take(input)?,
+            observations: Stored::take(input)?,
+        })
     }
 }
 
@@ -173,7 +228,7 @@ converted! {
     wire::AccusationKind, wire::BallotState, wire::ChainOutcome, wire::ViolationType
         => u32: |it| *it as u32, it.cast_signed().try_into().ok();
     wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour, wire::Reservation,
-    wire::SignedStatement, wire::StatePassed
+    wire::RulesChain, wire::SignedStatement, wire::StatePassed
         => Vec<u8>: |it| it.encode_to_vec(), Self::decode(&*it).ok();
 }
 
@@ -217,7 +272,7 @@ macro_rules! structures {
 
 structures! {
     Board: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
-        head, clocks, ahead;
+        head, clocks, ahead, proposals, changing;
     Head: number, digest;
     Clocks: heads, moved;
     MemberState: ban, reputation, generation, total_votes, latest_vote_ms, violations, absences,
@@ -225,7 +280,7 @@ structures! {
     Ban: kind, since_ms, proof;
     Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
         struck, value, reservation, certificate, aborts, observed, round, given_up, cancellation,
-        lease, roll_called, silent, violations;
+        superseded, lease, roll_called, silent, violations;
     RecordedVote: vote, time_ms, late;
     Violation: node_id, kind, detected_ms, misbehaviour;
     Lease: holder, until_ms;

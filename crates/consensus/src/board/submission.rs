@@ -24,15 +24,15 @@ const GOOD_VOTE: u32 = 10;
 impl Board {
     /// The reservation that the next decided ballot gets, for this ballot's value.
     pub fn next_reservation(&self, ballot: &Ballot) -> Option<Reservation> {
-        if ballot.tx_id.is_rules() {
-            return None;
-        }
         let value = ballot.value.as_ref()?;
         let chain = ballot.rules.chain();
         Some(Reservation {
             account: chain.account.clone(),
             nonce: chain.first_nonce.checked_add(self.reservations)?,
-            payload: ballot.rules.payload(&ballot.tx_id, value),
+            payload: match ballot.tx_id.is_rules() {
+                true => self.proposal(&ballot.tx_id)?.rules.handover()?,
+                false => ballot.rules.payload(&ballot.tx_id, value),
+            },
         })
     }
 
@@ -44,17 +44,14 @@ impl Board {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
         let Some(asked) = &op.reservation else {
-            return malformed("the reservation is missing");
+            return self.decide_change(&tx_id, step);
         };
         if ballot.reservation.as_ref() == Some(asked) {
             return Ok(Effect::None);
         }
         let anew = match ballot.state {
             BallotState::ThresholdReached if op.observations.is_empty() => {
-                if self.move_of(ballot, step.now_ms).is_some() {
-                    return Err(Refusal::AdvanceFirst(tx_id));
-                }
-                not_before(ballot.settled_ms().unwrap_or(ballot.since_ms), step)?;
+                self.check_settled(ballot, step)?;
                 false
             }
             BallotState::ThresholdReached => {
@@ -73,6 +70,9 @@ impl Board {
 
         self.ballots.reserved.insert(asked.nonce, tx_id.clone());
         self.reservations += 1;
+        if tx_id.is_rules() {
+            self.changing = Some(tx_id.clone());
+        }
         let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {
             return Ok(Effect::None);
         };
@@ -115,6 +115,17 @@ impl Board {
         Ok(Effect::Changed)
     }
 
+    /// Row 10's guard.
+    pub(super) fn check_settled(&self, ballot: &Ballot, step: &Step<'_>) -> Result<(), Refusal> {
+        if self.move_of(ballot, step.now_ms).is_some() {
+            return Err(Refusal::AdvanceFirst(ballot.tx_id.clone()));
+        }
+        if let Some(change) = &self.changing {
+            return unproven(format!("it waits for {change}"));
+        }
+        not_before(ballot.settled_ms().unwrap_or(ballot.since_ms), step)
+    }
+
     fn check_reservation(&self, ballot: &Ballot, asked: &Reservation) -> Result<(), Refusal> {
         let wrong = |why: String| Err(Refusal::WrongReservation(why));
         let Some(next) = self.next_reservation(ballot) else {
@@ -141,8 +152,10 @@ impl Board {
         observations: &[SignedStatement],
         step: &Step<'_>,
     ) -> Result<(), Refusal> {
-        if ballot.given_up {
-            return unproven("the submission was given up, so it is not reserved anew");
+        if !self.may_reserve_anew(ballot) {
+            return unproven(
+                "the submission was given up, or the rules change, so it is not reserved anew",
+            );
         }
         let seen = agreed_observation(ballot, observations, step)?;
         check_round(ballot, &seen)?;
@@ -162,15 +175,13 @@ impl Board {
         if ballot.certificate.is_some() {
             return Ok(Effect::None);
         }
-        let (Some(value), Some(reservation)) = (&ballot.value, &ballot.reservation) else {
+        let Some(value) = ballot.value.as_ref().filter(|_| ballot.is_decided()) else {
             return unproven("nothing is reserved for this ballot yet");
         };
         let decisions = step.open_threshold::<DecisionBody>(&op.decisions, &ballot.rules)?;
         for decision in &decisions {
             let body = &decision.body;
-            if body.tx_id != tx_id
-                || body.value != *value
-                || body.reservation.as_ref() != Some(reservation)
+            if body.tx_id != tx_id || body.value != *value || body.reservation != ballot.reservation
             {
                 return unproven(format!(
                     "the decision of {} is not for this ballot's value and reservation",
@@ -208,6 +219,11 @@ impl Board {
             }
             ChainOutcome::Reverted => (12, Failed, "saw it fail on the chain"),
             ChainOutcome::Cancelled => (12, Failed, "saw its cancellation on the chain"),
+            ChainOutcome::NonceTaken if !ballot.given_up => (
+                12,
+                Failed,
+                "saw its nonce taken while the rules changed: vote again, under a new tx_id",
+            ),
             // Given up, its nonce gone: nothing can bring it onto the chain.
             ChainOutcome::NonceTaken => (12, Failed, "saw its nonce taken after it was given up"),
             ChainOutcome::Undone => (13, Submitted, "saw a reorganisation undo it"),
@@ -232,6 +248,7 @@ impl Board {
             }
             // Owners of the account can cancel by hand, too.
             ChainOutcome::Cancelled if ballot.given_up || ballot.rules.safe().is_some() => {}
+            ChainOutcome::NonceTaken if !self.may_reserve_anew(ballot) => {}
             ChainOutcome::Cancelled | ChainOutcome::NonceTaken if !ballot.given_up => {
                 return unproven("the submission was not given up");
             }
@@ -249,6 +266,7 @@ impl Board {
             seen.block_number
         );
         step.event(Some(&tx_id), Event::Concluded(concluded));
+        self.conclude_change(&tx_id, to, &op.observations);
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
             ballot.observed = Some(seen);
             ballot.round = ballot.round.saturating_add(1);

@@ -74,7 +74,7 @@ impl Board {
     fn awaited<'a>(&'a self, ballot: &'a Ballot) -> impl Iterator<Item = &'a NodeId> {
         ballot
             .without_vote()
-            .filter(|node_id| !self.is_banned(node_id))
+            .filter(|node_id| !self.is_out(ballot, node_id))
     }
 
     fn reachable<'a>(
@@ -103,7 +103,13 @@ impl Board {
 
     /// One sentence: why it is in this state, and what it waits for.
     fn reason(&self, ballot: &Ballot, tally: &[(&Value, usize)]) -> String {
-        let why = &ballot.reason;
+        let why = match self.proposal(&ballot.tx_id) {
+            Some(proposal) => format!("{}: {}", proposal.rules.changes_in_words(), ballot.reason),
+            None => ballot.reason.clone(),
+        };
+        if let (BallotState::ThresholdReached, Some(change)) = (ballot.state, &self.changing) {
+            return format!("{why}; it waits until {change} has changed the rules, or has failed");
+        }
         let threshold = ballot.rules.threshold();
         match ballot.state {
             BallotState::Collecting => {
@@ -135,13 +141,15 @@ impl Board {
                     "{why}; it settles until {} and then waits for its reservation",
                     utc(settled)
                 ),
-                None => why.clone(),
+                None => why,
             },
             BallotState::Submitted => {
                 let waits = if ballot.given_up {
                     String::from("given up: it waits for the cancellation to be final")
                 } else if ballot.certificate.is_none() {
                     format!("it waits for the decisions of {threshold} trustees")
+                } else if ballot.reservation.is_none() {
+                    String::from("certified; it waits until no other ballot is SUBMITTED")
                 } else {
                     format!("certified; it waits until {threshold} trustees see it on the chain")
                 };
@@ -150,7 +158,7 @@ impl Board {
                     None => format!("{why}; {waits}"),
                 }
             }
-            _ => why.clone(),
+            _ => why,
         }
     }
 }

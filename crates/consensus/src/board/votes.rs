@@ -26,20 +26,20 @@ impl Board {
         let signed = op.vote.as_ref().ok_or(StatementError::Missing)?;
         let (header, body) = parse::<VoteBody>(&signed.statement)?;
         let tx_id = body.tx_id.clone();
-        let rules = match self.ballots.get(&tx_id) {
-            Some(ballot) => &ballot.rules,
-            None => self
-                .rules_by_digest(&header.rules_digest)
-                .unwrap_or(&self.rules),
-        };
-        let rules = Arc::clone(rules);
+        let ballot = self.ballot(&tx_id);
+        if ballot.is_some_and(|ballot| self.has_left(ballot, &header.node_id)) {
+            return Err(Refusal::UnknownMember(header.node_id));
+        }
+        let rules = Arc::clone(ballot.map_or(&self.rules, |ballot| &ballot.rules));
         let vote: Vote = open_parsed(signed, header, body, &rules, step.verifier)?;
-        self.check_change_of_rules(&vote.body)?;
+        Self::check_change_of_rules(&vote.body, &rules)?;
+        if step.in_log {
+            self.check_proposed(&tx_id, &vote.body.choice)?;
+        }
 
         if let Some(state) = self.collected(&tx_id) {
             return Err(Refusal::Collected(state));
         }
-        let ballot = self.ballot(&tx_id);
         let first = ballot.and_then(|b| b.votes.get(&vote.node_id));
         if self.is_banned(&vote.node_id) {
             let second = ballot.and_then(|b| b.second_votes.get(&vote.node_id));
@@ -84,19 +84,16 @@ impl Board {
 
     /// A change of rules is voted on like any transaction, but for the next epoch
     /// only, and its value is a digest.
-    fn check_change_of_rules(&self, vote: &VoteBody) -> Result<(), Refusal> {
+    fn check_change_of_rules(vote: &VoteBody, rules: &Rules) -> Result<(), Refusal> {
         if !vote.tx_id.is_rules() {
             return Ok(());
         }
-        let number = |text: &str| {
-            let number = text.parse::<u64>().ok()?;
-            (number.to_string() == text).then_some(number)
-        };
-        let mut parts = vote.tx_id.as_str().split(':').skip(1);
-        let epoch = parts.next().and_then(number);
-        let attempt = parts.next().and_then(number);
-        let next = self.rules.epoch() + 1;
-        if epoch != Some(next) || attempt.is_none() || parts.next().is_some() {
+        let next = rules.epoch() + 1;
+        if vote
+            .tx_id
+            .rules_change()
+            .is_none_or(|(epoch, _)| epoch != next)
+        {
             return malformed(format!(
                 "a change of rules is called rules:{next}:<try>, with a number for <try>"
             ));
@@ -186,7 +183,10 @@ impl Board {
         };
         let found = misbehaviour_but(ballot, &|node_id, kind| {
             let banned = || self.members.get(node_id).is_some_and(|m| m.ban.is_some());
-            is_noted(ballot, node_id, kind) || (kind == ViolationType::MinorityVote && banned())
+            // Else new keys would answer for what the old ones signed.
+            !self.rules.keeps(&ballot.rules, node_id)
+                || is_noted(ballot, node_id, kind)
+                || (kind == ViolationType::MinorityVote && banned())
         });
         for (node_id, kind, misbehaviour) in found {
             let member = state_of(&mut self.members, &node_id);
@@ -216,6 +216,7 @@ fn opened(tx_id: &TxId, rules: Arc<Rules>, now_ms: u64) -> Ballot {
         round: 0,
         given_up: false,
         cancellation: Vec::new(),
+        superseded: false,
         lease: None,
         roll_called: false,
         silent: BTreeSet::new(),

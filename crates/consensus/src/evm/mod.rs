@@ -10,11 +10,13 @@ pub mod address;
 pub mod amount;
 pub mod call;
 pub mod contracts;
-pub mod safe;
+pub mod owners;
+mod safe;
 
 pub use address::{ChainAddress, ChainAddressError};
 pub use amount::{Amount, AmountError};
 pub use call::{Call, CallError, Template};
+pub use owners::Owners;
 pub use safe::{Creation, Mark, Safe, SafeTx};
 
 /// 32 bytes, as the chain's machine has them: a hash, or a big-endian number.

@@ -26,6 +26,9 @@ const EXECUTE: &str =
 /// What a mark and `MultiSendCallOnly` itself need beside the payee's gas.
 const MARK_GAS: u64 = 50_000;
 
+/// What a handover gets for each byte of its calls: 50,000 and more for each owner.
+const HANDOVER_GAS: u64 = 400;
+
 /// Of so many payments the messages are remembered.
 const REMEMBERED: usize = 16;
 
@@ -142,14 +145,32 @@ impl Safe {
         Ok([pack(&COURIER.address, Amount(0), &mark), packed].concat())
     }
 
+    /// The payload by which the account calls itself, for the rules with this digest. All tries
+    /// for one epoch leave one mark, so one of them counts.
+    pub fn handover(&self, epoch: u64, digest: &Word, calls: &[Vec<u8>]) -> Vec<u8> {
+        let mut mark = [keccak(&[format!("rules:{epoch}").as_bytes()]), *digest];
+        mark[1][24..].fill(0);
+        let mut payload = pack(&COURIER.address, Amount(0), mark.as_flattened());
+        payload.extend(
+            calls
+                .iter()
+                .flat_map(|call| pack(&self.account, Amount(0), call)),
+        );
+        payload
+    }
+
     /// What pays a reservation.
     pub fn payment(&self, reservation: &Reservation) -> SafeTx {
+        // No value may call the account itself.
+        let calls = reservation.payload.get(MARK_LEN + 1..);
+        let handover = calls.filter(|calls| calls.starts_with(&self.account.0));
+        let call_gas = self.call_gas + HANDOVER_GAS * handover.map_or(0, <[u8]>::len) as u64;
         SafeTx {
             to: MULTI_SEND.address,
             data: abi::call("multiSend(bytes)", &[Arg::Bytes(&reservation.payload)]),
             delegates: true,
             // A call gives on 63 parts of 64.
-            gas: (self.call_gas * 64).div_ceil(63) + MARK_GAS,
+            gas: (call_gas * 64).div_ceil(63) + MARK_GAS,
             nonce: reservation.nonce,
         }
     }

@@ -105,6 +105,10 @@ impl Body for VoteBody {
     const DOMAIN: Domain = Domain::Vote;
     const KEY: KeyRole = KeyRole::Vote;
 
+    fn ballot(&self) -> Option<TxId> {
+        Some(self.tx_id.clone())
+    }
+
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
         let body = Self {
             tx_id: field("tx_id", TxId::new(&wire.tx_id))?,
@@ -155,7 +159,7 @@ pub struct DecisionBody {
     pub tx_id: TxId,
     /// The value decided.
     pub value: Value,
-    /// The reservation; none for a change of rules.
+    /// The reservation; none for a change of rules on the ledger.
     pub reservation: Option<wire::Reservation>,
 }
 
@@ -163,6 +167,10 @@ impl Body for DecisionBody {
     type Wire = wire::DecisionStatement;
     const DOMAIN: Domain = Domain::Decision;
     const KEY: KeyRole = KeyRole::Node;
+
+    fn ballot(&self) -> Option<TxId> {
+        Some(self.tx_id.clone())
+    }
 
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
         let value = wire.value.as_ref().ok_or(ChoiceError::Missing);
@@ -225,6 +233,10 @@ impl Body for AbortBody {
     const DOMAIN: Domain = Domain::Abort;
     const KEY: KeyRole = KeyRole::Node;
 
+    fn ballot(&self) -> Option<TxId> {
+        Some(self.tx_id.clone())
+    }
+
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
         let body = Self {
             tx_id: field("tx_id", TxId::new(&wire.tx_id))?,
@@ -278,6 +290,10 @@ impl Body for ObservationBody {
     type Wire = wire::ObservationStatement;
     const DOMAIN: Domain = Domain::Observation;
     const KEY: KeyRole = KeyRole::Node;
+
+    fn ballot(&self) -> Option<TxId> {
+        Some(self.tx_id.clone())
+    }
 
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
         for (name, bytes) in [("tx_hash", &wire.tx_hash), ("block_hash", &wire.block_hash)] {
@@ -499,6 +515,10 @@ impl Body for OperatorActBody {
     type Wire = wire::OperatorActStatement;
     const DOMAIN: Domain = Domain::Act;
     const KEY: KeyRole = KeyRole::Node;
+
+    fn ballot(&self) -> Option<TxId> {
+        (self.kind == wire::OperatorActKind::GiveUp).then(|| TxId::new(&self.subject).ok())?
+    }
 
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
         let pardoned = wire

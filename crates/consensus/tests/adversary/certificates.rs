@@ -309,7 +309,7 @@ fn self_made_rules() {
     let rules = Rules::genesis(&own, &FakeVerifier).unwrap();
     let reservation = reservation(&rules, &tx("a"), &number(42), 7);
     let decision = own_decision(&rules, "mallory", &tx("a"), &number(42), Some(reservation));
-    let proof = proof::certificate(proof::genesis_chain(&rules), decision.clone());
+    let proof = proof::certificate(rules.proof(), decision.clone());
     // Under its own genesis it is perfect.
     verify(
         &proof.encode_to_vec(),
@@ -326,9 +326,9 @@ fn self_made_rules() {
     assert_eq!(check(&mixed, &cluster), Err(wrong_cluster));
     // Nor may two genesis documents stand side by side.
     let mut both = chain(&cluster);
-    both.links.extend(proof::genesis_chain(&rules).links);
+    both.links.extend(rules.proof().links);
     refused(check(&proof::certificate(both, decision.clone()), &cluster));
-    let mut both = proof::genesis_chain(&rules);
+    let mut both = rules.proof();
     both.links.extend(chain(&cluster).links);
     refused(check(&proof::certificate(both, decision), &cluster));
 }

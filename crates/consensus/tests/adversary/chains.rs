@@ -42,6 +42,7 @@ fn three_epochs_and_a_certificate_under_each() {
     let third = second.successor(3, 2, Options::default());
     let mut chain3 = two_epochs(&first, &second);
     chain3.links.push(wire::RulesLink {
+        observations: Vec::new(),
         document: third.rules().document().to_vec(),
         justification: Some(justification(&second, third.rules())),
     });

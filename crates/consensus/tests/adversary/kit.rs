@@ -53,7 +53,7 @@ pub(crate) fn justification(cluster: &Cluster, next: &Rules) -> DecisionProof {
 
 /// The chain of a genesis.
 pub(crate) fn chain(cluster: &Cluster) -> RulesChain {
-    proof::genesis_chain(cluster.rules())
+    cluster.rules().proof()
 }
 
 /// The chain of two epochs with the justification given.
@@ -64,6 +64,7 @@ pub(crate) fn longer(
 ) -> RulesChain {
     let mut chain = chain(cluster);
     chain.links.push(RulesLink {
+        observations: Vec::new(),
         document: document.to_vec(),
         justification,
     });

@@ -1,5 +1,7 @@
 //! What segments of the log mean: time, votes, what t say together, and what has no effect.
 
+mod epochs;
+
 use proptest::prelude::*;
 use quorate_consensus::board::{Applied, Board, MAX_LEASE_MS, RETENTION_MS, Refusal, ReplayError};
 use quorate_consensus::wire::log_message::Said;

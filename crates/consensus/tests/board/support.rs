@@ -274,6 +274,8 @@ pub(crate) fn kinds(events: &[Event]) -> Vec<&'static str> {
         Event::Expired(_) => "expired",
         Event::Booted(_) => "booted",
         Event::LeaseChanged(_) => "lease",
+        Event::RulesProposed(_) => "proposed",
+        Event::RulesChanged(_) => "rules",
         Event::Collected(_) => "collected",
     };
     events.iter().map(kind).collect()

@@ -107,6 +107,9 @@ pub enum Reject {
         /// For what.
         reason: String,
     },
+    /// This trustee's keys are not, or no more, in the rules that count.
+    #[error("{0}")]
+    NotAMember(String),
     /// The ballot was removed before it started; whoever waited is told.
     #[error("the ballot {tx_id} never started and has expired")]
     Expired {

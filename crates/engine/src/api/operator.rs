@@ -29,6 +29,11 @@ pub enum OperatorAct {
         /// Which.
         tx_id: TxId,
     },
+    /// Put rules for the next epoch up for a vote.
+    Propose {
+        /// Their document.
+        document: Vec<u8>,
+    },
     /// Hand a message to another trustee's node.
     Send {
         /// Whose node.

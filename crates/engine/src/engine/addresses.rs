@@ -14,10 +14,11 @@
 //! Of two addresses by one member the one with the greater (generation, time) counts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate_consensus::statement::{self, AddressBody, SignedAddress};
 use quorate_consensus::wire::{self, AccusationKind, SignedStatement, frame};
-use quorate_consensus::{Address, NodeId};
+use quorate_consensus::{Address, NodeId, Rules};
 
 use super::intake::Offence;
 use super::start::Phase;
@@ -54,9 +55,22 @@ struct Known {
     signed: SignedStatement,
     address: Address,
     order: (u64, u64),
+    /// Those that it was signed under.
+    rules: Arc<Rules>,
     /// How many more news are taken, and since when they have grown.
     news: u32,
     grown_mono: u64,
+}
+
+impl Addresses {
+    /// Forgets what keys have said that count no more, and has the own address signed anew.
+    pub(super) fn enter_epoch(&mut self, rules: &Rules) {
+        // While the log is read again, the journal's addresses may be of a later epoch.
+        self.known.retain(|node_id, known| {
+            known.rules.epoch() > rules.epoch() || rules.keeps(&known.rules, node_id)
+        });
+        (self.said_for, self.own_signed) = (None, None);
+    }
 }
 
 impl Engine {
@@ -72,14 +86,20 @@ impl Engine {
     /// others with the first effects.
     #[must_use]
     pub fn remembering(mut self, kept: impl IntoIterator<Item = SignedStatement>) -> Self {
-        let rules = self.board.rules().clone();
+        let latest = self.config.rules.clone();
         for signed in kept {
-            let opened = statement::open(&signed, &rules, self.verifier.as_ref());
-            if let Ok(opened) = opened
+            let open = |rules| {
+                Some((
+                    rules,
+                    statement::open(&signed, Arc::as_ref(rules), self.verifier.as_ref()).ok()?,
+                ))
+            };
+            if let Some((rules, opened)) = latest.history().find_map(open)
+                && latest.keeps(rules, &opened.node_id)
                 && !self.is_own(&opened.node_id)
                 && self.is_newer(&opened.node_id, &opened.body)
             {
-                self.know(opened);
+                self.know(opened, rules.clone());
             }
         }
         self
@@ -130,7 +150,10 @@ impl Engine {
 
     /// Says all known addresses on an established stream.
     pub(super) fn say_addresses(&mut self, id: StreamId) {
-        let known = self.addresses.known.values().map(|known| &known.signed);
+        let known = self.addresses.known.values();
+        let known = known
+            .filter(|known| known.rules == *self.board.rules())
+            .map(|known| &known.signed);
         let own = self.addresses.own_signed.iter();
         let addresses: Vec<_> = own.chain(known).cloned().collect();
         if !addresses.is_empty() {
@@ -175,7 +198,7 @@ impl Engine {
                     node_id: opened.node_id.clone(),
                     signed: signed.clone(),
                 });
-                self.know(opened);
+                self.know(opened, self.board.rules().clone());
                 self.pass_on(signed.clone(), Some(from));
             }
         }
@@ -207,7 +230,7 @@ impl Engine {
     }
 
     /// Believes a verified address, and tells the driver.
-    fn know(&mut self, opened: SignedAddress) {
+    fn know(&mut self, opened: SignedAddress, rules: Arc<Rules>) {
         let (order, address) = (opened.body.order(), opened.body.address);
         self.out.push(Effect::Reach {
             node_id: opened.node_id.clone(),
@@ -216,6 +239,7 @@ impl Engine {
         let before = self.addresses.known.get(&opened.node_id);
         let (news, grown_mono) = before.map_or((MOST_NEWS, 0), |k| (k.news, k.grown_mono));
         let known = Known {
+            rules,
             signed: opened.signed,
             address,
             order,

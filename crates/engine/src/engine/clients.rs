@@ -2,7 +2,7 @@
 
 use quorate_consensus::ballot::{Ballot, is_final};
 use quorate_consensus::board::Refusal;
-use quorate_consensus::statement::{self, KeyRole, Vote, VoteBody};
+use quorate_consensus::statement::{self, KeyRole, StatementError, Vote, VoteBody};
 use quorate_consensus::wire::log_message::Said;
 use quorate_consensus::wire::{self, BallotState, VoteRecorded};
 use quorate_consensus::words::violation_word;
@@ -41,6 +41,9 @@ impl Engine {
     }
 
     fn try_submit(&mut self, now: Now, request: RequestId, submit: Submit) -> Result<(), Reject> {
+        if let Some(why) = self.not_a_member().filter(|_| !self.is_early()) {
+            return Err(Reject::NotAMember(why));
+        }
         if !self.is_in_service() {
             let stopped = matches!(self.signing, Signing::Stopped(_));
             let why = self.not_signing(now).filter(|_| stopped);
@@ -67,15 +70,18 @@ impl Engine {
                 });
             }
         };
-        if tx_id.is_rules() {
-            return Err(Reject::Invalid {
-                field: "tx_id",
-                detail:
-                    "\"rules:\" is kept for changes of the rules, which this version does not take"
-                        .into(),
-            });
-        }
         let (choice, vote) = handed;
+        if let Some(ballot) = self
+            .board
+            .ballot(&tx_id)
+            .filter(|ballot| !self.takes_part(ballot))
+        {
+            return Err(self.not_its_ballot(ballot));
+        }
+        if let Err(Refusal::Malformed(detail)) = self.board.check_proposed(&tx_id, &choice) {
+            let field = "tx_id";
+            return Err(Reject::Invalid { field, detail });
+        }
         match self.first_choice(&tx_id) {
             Some(first) if first != choice => return Err(Reject::SecondChoice { tx_id, first }),
             Some(_) => {}
@@ -109,6 +115,15 @@ impl Engine {
         self.local(now, &tx_id).waiters.insert(request);
         self.touch(&tx_id);
         Ok(())
+    }
+
+    pub(super) fn not_its_ballot(&self, ballot: &Ballot) -> Reject {
+        Reject::NotAMember(format!(
+            "{} is decided under the rules of epoch {}, which do not have these keys of {}",
+            ballot.tx_id,
+            ballot.rules.epoch(),
+            self.config.node_id
+        ))
     }
 
     /// Opens a statement that a client signed, which must be this node's trustee's.
@@ -148,7 +163,10 @@ impl Engine {
 
     /// This trustee's vote on the board.
     pub(super) fn own_recorded(&self, tx_id: &TxId) -> Option<&Vote> {
-        let ballot = self.board.ballot(tx_id)?;
+        let ballot = self
+            .board
+            .ballot(tx_id)
+            .filter(|ballot| self.takes_part(ballot))?;
         let recorded = ballot.votes.get(&self.config.node_id)?;
         Some(&recorded.vote)
     }
@@ -338,15 +356,39 @@ impl Engine {
         }
         let vote = vote.clone();
         if let Some(refusal) = self.refusal_of(now, tx_id, &vote) {
-            self.own_vote_refused(tx_id, refusal);
+            match refusal {
+                Refusal::Statement(StatementError::WrongRules { .. }) => self.vote_anew(now, tx_id),
+                refusal => self.own_vote_refused(tx_id, refusal),
+            }
             return None;
         }
         self.writer.put(now, Said::Vote(vote));
         Some(again)
     }
 
+    /// The rules changed while the own vote was on its way: the same choice, signed anew.
+    fn vote_anew(&mut self, now: Now, tx_id: &TxId) {
+        self.local(now, tx_id).own_vote = None;
+        let choice = self.first_choice(tx_id).filter(|_| self.config.signs_votes);
+        let begun = match choice {
+            Some(choice) => self.begin_vote(now, tx_id, choice, None),
+            None => Err(unavailable(
+                "RULES_CHANGED",
+                "the rules have changed: sign the vote anew",
+            )),
+        };
+        if let Err(reject) = begun {
+            self.reject_waiters(tx_id, &reject);
+        }
+    }
+
     /// Why this trustee's vote would have no effect on the board as it is.
     fn refusal_of(&self, now: Now, tx_id: &TxId, vote: &wire::SignedStatement) -> Option<Refusal> {
+        if tx_id.is_rules()
+            && let Err(refusal) = self.board.check_proposed(tx_id, &Choice::Abstention)
+        {
+            return Some(refusal);
+        }
         let op = wire::board_op::Op::RecordVote(wire::RecordVoteOp {
             vote: Some(vote.clone()),
             only_first: true,
@@ -490,6 +532,11 @@ impl Engine {
             tx_id: tx_id.clone(),
         };
         self.reject_waiters(tx_id, &reject);
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            // It may open again under other rules.
+            local.decisions.clear();
+            local.aborts.clear();
+        }
         // Who asks only now waits for the journal's answer, which goes on.
         let parked = self.locals.get(tx_id).is_some_and(|l| !l.parked.is_empty());
         if self.is_live() && !parked {

@@ -53,6 +53,14 @@ impl Engine {
         let is_voting = local.own_vote.is_some();
         let ballot = self.board.ballot_as_it_is(tx_id);
         let ballot = ballot.as_deref();
+        if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
+            // Of before it joined, or after it left.
+            if local.parked.is_empty() {
+                self.reject_waiters(tx_id, &self.not_its_ballot(ballot));
+                self.drop_local(tx_id);
+            }
+            return;
+        }
         if let Some(ballot) = ballot {
             if lacks_guard {
                 self.adopt_own_vote(ballot);
@@ -91,9 +99,13 @@ impl Engine {
             }
             return;
         }
-        let Some(nonce) = ballot.reservation.as_ref().map(|reserved| reserved.nonce) else {
+        if !ballot.is_decided() {
             return;
-        };
+        }
+        let nonce = ballot
+            .reservation
+            .as_ref()
+            .map_or(0, |reserved| reserved.nonce);
         let tx_id = &ballot.tx_id;
         if let Some(acts) = self.give_up_in_hand(ballot) {
             self.write_proof(now, tx_id, Proof::GivenUp(nonce), acts, Said::Act);
@@ -140,8 +152,8 @@ impl Engine {
         let open_question = match ballot.state {
             BallotState::Collecting | BallotState::ThresholdReached => false,
             BallotState::Submitted => true,
-            BallotState::Confirmed | BallotState::Failed => ballot.certificate.is_none() || undone,
-            _ => ballot.aborts.is_empty(),
+            BallotState::Confirmed | BallotState::Failed => !ballot.is_proven() || undone,
+            _ => !ballot.is_proven(),
         };
         let silent = local.own_verdict.is_none()
             && local

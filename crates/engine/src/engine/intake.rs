@@ -98,8 +98,8 @@ impl Engine {
         }
     }
 
-    /// Opens a peer's statement under the rules that it names. None when those rules
-    /// are unknown, which is excused.
+    /// Opens a peer's statement under the rules that it names. None when it does
+    /// not count by those, which is excused.
     pub(super) fn open_peer<B: Body>(
         &self,
         signed: &wire::SignedStatement,
@@ -119,7 +119,7 @@ impl Engine {
             Ok(parsed) => parsed,
             Err(error) => return Err(offence(&error, None)),
         };
-        let Some(rules) = self.board.rules_by_digest(&header.rules_digest) else {
+        let Some(rules) = self.board.rules_for(&header, &body) else {
             return Ok(None);
         };
         match statement::open_parsed(signed, header, body, rules, self.verifier.as_ref()) {

@@ -75,6 +75,7 @@ impl Engine {
                     self.state_changed(now, tx_id, changed);
                 }
             }
+            Some(Happened::RulesChanged(_)) => self.enter_epoch(),
             Some(Happened::Expired(_)) => {
                 if let Some(tx_id) = &tx_id {
                     self.expired(tx_id);
@@ -122,6 +123,10 @@ impl Engine {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.end_persisted = true;
             }
+        }
+        if tx_id.is_rules() {
+            // Aborts may have waited for its end.
+            self.touched.extend(self.locals.keys().cloned());
         }
         if Self::is_signed_for(state) {
             self.decided_here(tx_id);

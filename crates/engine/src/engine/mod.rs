@@ -6,7 +6,7 @@
 //! [`evaluate`] looks at one transaction anew, [`verdicts`] signs
 //! decisions, aborts, observations and accusations, [`submission`] walks the numbered
 //! steps to the chain, [`observer`] looks at the chain, [`operator`] does what operators
-//! ask.
+//! ask, [`epochs`] goes on under new rules.
 //!
 //! Nothing here waits. Each question carries a [`Ticket`]; each transaction has one
 //! [`Local`] with what this node alone knows; after every event the transactions it
@@ -17,6 +17,7 @@ mod addresses;
 mod clients;
 mod delivery;
 mod duplicates;
+mod epochs;
 mod evaluate;
 mod intake;
 mod load;
@@ -67,9 +68,7 @@ const WATCHED_AFTERWARDS: usize = 256;
 pub struct Config {
     /// The trustee that it acts for.
     pub node_id: NodeId,
-    /// The rules documents from the genesis to the one in force.
-    pub rules_chain: wire::RulesChain,
-    /// The rules in force.
+    /// Any rules that name its keys. Which are in force, the log says.
     pub rules: Arc<Rules>,
     /// The node holds the vote key; without it only statements signed elsewhere are
     /// taken.
@@ -89,6 +88,7 @@ enum Pending {
     SignObservation(TxId, Vec<u8>),
     SignAccusation(NodeId, Vec<u8>),
     SignAct,
+    SignProposal(Vec<u8>),
     SignBoot,
     SignHello(StreamId),
     SignAddress,
@@ -179,6 +179,8 @@ pub struct Engine {
     mesh: Option<mesh::Statements>,
     /// The boot generations that peers last greeted with, where there is a mesh.
     generations: BTreeMap<NodeId, u64>,
+    /// When each peer's last frame came, on the wall clock.
+    last_heard: BTreeMap<NodeId, u64>,
     /// Peers that this node accused: it speaks with them no more.
     refused: BTreeSet<NodeId>,
     accusations: BTreeMap<NodeId, verdicts::OwnAccusation>,
@@ -203,11 +205,11 @@ impl Engine {
     /// An engine after a start, with what its journal kept. It waits for
     /// [`Event::Kept`] and [`Event::Start`].
     pub fn restore(config: Config, durable: Durable, verifier: Arc<dyn Verifier>) -> Self {
-        let board = Board::new(config.rules.clone());
+        let board = Board::new(config.rules.first().clone());
         let generation = durable.generation.saturating_add(1);
         Self {
             generation,
-            mesh: mesh::mesh_for(&config.rules, &config.node_id, generation),
+            mesh: mesh::mesh_for(board.rules(), &config.node_id, generation),
             durable,
             verifier,
             speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
@@ -224,6 +226,7 @@ impl Engine {
             streams: BTreeMap::new(),
             peers: BTreeMap::new(),
             generations: BTreeMap::new(),
+            last_heard: BTreeMap::new(),
             refused: BTreeSet::new(),
             accusations: BTreeMap::new(),
             heard_accusations: BTreeMap::new(),
@@ -251,7 +254,9 @@ impl Engine {
     /// Goes on with the board of a snapshot: of one that was just taken, or of any of this
     /// node's before the first event. [`Event::Kept`] brings the segments behind it.
     pub fn resume(&mut self, board: Board) {
-        self.board = board;
+        if std::mem::replace(&mut self.board, board).rules() != self.board.rules() {
+            self.mesh = mesh::mesh_for(self.board.rules(), &self.config.node_id, self.generation);
+        }
     }
 
     /// See [`Board::tidy`]; for after each turn.
@@ -343,6 +348,11 @@ impl Engine {
         self.peers.keys()
     }
 
+    /// When a peer's last frame came: milliseconds since the Unix epoch.
+    pub fn last_heard_ms(&self, node_id: &NodeId) -> Option<u64> {
+        self.last_heard.get(node_id).copied()
+    }
+
     /// The vote ledger of one transaction, with this node's own knowledge in it.
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
         let mut view = self.board.view(tx_id)?;
@@ -359,7 +369,7 @@ impl Engine {
     pub fn proof(&self, tx_id: &TxId) -> Option<wire::Proof> {
         use wire::proof::Kind;
         let ballot = self.board.ballot(tx_id)?;
-        let rules = Some(self.config.rules_chain.clone());
+        let rules = Some(ballot.rules.proof());
         let kind = if let Some(proof) = ballot.certificate.clone() {
             let proof = Some(proof);
             Kind::Certificate(wire::Certificate { rules, proof })
@@ -383,7 +393,7 @@ impl Engine {
             .filter_map(|v| v.misbehaviour.clone());
         proven
             .map(|misbehaviour| wire::Evidence {
-                rules: Some(self.config.rules_chain.clone()),
+                rules: Some(ballot.rules.proof()),
                 misbehaviour: Some(misbehaviour),
             })
             .collect()
@@ -411,7 +421,7 @@ impl Engine {
     /// Why the engine signs no votes and verdicts at this time, if it does not.
     pub fn signing_stopped(&self, now: Now) -> Option<String> {
         match &self.signing {
-            Signing::Open => None,
+            Signing::Open => self.not_a_member(),
             Signing::Quarantined { wall_ms, mono_ms } => {
                 let wall = wall_ms.saturating_sub(now.wall_ms);
                 let left_ms = wall.max(mono_ms.saturating_sub(now.mono_ms));

@@ -63,6 +63,7 @@ impl Engine {
                 acts,
             } => self.operator_unban(now, node_id, pardoned, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
+            OperatorAct::Propose { document } => self.operator_propose(now, document),
             OperatorAct::Send { node_id, data } => {
                 match self.send_message(request, &node_id, data) {
                     // Answered when it is acknowledged.
@@ -194,9 +195,9 @@ impl Engine {
     /// The node key has signed an act. If it has not, the operator hears nothing of it
     /// and asks again.
     pub(super) fn act_signed(&mut self, now: Now, signed: SignedStatement) {
-        let rules = self.board.rules().clone();
-        let opened = statement::open::<OperatorActBody>(&signed, &rules, self.verifier.as_ref());
-        let Ok(act) = opened else { return };
+        let Ok(Some(act)) = self.open_peer::<OperatorActBody>(&signed) else {
+            return;
+        };
         self.take_act(now, act);
         let operator_acts = vec![signed];
         let batch = wire::Batch {

@@ -104,7 +104,7 @@ impl Stream {
 impl Engine {
     pub(super) fn stream_up(&mut self, now: Now, id: StreamId, stream: Stream) {
         let peer = stream.peer.clone();
-        if self.is_own(&peer) || !self.board.rules().is_member(&peer) {
+        if self.is_own(&peer) || !self.is_member() || !self.board.rules().is_member(&peer) {
             self.close(
                 id,
                 GoodbyeReason::NotAMember,
@@ -189,6 +189,9 @@ impl Engine {
         let heard = stream.greeting != Greeting::Awaited;
         let established = stream.greeting == Greeting::Established;
         let peer = stream.peer.clone();
+        if established {
+            self.last_heard.insert(peer.clone(), now.wall_ms);
+        }
         match frame.body {
             Some(frame::Body::Challenge(challenge)) => self.challenged(now, id, &challenge.nonce),
             Some(frame::Body::Hello(hello)) if !heard => self.greeted(now, id, &hello),
@@ -283,9 +286,14 @@ impl Engine {
             return;
         };
         let refusal = match &opened {
-            Err(StatementError::WrongRules { .. }) => {
-                Some((GoodbyeReason::OtherRules, "other rules".to_owned()))
-            }
+            Err(StatementError::WrongRules { .. }) => Some((
+                GoodbyeReason::OtherRules,
+                format!(
+                    "other rules: {} is at epoch {}; whoever is behind reads the log on",
+                    self.config.node_id,
+                    rules.epoch()
+                ),
+            )),
             Err(error) => Some((GoodbyeReason::NotAMember, error.to_string())),
             Ok(hello) if hello.node_id != stream.peer => Some((
                 GoodbyeReason::NotAMember,

@@ -81,9 +81,10 @@ impl Engine {
         let Phase::CatchingUp(head) = self.phase else {
             return;
         };
-        if self.position() < head {
+        if self.position() < head || self.is_early() {
             return;
         }
+        self.stop_if_removed();
         let on_board = self
             .board
             .member(&self.config.node_id)

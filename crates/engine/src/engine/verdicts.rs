@@ -82,7 +82,7 @@ impl Engine {
         let tx_id = &ballot.tx_id;
         // What is proven needs no further word, and that is cheaper to see than what
         // the word would be.
-        if ballot.is_proven() || !self.is_in_service() {
+        if ballot.is_open() || ballot.is_proven() || !self.is_in_service() {
             return;
         }
         let Some(local) = self.locals.get(tx_id) else {
@@ -96,7 +96,11 @@ impl Engine {
         {
             return;
         }
-        if !self.is_held(tx_id, ballot.rules.threshold()) {
+        // In a fork of the log the next members may be deciding this transaction by now.
+        if is_aborted(ballot.state) && self.board.changing().is_some() {
+            return;
+        }
+        if !self.is_held(tx_id, self.board.rules().threshold()) {
             return;
         }
         let Some((domain, statement, approves)) = verdict_for(ballot, &self.config.node_id) else {
@@ -589,6 +593,11 @@ impl Engine {
                     self.act_signed(now, act);
                 }
             }
+            Pending::SignProposal(document) => {
+                if let Ok(act) = result {
+                    self.proposal_signed(now, document, act);
+                }
+            }
             Pending::SignBoot => {
                 if let Ok(boot) = result {
                     self.boot_signed(now, boot);
@@ -617,11 +626,10 @@ fn verdict_for(ballot: &Ballot, node_id: &NodeId) -> Option<(Domain, Vec<u8>, Op
         let bytes = statement::bytes_to_sign(&ballot.rules, node_id, &body);
         return Some((Domain::Abort, bytes, None));
     }
-    let reservation = ballot.reservation.clone()?;
     let body = DecisionBody {
         tx_id,
-        value: ballot.value.clone()?,
-        reservation: Some(reservation),
+        value: ballot.value.clone().filter(|_| ballot.is_decided())?,
+        reservation: ballot.reservation.clone(),
     };
     let bytes = statement::bytes_to_sign(&ballot.rules, node_id, &body);
     Some((Domain::Decision, bytes, body.approves(&ballot.rules).ok()?))

@@ -93,7 +93,7 @@ struct Waiting {
     /// The time that a vote bears.
     dated_ms: u64,
     /// When it came, on the monotonic clock. Others have it then, too, but for this node's
-    /// own start.
+    /// own start and proposal.
     since: u64,
 }
 
@@ -132,6 +132,7 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::Act(signed)
         | Said::Boot(signed)
         | Said::Head(signed) => Some(signed),
+        Said::Proposal(proposal) => proposal.act.as_ref(),
         Said::Note(_) => None,
     }
 }
@@ -151,6 +152,20 @@ fn message(said: Said) -> LogMessage {
 }
 
 impl Writer {
+    /// Heads count under the rules that they name; and what counts only together may have lost
+    /// a part.
+    pub(super) fn enter_epoch(&mut self) {
+        self.keep(0, |message| matches!(message.said, Some(Said::Vote(_))));
+        self.heads.clear();
+        self.apart.clear();
+        self.tells = true;
+    }
+
+    /// This node writes no more.
+    pub(super) fn retire(&mut self) {
+        self.keep(0, |_| false);
+    }
+
     /// Keeps a message until the log has it, or needs it no more.
     pub(super) fn put(&mut self, now: Now, said: Said) {
         if matches!(said, Said::Boot(_)) {
@@ -190,7 +205,7 @@ impl Writer {
         if self.places.contains_key(&digest) {
             return;
         }
-        let alone = matches!(said, Said::Boot(_));
+        let alone = matches!(said, Said::Boot(_) | Said::Proposal(_));
         self.arrived += 1;
         self.places.insert(digest, self.arrived);
         if let Some(vote) = &vote {
@@ -279,9 +294,7 @@ impl Writer {
                 said,
                 Said::Decision(_) | Said::Abort(_) | Said::Observation(_) | Said::Act(_)
             );
-            len += signed_in(said).map_or(0, |signed| {
-                signed.statement.len() + signed.signature.len() + signed.approval.len() + 16
-            });
+            len += said.encoded_len() + 4;
             len <= if together {
                 4 * MAX_BATCH_LEN
             } else {

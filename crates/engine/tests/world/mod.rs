@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_consensus::board::Board;
 use quorate_consensus::segment::compose;
 use quorate_consensus::wire::{
-    self, BallotState, BoardEntry, ChainOutcome, Frame, RulesChain, RulesLink, SignedStatement,
+    self, BallotState, BoardEntry, ChainOutcome, Frame, SignedStatement,
 };
 use quorate_consensus::{Address, Choice, Domain, NodeId, TxId};
 use quorate_engine::{
@@ -268,12 +268,6 @@ impl World {
     pub(crate) fn start(&mut self, i: usize) {
         let config = Config {
             node_id: self.cluster.node_id(i),
-            rules_chain: RulesChain {
-                links: vec![RulesLink {
-                    document: self.cluster.rules().document().to_vec(),
-                    justification: None,
-                }],
-            },
             rules: self.cluster.rules().clone(),
             signs_votes: true,
             submits: true,

@@ -1,13 +1,14 @@
 //! What an operator must hear of: logged, counted, and, if a webhook is configured, sent
 //! at once. Nothing here waits: a queue that is full drops the alert and counts it.
 
+mod firing;
 mod lasting;
 mod webhook;
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use quorate_consensus::wire::{BallotState, BoardEntry, ViolationType, board_event};
+use quorate_consensus::wire::{BallotState, BoardEntry, FiringAlert, ViolationType, board_event};
 use quorate_consensus::words::violation_word;
 use quorate_consensus::{ClusterId, NodeId, Rules};
 use quorate_engine::Alert;
@@ -148,6 +149,7 @@ pub(crate) struct Alerts {
     own: NodeId,
     cluster_id: ClusterId,
     queue: Option<mpsc::Sender<Raised>>,
+    firing: firing::Firing,
 }
 
 impl Alerts {
@@ -176,6 +178,7 @@ impl Alerts {
             own,
             cluster_id: rules.cluster_id(),
             queue,
+            firing: firing::Firing::default(),
         }
     }
 
@@ -197,7 +200,6 @@ impl Alerts {
         at: SystemTime,
         over: Option<SystemTime>,
     ) {
-        let Some(queue) = &self.queue else { return };
         let raised = Raised {
             name,
             about,
@@ -206,7 +208,10 @@ impl Alerts {
             over,
             detected: Instant::now(),
         };
-        if queue.try_send(raised).is_err() {
+        self.firing.note(&raised);
+        if let Some(queue) = &self.queue
+            && queue.try_send(raised).is_err()
+        {
             self.meter.alerts_dropped.inc();
         }
     }
@@ -214,6 +219,11 @@ impl Alerts {
     /// The label that says which node it is about: this one.
     pub(crate) fn this_node(&self) -> About {
         vec![("node_id", self.own.to_string())]
+    }
+
+    /// Those that fire now, the gravest first.
+    pub(crate) fn firing(&self) -> Vec<FiringAlert> {
+        self.firing.at(Instant::now())
     }
 
     /// How many wait to be sent.
@@ -355,6 +365,7 @@ pub(crate) mod tests {
             own: NodeId::new("node1").unwrap(),
             cluster_id: ClusterId([0; 32]),
             queue: Some(sender),
+            firing: firing::Firing::default(),
         };
         (Arc::new(alerts), waiting)
     }

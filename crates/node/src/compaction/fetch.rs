@@ -12,7 +12,6 @@ use std::time::Duration;
 use prost::Message as _;
 use quorate_consensus::segment::Head;
 use quorate_consensus::wire::{ReadLogRequest, ReadLogResponse};
-use quorate_consensus::{Rules, Verifier};
 use quorate_proto::v1::vote_service_client::VoteServiceClient;
 use quorate_tls::ClientTls;
 
@@ -56,8 +55,6 @@ impl Download {
         &mut self,
         tls: &Arc<ClientTls>,
         peer: &PeerAddress,
-        rules: &Rules,
-        verifier: &dyn Verifier,
     ) -> Result<(), String> {
         let turn = async {
             let dialled = call(tls, peer).await?;
@@ -71,7 +68,7 @@ impl Download {
             let mut pages = client.read_log(request).await.map_err(said)?.into_inner();
             while self.left() > 0 {
                 let page = pages.message().await.map_err(said)?;
-                self.push(&page.ok_or("it has no more")?, rules, verifier)?;
+                self.push(&page.ok_or("it has no more")?)?;
             }
             Ok(())
         };
@@ -80,12 +77,7 @@ impl Download {
     }
 
     /// Keeps a page if it leads to the head that is missing.
-    fn push(
-        &mut self,
-        page: &ReadLogResponse,
-        rules: &Rules,
-        verifier: &dyn Verifier,
-    ) -> Result<(), String> {
+    fn push(&mut self, page: &ReadLogResponse) -> Result<(), String> {
         let count = page.segments.len() as u64;
         let digest = page.previous[..].try_into().ok();
         let digest = digest.filter(|_| (1..=self.left()).contains(&count));
@@ -93,7 +85,7 @@ impl Download {
             number: self.missing.number - count,
             digest,
         });
-        let next = |head: Head, segment: &Vec<u8>| head.next(segment, rules, verifier);
+        let next = |head: Head, segment: &Vec<u8>| head.next(segment);
         let before = before
             .filter(|before| page.segments.iter().fold(*before, next) == self.missing)
             .ok_or("its segments do not lead to the store's")?;
@@ -124,7 +116,7 @@ impl Download {
 
 #[cfg(test)]
 mod tests {
-    use quorate_testkit::{Cluster, FakeVerifier, NOW};
+    use quorate_testkit::{Cluster, NOW};
 
     use super::*;
 
@@ -138,7 +130,7 @@ mod tests {
                 3 => b"junk, which is part of the log".to_vec(),
                 _ => cluster.segment(0, &heads[at], [], NOW),
             });
-            heads.push(heads[at].next(&log[at], rules, &FakeVerifier));
+            heads.push(heads[at].next(&log[at]));
         }
         let page = |from: usize, to: usize| ReadLogResponse {
             previous: heads[from].digest.to_vec(),
@@ -154,10 +146,10 @@ mod tests {
         lies[3].previous[0] ^= 1;
         lies.extend([page(3, 5), page(6, 6), page(0, 6)]);
         for (at, lie) in lies.iter().enumerate() {
-            assert!(download.push(lie, rules, &FakeVerifier).is_err(), "{at}");
+            assert!(download.push(lie).is_err(), "{at}");
         }
         for (page, left) in [(page(3, 6), 2), (page(1, 3), 0)] {
-            download.push(&page, rules, &FakeVerifier).unwrap();
+            download.push(&page).unwrap();
             assert_eq!(download.left(), left);
         }
         let all = std::iter::from_fn(|| download.pop().unwrap());

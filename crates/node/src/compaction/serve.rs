@@ -1,17 +1,18 @@
 //! Gives peers the segments that they lack.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use quorate_consensus::NodeId;
 use quorate_consensus::wire::{ReadLogRequest, ReadLogResponse};
-use quorate_consensus::{NodeId, Rules};
 use quorate_tls::Identity;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::journal::Replica;
+use crate::rules::InForce;
 use crate::status::ApiError;
 
 /// The answer to `ReadLog`.
@@ -21,17 +22,29 @@ pub(crate) type Pages = BoxStream<'static, Result<ReadLogResponse, Status>>;
 pub(crate) struct History {
     replica: Replica,
     /// One call for each: who asks a thousand times and never reads holds one page.
-    turns: BTreeMap<NodeId, Arc<Semaphore>>,
+    turns: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
+    rules: InForce,
 }
 
 impl History {
-    pub(crate) fn new(replica: Replica, rules: &Rules) -> Self {
-        let members = rules.members().map(|member| member.node_id.clone());
-        let turns = members.map(|node_id| (node_id, Arc::new(Semaphore::new(1))));
+    pub(crate) fn new(replica: Replica, rules: InForce) -> Self {
         Self {
             replica,
-            turns: turns.collect(),
+            turns: Mutex::default(),
+            rules,
         }
+    }
+
+    /// None for who is no member.
+    fn turn(&self, node_id: &NodeId) -> Option<Arc<Semaphore>> {
+        self.rules.get().member(node_id)?;
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(
+            turns
+                .entry(node_id.clone())
+                .or_insert_with(|| Semaphore::new(1).into())
+                .clone(),
+        )
     }
 
     /// The pages that a caller asks for, of a node that holds the log up to `position`.
@@ -48,8 +61,7 @@ impl History {
             });
         }
         let turn = self
-            .turns
-            .get(&caller.node_id)
+            .turn(&caller.node_id)
             .ok_or_else(|| ApiError::WrongRole {
                 caller: caller.to_string(),
                 needed: "members",

@@ -67,7 +67,7 @@ pub enum ConfigError {
     },
     /// The configuration says one thing and the rules document another.
     #[error(
-        "{place}: {key} is {configured}, but the rules document says {ruled}: correct the configuration, or pin the rules that you mean"
+        "{place}: {key} is {configured}, but the rules document says {ruled}: correct the configuration, or pin the rules that you mean; if they have changed, a trustee's `quorate rules export` gives them"
     )]
     Mismatch {
         /// Where.

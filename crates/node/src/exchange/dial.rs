@@ -28,6 +28,7 @@ use super::codec::RawCodec;
 use super::session::{Ends, serve};
 use super::{MAX_FRAME, PATH, Sessions};
 use crate::config::PeerAddress;
+use crate::rules::InForce;
 
 /// How long whoever has the lower id is given to dial: two that dial each other at one
 /// moment would each end the other's stream.
@@ -52,28 +53,28 @@ pub(crate) struct Dialler {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) tls: Arc<ClientTls>,
     pub(crate) registry: Registry,
-    /// All members but this node.
-    pub(crate) members: Vec<NodeId>,
+    pub(crate) rules: InForce,
 }
 
 impl Dialler {
     /// Keeps a stream to every member that can be found, until the node stops.
-    pub(crate) fn start(self, bootstrap: &[PeerAddress]) {
+    pub(crate) fn start(self, bootstrap: Vec<PeerAddress>) {
         let dialler = Arc::new(self);
-        for member in dialler.members.clone() {
-            let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
-            let configured = bootstrap.iter().filter(of_member).cloned().collect();
-            tokio::spawn(dialler.clone().keep(member, configured));
-        }
-        for peer in bootstrap {
+        for peer in &bootstrap {
             match &peer.node_id {
                 None => {
                     tokio::spawn(dialler.clone().ask(peer.clone()));
                 }
-                Some(id) if dialler.members.contains(id) || *id == dialler.sessions.own => {}
+                Some(id) if dialler.rules.get().is_member(id) => {}
                 Some(_) => tracing::warn!(%peer, "peer.not_a_member"),
             }
         }
+        let (rules, own) = (dialler.rules.clone(), dialler.sessions.own.clone());
+        tokio::spawn(rules.for_each_peer(own, move |member| {
+            let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
+            let configured = bootstrap.iter().filter(of_member).cloned().collect();
+            tokio::spawn(dialler.clone().keep(member, configured));
+        }));
     }
 
     /// Keeps a stream to one member.
@@ -127,7 +128,7 @@ impl Dialler {
         loop {
             let missing = async {
                 let mut changes = self.sessions.roster.changes();
-                while self.sessions.roster.connections() >= self.members.len() {
+                while self.sessions.roster.connections() + 1 >= self.rules.get().total() {
                     if changes.changed().await.is_err() {
                         return;
                     }
@@ -165,7 +166,9 @@ impl Dialler {
             let is_connected = roster.is_connected(member);
             was_connected |= is_connected;
             let somewhere = learned.is_some() || !configured.is_empty();
-            if somewhere && !is_connected && admission.is_welcome(member) {
+            let rules = self.rules.get();
+            let are_members = rules.is_member(member) && rules.is_member(&self.sessions.own);
+            if somewhere && are_members && !is_connected && admission.is_welcome(member) {
                 return Wanted {
                     learned,
                     was_connected,

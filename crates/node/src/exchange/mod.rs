@@ -233,7 +233,10 @@ mod tests {
             Sessions::new(
                 id(own),
                 mailbox,
-                Prewarmer::new(&[], Arc::new(CachedVerifier::default())),
+                Prewarmer::new(
+                    crate::rules::InForce::new(quorate_testkit::Cluster::new(1, 1).rules().clone()),
+                    Arc::new(CachedVerifier::default()),
+                ),
                 Arc::new(Admission::new(Registry::new())),
                 Arc::default(),
                 std::num::NonZeroU32::MIN,

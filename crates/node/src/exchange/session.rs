@@ -27,6 +27,9 @@ use crate::traces::Arrival;
 /// Frames that are read, verified and handed over together.
 const CHUNK: usize = 64;
 
+/// Fewer bytes than these, some 16 statements, are not worth another thread.
+const SMALL: usize = 4096;
+
 /// Bytes of one stream's frames that may wait for the engine: frames alone say little of
 /// the memory that they take.
 const ROOM: usize = 8 * MAX_FRAME;
@@ -149,7 +152,10 @@ async fn read(
         received.inc_by(frames.len() as u64);
         let mut arrival = Arrival::now();
         arrival.together = frames.len();
-        let frames = sessions.prewarmer.frames(frames).await;
+        let is_small = sizes.iter().sum::<usize>() < SMALL;
+        if !is_small {
+            frames = sessions.prewarmer.frames(frames).await;
+        }
         arrival.checked = Instant::now();
         for (frame, size) in frames.into_iter().zip(sizes) {
             if limiter.check().is_err() {
@@ -166,6 +172,7 @@ async fn read(
                 stream,
                 frame,
                 arrival,
+                is_small,
                 span,
                 room,
             };
@@ -313,7 +320,10 @@ mod tests {
         let sessions = Arc::new(Sessions::new(
             NodeId::new("node1").unwrap(),
             mailbox,
-            Prewarmer::new(&[], Arc::new(CachedVerifier::default())),
+            Prewarmer::new(
+                crate::rules::InForce::new(quorate_testkit::Cluster::new(1, 1).rules().clone()),
+                Arc::new(CachedVerifier::default()),
+            ),
             Arc::new(Admission::new(Registry::new())),
             Arc::default(),
             NonZeroU32::MIN,

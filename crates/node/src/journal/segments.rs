@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use quorate_consensus::segment::Head;
 use quorate_consensus::wire::ReadLogResponse;
-use quorate_consensus::{Rules, Verifier};
 use rusqlite::{Connection, OpenFlags};
 
 use super::{Journal, JournalError, column, from_sql, to_sql};
@@ -31,18 +30,13 @@ impl Journal {
     }
 
     /// Whether this is the log's head at some segment.
-    pub(crate) fn holds(
-        &self,
-        head: Head,
-        rules: &Rules,
-        verifier: &dyn Verifier,
-    ) -> Result<bool, JournalError> {
+    pub(crate) fn holds(&self, head: Head) -> Result<bool, JournalError> {
         let (segments, previous) = page(&self.connection, head.number..=head.number, "ASC")?;
         let (Some(segment), Ok(digest)) = (segments.first(), previous.try_into()) else {
             return Ok(false);
         };
         let number = head.number - 1;
-        Ok(Head { number, digest }.next(segment, rules, verifier) == head)
+        Ok(Head { number, digest }.next(segment) == head)
     }
 
     /// The first segment that the store must have. t members were seen to hold it.

@@ -7,8 +7,8 @@ use std::sync::atomic::AtomicU64;
 
 use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::Chain;
-use quorate_consensus::wire::{self, MessageReceived};
-use quorate_consensus::{NodeId, Rules};
+use quorate_consensus::NodeId;
+use quorate_consensus::wire::MessageReceived;
 use quorate_coordinator::LogStore;
 use quorate_crypto::{CachedVerifier, SigningKey};
 use quorate_engine::Engine;
@@ -46,6 +46,7 @@ use crate::payments::Payments;
 use crate::peer_clocks::{PeerClocks, Whereabouts};
 use crate::prewarm::Prewarmer;
 use crate::projector;
+use crate::rules::InForce;
 use crate::seen::SeenAudit;
 use crate::server;
 use crate::service::{Api, GateRules, Quota};
@@ -64,11 +65,12 @@ pub(super) async fn assemble(
     (journal, kept): (Journal, Arc<Kept>),
     life: Life,
 ) -> Result<Running, StartError> {
-    let rules = parts.rules()?.clone();
+    let rules = parts.rules.clone();
+    let in_force = InForce::new(rules.clone());
     let clock = Clock::start(parts.faults.clock_ahead_ms);
     let (mailbox, inbox) = Mailbox::new();
     let registry = Registry::new();
-    let meter = Arc::new(Meter::new(&parts.node_id, &rules));
+    let meter = Arc::new(Meter::new(&parts.node_id, engine.board().rules()));
     parts.store = Distant::over(parts.store, parts.faults.network.as_ref());
     meter.resume(engine.board());
     measure(&mut parts, &meter);
@@ -83,10 +85,9 @@ pub(super) async fn assemble(
     tokio::spawn(admission.clone().obey_network());
     let roster = Arc::new(Roster::default());
     let stopping = CancellationToken::new();
-    let others = rules.members().map(|member| member.node_id.clone());
-    let others: Vec<_> = others.filter(|id| *id != parts.node_id).collect();
     let peers = Whereabouts {
-        members: others.clone(),
+        own: parts.node_id.clone(),
+        rules: in_force.clone(),
         bootstrap: parts.peers.clone(),
         roster: roster.clone(),
     };
@@ -129,18 +130,17 @@ pub(super) async fn assemble(
     ));
     let common = Common {
         node_id: parts.node_id,
-        rules_chain: parts.rules_chain,
         feed: Arc::new(Feed::new(rules.cluster_id(), kept.clone())),
         kept,
         data_dir: parts.data_dir,
         peers,
         lacks: watch::Sender::new(None),
-        rules,
+        rules: in_force.clone(),
         clock,
         clocks,
         mailbox,
         pulse,
-        prewarmer: Prewarmer::new(&parts.rules, parts.verifier.clone()),
+        prewarmer: Prewarmer::new(in_force.clone(), parts.verifier.clone()),
         verifier: parts.verifier,
         registry,
         admission,
@@ -186,12 +186,13 @@ pub(super) async fn assemble(
     );
     common.follow(journal, rows);
     let dialler = Dialler {
-        members: others,
+        rules: in_force.clone(),
         sessions,
         tls: client,
         registry: common.registry.clone(),
     };
-    dialler.start(&parts.peers);
+    dialler.start(parts.peers);
+    tokio::spawn(in_force.copy_to(common.data_dir.clone()));
     let certificates = common.certificates();
     Ok(Running {
         addr,
@@ -218,11 +219,10 @@ pub(super) async fn assemble(
 /// What the parts of a node share.
 struct Common {
     node_id: NodeId,
-    rules_chain: wire::RulesChain,
     data_dir: PathBuf,
     peers: Whereabouts,
     lacks: watch::Sender<Option<String>>,
-    rules: Arc<Rules>,
+    rules: InForce,
     clock: Clock,
     clocks: Arc<PeerClocks>,
     mailbox: Mailbox,
@@ -267,6 +267,8 @@ impl Common {
         beat: watch::Sender<Pulse>,
     ) -> Driver {
         let ports = Ports {
+            prewarmer: self.prewarmer.clone(),
+            rules: self.rules.clone(),
             store: self.store.clone(),
             audit: self.audit.clone(),
             chain: self.chain.clone(),
@@ -312,7 +314,7 @@ impl Common {
         };
         tokio::spawn(monitor.run(look));
         let strangers = strangers::Watch {
-            rules: self.rules.clone(),
+            rules: self.rules.get(),
             chain: self.chain.clone(),
             store: self.store.clone(),
             mailbox: self.mailbox.clone(),
@@ -323,7 +325,7 @@ impl Common {
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),
-            &self.rules,
+            &self.rules.get(),
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
@@ -387,7 +389,6 @@ impl Common {
         Operators {
             own: self.node_id.clone(),
             rules: self.rules.clone(),
-            rules_chain: self.rules_chain.clone(),
             mailbox: self.mailbox.clone(),
             next_request: self.next_request.clone(),
             pulse: self.pulse.clone(),
@@ -398,6 +399,8 @@ impl Common {
             addr,
             health_addr,
             started_ms: wall_ms(),
+            alerts: self.alerts.clone(),
+            clocks: self.clocks.clone(),
             coordinator: self.store.backend(),
             chain: self.chain.clone(),
             log,
@@ -416,8 +419,7 @@ impl Common {
         readiness: &watch::Receiver<Readiness>,
     ) -> CancellationToken {
         let api = Arc::new(Api {
-            history: History::new(Replica::in_dir(&self.data_dir), &self.rules),
-            rules_chain: self.rules_chain.clone(),
+            history: History::new(Replica::in_dir(&self.data_dir), self.rules.clone()),
             rules: self.rules.clone(),
             own: self.node_id.clone(),
             mailbox: self.mailbox.clone(),
@@ -436,7 +438,7 @@ impl Common {
         });
         let gate = Arc::new(GateRules::new(
             self.node_id.clone(),
-            self.rules.cluster_name().to_owned(),
+            self.rules.get().cluster_name().to_owned(),
             self.admission.clone(),
             limits,
             self.meter.clone(),
@@ -471,7 +473,6 @@ impl Common {
             verifier: self.verifier.clone(),
             mailbox: self.mailbox.clone(),
             journal: journal.clone(),
-            rules: self.rules.clone(),
             peers: self.peers.clone(),
             tls: self.tls.client(),
             data_dir: self.data_dir.clone(),

@@ -1,7 +1,7 @@
 //! Counts what the board's log says, as this node believes it.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 
 use quorate_consensus::ballot::{is_final, state_name};
 use quorate_consensus::board::Board;
@@ -9,7 +9,7 @@ use quorate_consensus::wire::{
     AccusationKind, BallotState, BoardEntry, BoardEvent, StateChanged, ViolationType, board_event,
 };
 use quorate_consensus::words::violation_word;
-use quorate_consensus::{NodeId, TxId};
+use quorate_consensus::{NodeId, Rules, TxId};
 
 use super::{Meter, seconds};
 
@@ -67,12 +67,28 @@ impl Meter {
 
     /// Takes in entries that the engine believes, in order, from there on: gauges
     /// follow all of them, counters those that are news.
-    pub(crate) fn believed(&self, entries: &[BoardEntry]) {
+    pub(crate) fn believed(&self, entries: &[BoardEntry], rules: &Arc<Rules>) {
         let mut board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
         for entry in entries {
             let is_news = self.is_news(entry);
             for event in &entry.events {
                 self.event(&mut board, event, is_news);
+                if let Some(board_event::Event::RulesChanged(changed)) = &event.event
+                    && let Some(rules) = rules.history().find(|it| it.epoch() == changed.epoch)
+                {
+                    changed.left.iter().for_each(|node_id| self.left(node_id));
+                    self.rules(rules);
+                    if self
+                        .own
+                        .as_ref()
+                        .is_some_and(|own| changed.joined.contains(&own.to_string()))
+                    {
+                        board
+                            .open
+                            .values_mut()
+                            .for_each(|times| times.wanted = false);
+                    }
+                }
             }
         }
         if let Some(last) = entries.last() {
@@ -97,7 +113,11 @@ impl Meter {
     /// Ballots that have waited for the vote of this node's trustee for so long, the oldest
     /// first.
     pub(crate) fn wanted(&self, now_ms: u64, patience_ms: u64) -> Vec<TxId> {
-        let own = self.own.as_ref().map(|own| [own.to_string()]);
+        let own = self
+            .own
+            .as_ref()
+            .filter(|own| self.members().contains(*own))
+            .map(|own| [own.to_string()]);
         // Nobody waits for a banned one.
         let counts = own.is_some_and(|own| self.member_banned.of(own).get() == 0.0);
         let board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
@@ -232,7 +252,9 @@ impl Meter {
             BallotState::AbortedByzantine => {
                 self.transactions_aborted_byzantine.inc();
             }
-            BallotState::Submitted | BallotState::Confirmed | BallotState::Failed => {
+            BallotState::Submitted | BallotState::Confirmed | BallotState::Failed
+                if times.submitted.is_some() =>
+            {
                 self.blockchain_submissions.of([state_name(to)]).inc();
             }
             _ => {}
@@ -309,18 +331,24 @@ mod tests {
             (6, 1_500, "tx", Submitted, Confirmed),
             (7, 1_600, "open", Unspecified, Collecting),
         ] {
-            meter.believed(&[entry(revision, time, tx_id, change(from, to))]);
+            meter.believed(
+                &[entry(revision, time, tx_id, change(from, to))],
+                quorate_testkit::Cluster::new(1, 1).rules(),
+            );
         }
         let vote = VoteRecorded {
             node_id: "nobody-we-know".into(),
             ..VoteRecorded::default()
         };
-        meter.believed(&[entry(
-            8,
-            1_700,
-            "open",
-            board_event::Event::VoteRecorded(vote),
-        )]);
+        meter.believed(
+            &[entry(
+                8,
+                1_700,
+                "open",
+                board_event::Event::VoteRecorded(vote),
+            )],
+            quorate_testkit::Cluster::new(1, 1).rules(),
+        );
         for (series, expected) in [
             ("quorate_ballots{state=\"ABORTED_BYZANTINE\"}", 1.0),
             ("quorate_ballots{state=\"CONFIRMED\"}", 1.0),
@@ -353,10 +381,13 @@ mod tests {
         let collected = Collected {
             state: Confirmed.into(),
         };
-        meter.believed(&[
-            entry(9, 1_800, "open", expired),
-            entry(10, 1_900, "tx", board_event::Event::Collected(collected)),
-        ]);
+        meter.believed(
+            &[
+                entry(9, 1_800, "open", expired),
+                entry(10, 1_900, "tx", board_event::Event::Collected(collected)),
+            ],
+            quorate_testkit::Cluster::new(1, 1).rules(),
+        );
         assert_eq!(value(&meter, "quorate_ballots{state=\"COLLECTING\"}"), 0.0);
         assert_eq!(value(&meter, "quorate_ballots{state=\"CONFIRMED\"}"), 0.0);
         assert_eq!(value(&meter, "quorate_active_votes"), 0.0);
@@ -370,7 +401,10 @@ mod tests {
         let mut revision = 0;
         let mut moves = |time, tx_id, from, to| {
             revision += 1;
-            meter.believed(&[entry(revision, time, tx_id, change(from, to))]);
+            meter.believed(
+                &[entry(revision, time, tx_id, change(from, to))],
+                quorate_testkit::Cluster::new(1, 1).rules(),
+            );
         };
         moves(1_000, "a", Unspecified, Collecting);
         assert_eq!(meter.submission_age_ms(9_000), 0, "it still collects votes");

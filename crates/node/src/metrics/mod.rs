@@ -32,7 +32,7 @@ const STRANGER: &str = "other";
 pub(crate) struct Meter {
     metrics: Metrics,
     exporter: Exporter,
-    members: BTreeSet<NodeId>,
+    members: Mutex<BTreeSet<NodeId>>,
     /// Whose they are; none in tests.
     own: Option<NodeId>,
     /// Milliseconds since the Unix epoch.
@@ -63,7 +63,7 @@ impl Deref for Meter {
 
 impl Default for Meter {
     fn default() -> Self {
-        Self::with(BTreeSet::new())
+        Self::of(None)
     }
 }
 
@@ -71,43 +71,19 @@ impl Meter {
     /// The metrics of a node under these rules; whatever may be asked for before it
     /// happened is there, at zero.
     pub(crate) fn new(own: &NodeId, rules: &Rules) -> Self {
-        let members = rules.members().map(|member| member.node_id.clone());
-        let mut meter = Self::with(members.collect());
-        meter.own = Some(own.clone());
-        for node_id in &meter.members {
-            let label = || [node_id.to_string()];
-            meter.votes_received.of(label());
-            meter.peer_reputation.of(label()).set(1.0);
-            meter.member_banned.of(label());
-            for kind in KINDS {
-                meter
-                    .violations
-                    .of([node_id.as_str(), violation_word(kind)].map(str::to_owned));
-            }
-            for kind in ACCUSED {
-                meter
-                    .accusations
-                    .of([node_id.as_str(), violation_word(kind)].map(str::to_owned));
-            }
-            if node_id != own {
-                meter.peer_connected.of(label());
-                meter.streams_opened.of(label());
-                meter.stream_reconnects.of(label());
-                meter.stream_queue_depth.of(label());
-            }
-        }
+        let meter = Self::of(Some(own.clone()));
         meter.begin();
         meter.rules(rules);
         meter
     }
 
-    fn with(members: BTreeSet<NodeId>) -> Self {
+    fn of(own: Option<NodeId>) -> Self {
         let (metrics, exporter) = Metrics::new();
         Self {
             metrics,
             exporter,
-            members,
-            own: None,
+            members: Mutex::default(),
+            own,
             started_ms: wall_ms(),
             board: Mutex::default(),
             streams: Mutex::default(),
@@ -142,7 +118,46 @@ impl Meter {
         self.start_time.set(seconds(self.started_ms));
     }
 
+    fn members(&self) -> std::sync::MutexGuard<'_, BTreeSet<NodeId>> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A member's keys count no more: no alert waits for it.
+    fn left(&self, node_id: &str) {
+        self.members().remove(node_id);
+        for gauge in [
+            &self.peer_reputation,
+            &self.member_banned,
+            &self.peer_connected,
+            &self.last_vote_timestamp,
+            &self.stream_queue_depth,
+        ] {
+            gauge.remove([node_id.to_owned()]);
+        }
+    }
+
     fn rules(&self, rules: &Rules) {
+        let members = rules.members().map(|member| &member.node_id);
+        for node_id in members.filter(|id| self.members().insert((*id).clone())) {
+            let label = || [node_id.to_string()];
+            self.votes_received.of(label());
+            self.peer_reputation.of(label()).set(1.0);
+            self.member_banned.of(label());
+            for kind in KINDS {
+                self.violations
+                    .of([node_id.as_str(), violation_word(kind)].map(str::to_owned));
+            }
+            for kind in ACCUSED {
+                self.accusations
+                    .of([node_id.as_str(), violation_word(kind)].map(str::to_owned));
+            }
+            if Some(node_id) != self.own.as_ref() {
+                self.peer_connected.of(label());
+                self.streams_opened.of(label());
+                self.stream_reconnects.of(label());
+                self.stream_queue_depth.of(label());
+            }
+        }
         self.rules_info.clear();
         let info = self.rules_info.of([
             rules.cluster_name().to_owned(),
@@ -166,7 +181,7 @@ impl Meter {
 
     /// A member's name as a label; [`STRANGER`] for whoever is none.
     pub(crate) fn member(&self, node_id: &str) -> Value {
-        match self.members.iter().any(|m| m.as_str() == node_id) {
+        match self.members().contains(node_id) {
             true => Value::Owned(node_id.to_owned()),
             false => Value::Borrowed(STRANGER),
         }
@@ -293,7 +308,11 @@ pub struct Counts {
 impl Meter {
     /// The counts that tests and demonstrations ask for.
     pub(crate) fn counts(&self) -> Counts {
-        let members = self.members.iter().map(|m| Value::Owned(m.to_string()));
+        let members = self
+            .members()
+            .clone()
+            .into_iter()
+            .map(|m| Value::Owned(m.to_string()));
         let peers = members.chain([Value::Borrowed(STRANGER)]);
         Counts {
             submits_rejected: self.client_votes.of(["refused"]).get(),

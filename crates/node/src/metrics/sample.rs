@@ -116,7 +116,7 @@ impl Sampler {
     }
 
     fn connected(&self, connected: &[NodeId]) {
-        for node_id in &self.meter.members {
+        for node_id in self.meter.members().iter() {
             // The node itself has no stream to itself, and no series.
             let label = [node_id.to_string()];
             if connected.contains(node_id) {

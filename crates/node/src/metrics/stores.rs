@@ -12,7 +12,7 @@ use quorate_audit::rows::{
 };
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
-use quorate_chain::{Block, Chain, ChainError, Report};
+use quorate_chain::{Block, Chain, ChainError, Ownership, Report};
 use quorate_consensus::wire::{BallotState, BoardEntry};
 use quorate_consensus::{NodeId, TxId};
 use quorate_coordinator::{Derived, LogStore, MemberStatus, StoreError};
@@ -194,6 +194,10 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
         let family = &self.meter.chain_operation_duration;
         timed(family, "approve", of_asking, self.inner.approve(message)).await
+    }
+
+    fn expect_owners(&self, owners: Ownership) {
+        self.inner.expect_owners(owners);
     }
 
     fn report(&self) -> Option<Report> {

@@ -1,21 +1,22 @@
-//! `Ban`, `Unban`, `GiveUp` and `Send`: handed to the engine, and followed until the board or the
+//! `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`: handed to the engine, and followed until the board or the
 //! other node shows what came of it.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use quorate_consensus::ballot::state_name;
+use quorate_consensus::ballot::{is_aborted, state_name};
 use quorate_consensus::detector::proof_digest;
 use quorate_consensus::statement::{OperatorActBody, parse};
 use quorate_consensus::wire::{
-    BallotState, BanResponse, GiveUpResponse, SendRequest, SendResponse, SignedStatement,
-    UnbanRequest, UnbanResponse,
+    BallotState, BanResponse, GiveUpResponse, RulesProposal, SendRequest, SendResponse,
+    SignedStatement, UnbanRequest, UnbanResponse,
 };
 use quorate_consensus::{NodeId, TxId};
 use quorate_engine::{Engine, Event, OperatorAct, RequestId};
 
 use super::{Operators, node_id};
 use crate::mailbox::{Gone, Message};
+use crate::service::proposals;
 use crate::status::ApiError;
 
 /// How long an answer waits for the board. What takes longer still goes on.
@@ -226,6 +227,32 @@ fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
         threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
         given_up: ballot.is_some_and(|ballot| ballot.given_up),
     }
+}
+
+pub(super) async fn propose(
+    node: &Operators,
+    by: &str,
+    document: Vec<u8>,
+) -> Result<RulesProposal, ApiError> {
+    let wanted = document.clone();
+    let shown = move |engine: &Engine| {
+        proposals(engine).into_iter().find(|it| {
+            let is_lost = is_aborted(it.state()) || it.state() == BallotState::Failed;
+            it.node_id == engine.node_id().as_str() && it.document == wanted && !is_lost
+        })
+    };
+    if let Some(proposal) = node.look(shown.clone()).await? {
+        return Ok(proposal);
+    }
+    node.act(OperatorAct::Propose { document }, SHOWN_WITHIN)
+        .await?;
+    tracing::warn!(operator = by, "operator.propose_rules");
+    let shown = node.until(4 * SHOWN_WITHIN, shown).await?;
+    shown.ok_or_else(|| ApiError::Unavailable {
+        reason: "COORDINATOR_UNAVAILABLE",
+        why: "the log does not show the proposal yet; repeating it is safe".to_owned(),
+        retry: Duration::from_secs(1),
+    })
 }
 
 pub(super) async fn send(

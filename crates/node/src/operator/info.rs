@@ -54,14 +54,15 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
     });
     let audit_revision = node.audit.known().revision;
     let load = seen.load;
-    let member = node.rules.member(&node.own);
+    let rules = node.rules.get();
+    let member = rules.member(&node.own);
     Ok(InfoResponse {
         node_id: node.own.to_string(),
         peer_id: member.map_or_else(Vec::new, |m| m.peer_id.0.to_vec()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        cluster_name: node.rules.cluster_name().to_owned(),
-        cluster_id: node.rules.cluster_id().0.to_vec(),
-        rules: Some(node.rules.summary()),
+        cluster_name: rules.cluster_name().to_owned(),
+        cluster_id: rules.cluster_id().0.to_vec(),
+        rules: Some(rules.summary()),
         server_time_ms: seen.wall_ms,
         started_ms: node.started_ms,
         generation: seen.generation,
@@ -93,14 +94,16 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
             streams: count(load.streams),
             audit_lag: seen.revision.saturating_sub(audit_revision),
         }),
+        alerts: node.alerts.firing(),
         chain_status: node.chain.report().map(|report| status(node, report)),
     })
 }
 
 /// How the chain is, where it is reached over a network.
 fn status(node: &Operators, report: Report) -> ChainStatus {
-    let safe = node.rules.safe();
-    let approver = node.rules.member(&node.own).and_then(|m| m.chain_address);
+    let rules = node.rules.get();
+    let safe = rules.safe();
+    let approver = rules.member(&node.own).and_then(|m| m.chain_address);
     let millis = |seconds| {
         let duration = Duration::try_from_secs_f64(seconds).unwrap_or_default();
         u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -120,6 +123,10 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
         approver: approver.map_or_else(String::new, |address| address.to_string()),
         latest_block: report.latest_block,
         final_block: report.final_block,
+        balance_wei: report
+            .balance
+            .map(|wei| wei.to_string())
+            .unwrap_or_default(),
         next_nonce: report.next_nonce,
         block_ms: millis(report.block_seconds),
         finality_ms: millis(report.finality_seconds),

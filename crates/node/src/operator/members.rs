@@ -20,7 +20,9 @@ pub(super) async fn peers(node: &Operators) -> Result<PeersResponse, ApiError> {
         if let Some(connection) = connections.iter().find(of_peer).filter(|_| peer.connected) {
             peer.remote_addr = connection.remote_addr.to_string();
             peer.outgoing = connection.outgoing;
+            peer.certificate_not_after_ms = connection.not_after_ms;
         }
+        peer.version = node.clocks.version(&peer.node_id);
     }
     Ok(PeersResponse {
         node_id: node.own.to_string(),
@@ -36,11 +38,11 @@ fn seen(engine: &Engine) -> Vec<PeerNode> {
         node_id: member.node_id.to_string(),
         peer_id: member.peer_id.0.to_vec(),
         connected: engine.connected().any(|id| *id == member.node_id),
-        remote_addr: String::new(),
-        outgoing: false,
         banned: board.is_banned(&member.node_id),
         refused: engine.refuses(&member.node_id),
         generation: board.member(&member.node_id).map_or(0, |m| m.generation),
+        last_heard_ms: engine.last_heard_ms(&member.node_id).unwrap_or(0),
+        ..PeerNode::default()
     };
     others.map(peer).collect()
 }
@@ -49,8 +51,9 @@ pub(super) async fn reputation(
     node: &Operators,
     of: Option<NodeId>,
 ) -> Result<ReputationResponse, ApiError> {
-    if let Some(node_id) = of.as_ref().filter(|id| !node.rules.is_member(id)) {
-        let members: Vec<_> = node.rules.members().map(|m| m.node_id.as_str()).collect();
+    let rules = node.rules.get();
+    if let Some(node_id) = of.as_ref().filter(|id| !rules.is_member(id)) {
+        let members: Vec<_> = rules.members().map(|m| m.node_id.as_str()).collect();
         return Err(ApiError::Invalid {
             field: "node_id",
             detail: format!("{node_id} is no trustee: they are {}", members.join(", ")),

@@ -13,13 +13,13 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use quorate_chain::Chain;
+use quorate_consensus::NodeId;
 use quorate_consensus::wire::{
     self, BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
     InfoRequest, InfoResponse, PeersRequest, PeersResponse, ReputationRequest, ReputationResponse,
     SendRequest, SendResponse, SetLogLevelRequest, SetLogLevelResponse, UnbanRequest,
     UnbanResponse, ViolationsRequest, ViolationsResponse,
 };
-use quorate_consensus::{NodeId, Rules};
 use quorate_engine::Engine;
 use quorate_proto::v1::operator_service_server::OperatorService;
 use quorate_telemetry::LogHandle;
@@ -28,9 +28,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use crate::alerts::Alerts;
 use crate::driver::Pulse;
 use crate::health::Readiness;
 use crate::mailbox::Mailbox;
+use crate::peer_clocks::PeerClocks;
+use crate::rules::InForce;
 use crate::seen::SeenAudit;
 use crate::service::{in_time, tx_id};
 use crate::status::ApiError;
@@ -38,14 +41,15 @@ use crate::status::ApiError;
 /// What the methods need.
 pub(crate) struct Operators {
     pub(crate) own: NodeId,
-    pub(crate) rules: Arc<Rules>,
-    pub(crate) rules_chain: wire::RulesChain,
+    pub(crate) rules: InForce,
     pub(crate) mailbox: Mailbox,
     pub(crate) next_request: Arc<AtomicU64>,
     pub(crate) pulse: watch::Receiver<Pulse>,
     pub(crate) readiness: watch::Receiver<Readiness>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) tls: Arc<TlsMaterial>,
+    pub(crate) alerts: Arc<Alerts>,
+    pub(crate) clocks: Arc<PeerClocks>,
     pub(crate) registry: Registry,
     pub(crate) addr: SocketAddr,
     pub(crate) health_addr: Option<SocketAddr>,
@@ -134,6 +138,15 @@ impl OperatorService for Operators {
         let by = caller(&request);
         let whom = node_id(&request.get_ref().node_id)?;
         Ok(Response::new(acts::ban(self, &by, whom).await?))
+    }
+
+    async fn propose_rules(
+        &self,
+        request: Request<wire::ProposeRulesRequest>,
+    ) -> Result<Response<wire::ProposeRulesResponse>, Status> {
+        let proposal =
+            Some(acts::propose(self, &caller(&request), request.into_inner().document).await?);
+        Ok(Response::new(wire::ProposeRulesResponse { proposal }))
     }
 
     async fn unban(

@@ -2,15 +2,17 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use prost::Message as _;
 use quorate_audit::rows::{Filter, ViolationRow};
-use quorate_consensus::detector::proof_digest;
+use quorate_consensus::detector::{accused_vote, proof_digest};
+use quorate_consensus::statement::{AccusationBody, Body, VoteBody, parse};
 use quorate_consensus::wire::{
     self, AccusationProof, AccusationRecord, BanProof, BanRecord, Evidence, Proof, RulesChain,
     ViolationRecord, ViolationsRequest, ViolationsResponse, ban_proof, proof::Kind,
 };
-use quorate_consensus::{NodeId, TxId};
+use quorate_consensus::{NodeId, Rules, TxId};
 use quorate_engine::Engine;
 
 use super::{Operators, any_node_id};
@@ -62,11 +64,8 @@ pub(super) async fn violations(
     node: &Operators,
     wanted: Wanted,
 ) -> Result<ViolationsResponse, ApiError> {
-    let rules = node.rules_chain.clone();
     let asked = wanted.clone();
-    let mut found = node
-        .look(move |engine| on_board(engine, &asked, &rules))
-        .await?;
+    let mut found = node.look(move |engine| on_board(engine, &asked)).await?;
     // One more than asked for tells whether there are more.
     let filter = Filter {
         tx_id: wanted.tx_id.clone(),
@@ -77,7 +76,8 @@ pub(super) async fn violations(
         if let Some(Kind::Evidence(evidence)) =
             violation.proof.as_mut().and_then(|p| p.kind.as_mut())
         {
-            evidence.rules = Some(node.rules_chain.clone());
+            let vote = evidence.misbehaviour.as_ref().and_then(accused_vote);
+            evidence.rules = signed_under::<VoteBody>(vote, &node.rules.get());
         }
     }
     let rows = in_time(node.audit.store().violations(&filter)).await;
@@ -107,7 +107,7 @@ fn key(violation: &ViolationRecord) -> (String, String, i32) {
 
 /// What the board shows, of violations the latest only: nobody waits for the engine while
 /// evidence is copied that would be left out. Violations come without the rules.
-fn on_board(engine: &Engine, wanted: &Wanted, rules: &RulesChain) -> ViolationsResponse {
+fn on_board(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
     let board = engine.board();
     let mut found = ViolationsResponse::default();
     let all = board.ballots().flat_map(|ballot| {
@@ -159,7 +159,7 @@ fn on_board(engine: &Engine, wanted: &Wanted, rules: &RulesChain) -> ViolationsR
                 r#type: ban.kind.into(),
                 since_ms: ban.since_ms,
                 proof_digest: proof_digest(&ban.proof).to_vec(),
-                proof: ban_evidence(&ban.proof, rules),
+                proof: ban_evidence(&ban.proof, board.rules()),
             });
         }
     }
@@ -170,17 +170,25 @@ fn proof(kind: Kind) -> Proof {
     Proof { kind: Some(kind) }
 }
 
+/// The way to the rules that a statement names.
+fn signed_under<B: Body>(
+    signed: Option<&wire::SignedStatement>,
+    rules: &Arc<Rules>,
+) -> Option<RulesChain> {
+    let (header, _) = parse::<B>(&signed?.statement).ok()?;
+    Some(rules.find(&header.rules_digest)?.proof())
+}
+
 /// What a stranger can check of a ban.
-fn ban_evidence(ban: &BanProof, rules: &RulesChain) -> Option<Proof> {
-    let rules = Some(rules.clone());
+fn ban_evidence(ban: &BanProof, rules: &Arc<Rules>) -> Option<Proof> {
     match ban.kind.clone()? {
         ban_proof::Kind::Misbehaviour(misbehaviour) => Some(proof(Kind::Evidence(Evidence {
-            rules,
+            rules: signed_under::<VoteBody>(accused_vote(&misbehaviour), rules),
             misbehaviour: Some(misbehaviour),
         }))),
         ban_proof::Kind::Accusations(wire::Accusations { accusations }) => {
             Some(proof(Kind::Accusation(AccusationProof {
-                rules,
+                rules: signed_under::<AccusationBody>(accusations.first(), rules),
                 accusations,
             })))
         }

@@ -184,6 +184,9 @@ pub(super) fn describe(op: &BoardOp) -> String {
         Some(Op::Boot(_)) => "start of a node",
         Some(Op::Lease(_)) => "lease",
         Some(Op::Release(_)) => "release",
+        Some(Op::Propose(_)) => "propose rules",
+        Some(Op::Enact(_)) => "enact",
+        Some(Op::Supersede(_)) => "supersede",
         Some(Op::Collect(_)) => "collect",
     };
     let about = match op.op.as_ref() {

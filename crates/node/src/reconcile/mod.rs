@@ -240,7 +240,7 @@ type Opened = (
 
 fn open(config: &Config, purpose: Purpose) -> Result<Opened, StartError> {
     let verifier = Arc::new(CachedVerifier::default());
-    let (genesis, lineage) = rules_of(config, &verifier)?;
+    let (genesis, lineage) = rules_of(config)?;
     let node = &config.node;
     // First: it says whether the node runs.
     let journal = Journal::open(&node.data_dir, &node.node_id, &genesis.cluster_id())?;

@@ -92,6 +92,10 @@ impl Rules {
     fn stamp(&self, answer: &mut http::Response<Body>) {
         let now = self.clock.wall_ms().into();
         answer.headers_mut().insert(peer_clocks::HEADER, now);
+        let version = http::HeaderValue::from_static(env!("CARGO_PKG_VERSION"));
+        answer
+            .headers_mut()
+            .insert(peer_clocks::VERSION_HEADER, version);
     }
 
     /// Whether this caller may make this call now.
@@ -256,7 +260,7 @@ where
 }
 
 /// The methods that are measured by name; whatever else is called is one.
-const METHODS: [&str; 19] = [
+const METHODS: [&str; 20] = [
     "Exchange",
     "ReadLog",
     "Submit",
@@ -273,6 +277,7 @@ const METHODS: [&str; 19] = [
     "Ban",
     "Unban",
     "GiveUp",
+    "ProposeRules",
     "Send",
     "SetLogLevel",
     "Drain",

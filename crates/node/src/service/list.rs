@@ -15,11 +15,15 @@ const LARGEST_PAGE: usize = 1000;
 /// from its votes.
 const AT_ONCE: usize = 50;
 
+/// Names that a search goes through in one look at the engine, and how often.
+const SEARCHED: (usize, usize) = (2_000, 10);
+
 /// A checked request.
 pub(super) struct Query {
     states: Vec<BallotState>,
     page: usize,
     after: Option<Place>,
+    contains: String,
 }
 
 impl Query {
@@ -48,7 +52,12 @@ impl Query {
                 invalid("page_token", detail.to_owned())
             })?),
         };
+        if !request.tx_id_contains.is_empty() {
+            TxId::new(&request.tx_id_contains)
+                .map_err(|error| invalid("tx_id_contains", error.to_string()))?;
+        }
         Ok(Self {
+            contains: request.tx_id_contains,
             states: states.collect::<Result<_, _>>()?,
             page,
             after,
@@ -69,18 +78,40 @@ fn read_token(token: &str) -> Option<Place> {
     ))
 }
 
+/// The places of a page; and behind which the next one begins, if there may be more.
+async fn places(api: &Api, query: Query) -> Result<(Vec<Place>, Option<Place>), ApiError> {
+    let (mut found, mut after) = (Vec::new(), query.after);
+    // One more than asked for tells whether there is a next page.
+    let limit = if query.contains.is_empty() {
+        query.page + 1
+    } else {
+        SEARCHED.0
+    };
+    for _ in 0..SEARCHED.1 {
+        let (states, from) = (query.states.clone(), after.take());
+        let some = api
+            .look(move |engine| engine.board().list(&states, from.as_ref(), limit))
+            .await?;
+        after = some.get(limit - 1).cloned();
+        found.extend(
+            some.into_iter()
+                .filter(|(_, tx_id)| tx_id.as_str().contains(&query.contains)),
+        );
+        if found.len() > query.page {
+            found.truncate(query.page);
+            after = found.last().cloned();
+            break;
+        }
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok((found, after))
+}
+
 /// Answers a request.
 pub(super) async fn list(api: &Api, query: Query) -> Result<ListResponse, ApiError> {
-    let Query {
-        states,
-        page,
-        after,
-    } = query;
-    // One more than asked for tells whether there is a next page.
-    let places = api.look(move |engine| engine.board().list(&states, after.as_ref(), page + 1));
-    let mut places = places.await?;
-    let mut more = places.len() > page;
-    places.truncate(page);
+    let (places, mut next) = places(api, query).await?;
     let mut response = ListResponse::default();
     let mut last = None;
     let mut bytes = 0;
@@ -96,18 +127,14 @@ pub(super) async fn list(api: &Api, query: Query) -> Result<ListResponse, ApiErr
             let Some(ballot) = ballot else { continue };
             bytes += ballot.encoded_len() + 8;
             if bytes > MAX_RESPONSE && !response.ballots.is_empty() {
-                more = true;
+                next = last;
                 break 'page;
             }
             response.ballots.push(ballot);
             last = Some(place.clone());
         }
     }
-    if more {
-        // Nothing was rendered, but more follows: go on after what was looked at.
-        let last = last.or_else(|| places.last().cloned());
-        response.next_page_token = last.as_ref().map(token).unwrap_or_default();
-    }
+    response.next_page_token = next.as_ref().map(token).unwrap_or_default();
     Ok(response)
 }
 

@@ -18,7 +18,7 @@ use quorate_consensus::wire::{
     GetRulesRequest, GetRulesResponse, ListRequest, ListResponse, MessageReceived, StatusRequest,
     StatusResponse, SubmitRequest, SubmitResponse, WaitFor, WatchRequest, submit_request,
 };
-use quorate_consensus::{Choice, Rules, TxId, Value};
+use quorate_consensus::{Choice, TxId, Value};
 use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
 use quorate_proto::v1::vote_service_server::VoteService;
 use quorate_telemetry::{TraceContext, trace};
@@ -37,6 +37,7 @@ use crate::metrics::Meter;
 use crate::payments::Payments;
 use crate::payments::waits::Waits;
 use crate::peer_clocks::PeerClocks;
+use crate::rules::InForce;
 use crate::seen::SeenAudit;
 use crate::status::ApiError;
 
@@ -55,8 +56,7 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 
 /// What the methods need.
 pub(crate) struct Api {
-    pub(crate) rules_chain: wire::RulesChain,
-    pub(crate) rules: Arc<Rules>,
+    pub(crate) rules: InForce,
     pub(crate) own: quorate_consensus::NodeId,
     pub(crate) mailbox: Mailbox,
     pub(crate) feed: Arc<Feed>,
@@ -191,7 +191,7 @@ impl Api {
         match tx_id {
             None => tracing::Span::current(),
             Some(tx_id) => {
-                let context = TraceContext::decision(&self.rules.cluster_id(), tx_id);
+                let context = TraceContext::decision(&self.rules.get().cluster_id(), tx_id);
                 tracing::info_span!("vote.receive", %tx_id, trace_id = %context.trace_id)
             }
         }
@@ -323,6 +323,27 @@ fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Bal
     })
 }
 
+/// What is proposed for the next epoch, and how far each ballot has come.
+pub(crate) fn proposals(engine: &Engine) -> Vec<wire::RulesProposal> {
+    let board = engine.board();
+    let all = board.proposals().map(|(node_id, proposal)| {
+        let ballot = board.ballot(&proposal.tx_id);
+        let state = ballot
+            .map(|it| it.state)
+            .or(board.collected(&proposal.tx_id));
+        let votes = ballot.iter().flat_map(|it| it.counted_votes());
+        let votes = votes.filter(|vote| vote.body.choice.value().is_some());
+        wire::RulesProposal {
+            tx_id: proposal.tx_id.to_string(),
+            node_id: node_id.to_string(),
+            document: proposal.rules.document().to_vec(),
+            state: state.unwrap_or_default().into(),
+            voters: votes.map(|vote| vote.node_id.to_string()).collect(),
+        }
+    });
+    all.collect()
+}
+
 #[tonic::async_trait]
 impl VoteService for Api {
     type ExchangeStream = tokio_stream::Empty<Result<ExchangeResponse, Status>>;
@@ -371,7 +392,7 @@ impl VoteService for Api {
             .await?;
         let context = TxId::new(&answer.ballot.tx_id)
             .ok()
-            .map(|tx_id| TraceContext::decision(&self.rules.cluster_id(), &tx_id));
+            .map(|tx_id| TraceContext::decision(&self.rules.get().cluster_id(), &tx_id));
         let mut response = Response::new(SubmitResponse {
             ballot: Some(answer.ballot),
             vote: Some(answer.vote),
@@ -451,12 +472,19 @@ impl VoteService for Api {
         &self,
         _request: Request<GetRulesRequest>,
     ) -> Result<Response<GetRulesResponse>, Status> {
-        let member = self.rules.member(&self.own);
+        let (read, proposals) = self
+            .look(|engine| (engine.board().rules().clone(), proposals(engine)))
+            .await?;
+        self.rules.learn(&read);
+        let rules = self.rules.get();
+        let member = rules.member(&self.own);
         Ok(Response::new(GetRulesResponse {
-            rules: Some(self.rules_chain.clone()),
-            cluster_id: self.rules.cluster_id().0.to_vec(),
-            rules_digest: self.rules.digest().0.to_vec(),
-            summary: Some(self.rules.summary()),
+            rules: Some(rules.proof()),
+            // While the log is read again, its proposals may be of long ago.
+            proposals: if read == rules { proposals } else { Vec::new() },
+            cluster_id: rules.cluster_id().0.to_vec(),
+            rules_digest: rules.digest().0.to_vec(),
+            summary: Some(rules.summary()),
             node_id: self.own.to_string(),
             peer_id: member.map_or_else(Vec::new, |m| m.peer_id.0.to_vec()),
             server_time_ms: self.clock.wall_ms(),

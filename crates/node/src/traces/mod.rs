@@ -127,7 +127,7 @@ struct Handled {
 pub(crate) struct Traces {
     own: NodeId,
     cluster_id: ClusterId,
-    rules: Arc<Rules>,
+    pub(crate) rules: Arc<Rules>,
     stages: Arc<dyn StageSink>,
     settings: Option<Settings>,
     ids: SpanIds,

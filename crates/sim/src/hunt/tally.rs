@@ -147,6 +147,7 @@ fn kind(act: &Act) -> &'static str {
             Disk::Lost => "crash losing the disk",
             Disk::Restored => "crash with an old disk",
         },
+        Act::Rules { .. } => "change of rules",
         Act::Backup { .. } => "backup",
         Act::Pause { .. } => "process paused",
         Act::Twin { .. } => "second machine started",

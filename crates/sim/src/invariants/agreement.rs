@@ -143,7 +143,7 @@ impl Agreement {
     }
 
     fn judge(&self, world: &World, tx_id: &TxId) -> Result<(), String> {
-        let t = world.rules().threshold();
+        let t = world.rules_of(tx_id.as_str()).threshold();
         if !is_binding(world) {
             return Ok(());
         }

@@ -81,7 +81,7 @@ fn at_rest(world: &World, place: usize) -> Result<(), String> {
         return Ok(());
     };
     let load = engine.load();
-    let most = engine.board().ballots().count() + world.rules().total();
+    let most = engine.board().ballots().count() + world.cluster().n();
     match load.own_votes + load.held_votes > 0 || load.questions > most {
         true => Err(format!(
             "{} is at rest and still holds {load:?}",

@@ -48,7 +48,7 @@ impl Invariant for Burned {
                 ballot.state,
                 BallotState::AbortedByzantine | BallotState::AbortedSplit
             );
-            if !lost || !agree(world, ballot) {
+            if !lost || *ballot.rules != *world.rules() || !agree(world, ballot) {
                 continue;
             }
             let by_policy = ballot.state == BallotState::AbortedByzantine

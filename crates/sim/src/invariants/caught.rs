@@ -204,7 +204,10 @@ impl Caught {
             if self.banned.contains(node_id.as_str()) || self.removed.contains(tx_id.as_str()) {
                 continue;
             }
-            let Some(ballot) = board.ballot(tx_id) else {
+            let Some(ballot) = board
+                .ballot(tx_id)
+                .filter(|it| !world.has_lost_members(it) && !tx_id.is_rules())
+            else {
                 continue;
             };
             let Some(first) = ballot.votes.get(node_id) else {
@@ -230,8 +233,8 @@ impl Caught {
     }
 
     fn minorities(&self, world: &World) -> Result<(), String> {
-        let t = world.rules().threshold();
         for ballot in world.store().views()[0].board().ballots() {
+            let t = ballot.rules.threshold();
             for (node_id, recorded) in &ballot.votes {
                 let Some(own) = recorded.vote.body.choice.value() else {
                     continue;
@@ -247,7 +250,11 @@ impl Caught {
                 let found = ballot.violations.iter().any(|violation| {
                     violation.kind == ViolationType::MinorityVote && violation.node_id == *node_id
                 });
-                if against.is_some() && !found && !self.banned.contains(node_id.as_str()) {
+                if against.is_some()
+                    && !found
+                    && !world.has_left(ballot.tx_id.as_str(), node_id.as_str())
+                    && !self.banned.contains(node_id.as_str())
+                {
                     return Err(format!(
                         "{node_id} voted against {t} in {}, and nobody noticed",
                         ballot.tx_id

@@ -4,11 +4,12 @@
 //! liar" (section 5).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use quorate_consensus::statement::VoteBody;
 use quorate_consensus::wire::board_op::Op;
 use quorate_consensus::wire::{RecordVoteOp, SignedStatement, frame};
-use quorate_consensus::{Choice, Domain, NodeId, TxId};
+use quorate_consensus::{Choice, Domain, NodeId, Rules, TxId};
 use quorate_engine::Effect;
 
 use super::parsed::parse;
@@ -30,8 +31,8 @@ pub(super) struct Guard {
     uttered: BTreeMap<(NodeId, TxId), Vec<Uttered>>,
     /// Until when a machine without its disk signs nothing: "a guard that is … missing
     /// where the board or the peers know this node … signs nothing for vote timeout +
-    /// 2 × skew" (section 4). Milliseconds from the start.
-    quiet_until: BTreeMap<usize, u64>,
+    /// 2 × skew" (section 4). Milliseconds from the start, and the rules that name its keys.
+    quiet_until: BTreeMap<usize, (u64, Arc<Rules>)>,
 }
 
 impl Invariant for Guard {
@@ -56,7 +57,8 @@ impl Invariant for Guard {
                 self.quiet_until.remove(place);
                 if *disk == Disk::Lost && known.is_some_and(|member| member.generation > 0) {
                     let until = world.now_ms() + world.rules().vote_lifetime_ms();
-                    self.quiet_until.insert(*place, until);
+                    self.quiet_until
+                        .insert(*place, (until, board.rules().clone()));
                 }
                 Ok(())
             }
@@ -68,10 +70,16 @@ impl Invariant for Guard {
                         ..
                     },
             } => match self.quiet_until.get(place) {
-                Some(until) if *until > world.now_ms() && honest_store(world) => Err(format!(
-                    "{} signs a {domain:?} although its disk was lost a moment ago",
-                    world.node_id(*place)
-                )),
+                Some((until, then))
+                    if *until > world.now_ms()
+                        && honest_store(world)
+                        && world.rules().keeps(then, world.node_id(*place)) =>
+                {
+                    Err(format!(
+                        "{} signs a {domain:?} although its disk was lost a moment ago",
+                        world.node_id(*place)
+                    ))
+                }
                 _ => Ok(()),
             },
             Happening::Effect {

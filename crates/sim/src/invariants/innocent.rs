@@ -130,7 +130,7 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
             others.entry(value).or_default().insert(&vote.node_id);
         }
     }
-    let t = world.rules().threshold();
+    let t = ballot.rules.threshold();
     let stands = others
         .iter()
         .any(|(value, by)| own.is_some_and(|own| own != *value) && by.len() >= t);

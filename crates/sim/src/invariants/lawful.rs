@@ -2,7 +2,7 @@
 //! t, raise N or swap a key" (section 3).
 
 use prost::Message;
-use quorate_consensus::proof::{self, genesis_chain};
+use quorate_consensus::proof::{self};
 use quorate_consensus::wire::{RulesDocument, RulesLink};
 use quorate_testkit::FakeVerifier;
 
@@ -38,8 +38,9 @@ impl Invariant for Lawful {
         document.epoch += 1;
         document.predecessor = rules.digest().0.to_vec();
         document.threshold = 1;
-        let mut chain = genesis_chain(rules);
+        let mut chain = rules.proof();
         chain.links.push(RulesLink {
+            observations: Vec::new(),
             document: document.encode_to_vec(),
             justification: None,
         });

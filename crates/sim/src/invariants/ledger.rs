@@ -122,7 +122,8 @@ impl Ledger {
                 ballot.since_ms = event.time_ms;
                 let value = changed.value.as_ref();
                 ballot.value = value.and_then(|value| Value::try_from(value).ok());
-                if changed.row == 10 {
+                // The reward comes with a nonce.
+                if changed.row == 10 && (rules.safe().is_some() || !tx_id.starts_with("rules:")) {
                     self.reward(tx_id);
                 }
             }
@@ -149,6 +150,12 @@ impl Ledger {
             Some(Event::Unbanned(unbanned)) => {
                 self.banned.remove(&unbanned.node_id);
                 self.set(&unbanned.node_id, 500);
+            }
+            Some(Event::RulesChanged(changed)) => {
+                for name in changed.left.iter().chain(&changed.joined) {
+                    self.banned.remove(name);
+                    self.set(name, 1000);
+                }
             }
             Some(Event::Expired(_) | Event::Collected(_)) => {
                 self.ballots.remove(tx_id);

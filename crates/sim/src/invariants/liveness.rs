@@ -53,7 +53,7 @@ impl Invariant for Liveness {
             return Ok(());
         }
         for (index, place) in world.places().iter().enumerate() {
-            if world.is_liar(index) {
+            if world.is_liar(index) || !world.is_member(place.member()) {
                 continue;
             }
             let name = world.node_id(index);
@@ -75,13 +75,20 @@ impl Invariant for Liveness {
         for client in world.clients() {
             let mut machines = world.places().iter();
             let runs = machines.any(|p| p.member() == client.node && p.engine().is_some());
-            if runs && !client.is_done() && !world.is_liar_member(client.node) {
+            if runs
+                && world.is_member(client.node)
+                && !client.is_done()
+                && !world.is_liar_member(client.node)
+            {
                 return Err(format!(
                     "a client of {} has no answer on {}",
                     world.cluster().node_id(client.node),
                     client.tx.id()
                 ));
             }
+        }
+        if world.wants_rules() {
+            return Err("the trustees do not get the rules that they want".into());
         }
         let board = world.store().views()[0].board();
         if let Some(asked) = world.asked_once_more()
@@ -185,6 +192,8 @@ fn failed(
             used.payload == reservation.payload && !used.succeeded || is_paid()
         }
         ChainOutcome::Cancelled => used.foreign && used.payload.is_empty(),
+        // While the rules change, nothing gets another nonce.
+        ChainOutcome::NonceTaken => used.foreign && world.rules().epoch() > 1,
         _ => false,
     })
 }
@@ -208,14 +217,12 @@ fn decided(world: &World, ballot: &Ballot) -> Result<(), String> {
 
 /// Whether anything can be asked of this schedule but safety.
 pub(super) fn is_asked(world: &World) -> bool {
-    let (n, t) = (world.rules().total(), world.rules().threshold());
     if !honest_store(world) || world.plan().has_lying_store() {
         return false;
     }
-    let liars = n - world.honest().count();
     let board = world.store().views()[0].board();
     let free = |member: &usize| !board.is_banned(&world.cluster().node_id(*member));
     let free: Vec<usize> = world.honest().filter(free).collect();
     let submitters = world.plan().shape.submitters;
-    liars <= (n - t).min(t - 1) && free.len() >= t && free.iter().any(|member| *member < submitters)
+    world.are_enough(&free) && free.iter().any(|member| *member < submitters)
 }

@@ -2,7 +2,7 @@
 //! it. An invariant sees everything that happens in a world, and judges; it knows more
 //! than any member could, and tells nobody.
 
-use quorate_consensus::statement::Body;
+use quorate_consensus::statement::{Body, KeyRole};
 use quorate_consensus::wire::{self, BoardEntry, SignedStatement};
 use quorate_consensus::{NodeId, Verifier};
 use quorate_engine::{Answer, Effect, Event, Now, Reject};
@@ -195,9 +195,9 @@ fn honest_store(world: &World) -> bool {
 /// disk counts as a liar: nothing else remembers for it.
 fn is_binding(world: &World) -> bool {
     let (n, t) = (world.rules().total(), world.rules().threshold());
-    let liars = n - world.honest().count();
+    let liars = world.plan().liars.len();
     if honest_store(world) {
-        return liars < t;
+        return liars < world.least_threshold();
     }
     let forgetful = (0..n).filter(|member| world.has_forgotten(*member));
     let forgetful = forgetful.filter(|member| !world.is_liar_member(*member));
@@ -212,14 +212,19 @@ fn verified<B: Body + Clone + 'static>(
 ) -> Result<(NodeId, B), String> {
     let parsed = parse::<B>(&signed.statement);
     let (header, body) = parsed.map_err(|error| error.to_string())?;
-    let rules = world.rules();
+    let rules = body
+        .ballot()
+        .map_or(world.rules(), |tx_id| world.rules_of(tx_id.as_str()));
     if header.cluster_id != rules.cluster_id() || header.rules_digest != rules.digest() {
         return Err(format!("{} signed under other rules", header.node_id));
     }
-    let Some(member) = world.cluster().index(&header.node_id) else {
+    let Some(member) = rules.member(&header.node_id) else {
         return Err(format!("{} is no member", header.node_id));
     };
-    let key = world.cluster().key(member, B::KEY);
+    let key = match B::KEY {
+        KeyRole::Vote => &member.vote_key,
+        KeyRole::Node => &member.node_key,
+    };
     match FakeVerifier.verify(key, B::DOMAIN, &signed.statement, &signed.signature) {
         true => Ok((header.node_id, body)),
         false => Err(format!("the signature of {} is not good", header.node_id)),
@@ -286,6 +291,7 @@ invariants! {
     order Order,
     audit Audit,
     bounded Bounded,
+    epochs Epochs,
     liveness Liveness,
     snapshots Snapshots,
 }

@@ -155,7 +155,9 @@ impl Once {
         let known = self.handed.get(&nonce);
         let known = known.filter(|(call, _)| *call == delivery.call);
         let pays = known.map(|(_, pays)| *pays).or_else(|| {
-            let tx = world.safe()?.approved(&delivery.call, nonce)?;
+            let mut epochs = world.cluster().rules().history();
+            let tx =
+                epochs.find_map(|rules| world.safe()?.approved(&delivery.call, nonce, rules))?;
             Some(tx.delegates)
         });
         let Some(pays) = pays else {

@@ -71,6 +71,9 @@ impl Invariant for Order {
         let Some(ballot) = chosen.nth(rng.usize(0..count)) else {
             return Ok(());
         };
+        if world.has_lost_members(ballot) {
+            return Ok(());
+        }
         self.judge(world, ballot, &mut rng)
     }
 }
@@ -93,7 +96,7 @@ impl Order {
         let aborts = [BallotState::AbortedByzantine, BallotState::AbortedSplit];
         let alike = state == other_state
             || (aborts.contains(&state) && aborts.contains(&other_state))
-            || 2 * world.rules().threshold() <= world.rules().total();
+            || 2 * ballot.rules.threshold() <= ballot.rules.total();
         if !alike {
             return Err(format!(
                 "{tx_id}: one order leads to {state:?}, another to {other_state:?}"

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use quorate_consensus::NodeId;
-use quorate_consensus::detector::convict;
-use quorate_consensus::statement::{AccusationBody, OperatorActBody};
+use quorate_consensus::detector::{accused_vote, convict};
+use quorate_consensus::statement::{AccusationBody, OperatorActBody, VoteBody};
 use quorate_consensus::wire::board_event::Event;
 use quorate_consensus::wire::board_op::Op;
 use quorate_consensus::wire::{
@@ -68,6 +68,12 @@ fn judge(world: &World, ledger: &Ledger, banned: &Banned) -> Result<(), String> 
     };
     match proof {
         Kind::Misbehaviour(lie) => {
+            let (by, vote) =
+                verified::<VoteBody>(world, accused_vote(lie).ok_or("there is no vote")?)?;
+            if world.has_left(vote.tx_id.as_str(), by.as_str()) {
+                return Err("that key is its own no more".into());
+            }
+            let rules = world.rules_of(vote.tx_id.as_str());
             let found = convict(lie, rules, &FakeVerifier).map_err(|error| error.to_string())?;
             if found.node_id.as_str() != banned.node_id || found.kind != banned.r#type() {
                 return Err(format!(

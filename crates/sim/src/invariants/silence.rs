@@ -43,9 +43,12 @@ impl Invariant for Silence {
             let Some(ballot) = ledger.ballots.get(tx_id) else {
                 return Err(format!("{name} is silent in {tx_id}, which is no ballot"));
             };
+            let rules = world.rules_of(tx_id);
             let absent = rules.members().map(|member| member.node_id.as_str());
             let absent = absent.filter(|name| !ballot.votes.contains_key(*name));
-            let absent = absent.filter(|name| !ledger.banned.contains(*name)).count();
+            let absent = absent
+                .filter(|name| !ledger.banned.contains(*name) && !world.has_left(tx_id, name))
+                .count();
             let most = rules.total() - rules.threshold();
             if absent > most {
                 return Err(format!(

@@ -27,7 +27,7 @@ impl Invariant for Snapshots {
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
         for view in world.store().views() {
-            let (rules, segments) = (view.board().rules(), view.segments());
+            let (rules, segments) = (view.board().rules().first(), view.segments());
             if segments.len() % ONE_IN == 0 || view.was_turned_back() {
                 let mut archive = MemoryArchive::default();
                 let every = 1 + segments.len() / 16;

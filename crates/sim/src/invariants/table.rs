@@ -42,8 +42,7 @@ impl Invariant for Table {
         for event in &entry.events {
             let fine = match &event.event {
                 Some(Event::StateChanged(changed)) => {
-                    let ballot = ledger.ballots.get(&event.tx_id);
-                    judge(world, ledger, ballot, changed, entry)
+                    judge(world, ledger, &event.tx_id, changed, entry)
                 }
                 Some(Event::VoteRecorded(recorded)) => match ledger.ballots.get(&event.tx_id) {
                     None => Err("a vote is recorded in a ballot that is not open".into()),
@@ -54,10 +53,12 @@ impl Invariant for Table {
                     Some(_) => Ok(()),
                 },
                 Some(Event::Expired(_)) => match ledger.ballots.get(&event.tx_id) {
-                    Some(ballot) => judge_expiry(rules, ballot, entry.time_ms),
+                    Some(ballot) => {
+                        judge_expiry(world.rules_of(&event.tx_id), ballot, entry.time_ms)
+                    }
                     None => Err("a ballot expires that there is not".into()),
                 },
-                Some(Event::Banned(banned)) => judge_haste(rules, ledger, banned, entry),
+                Some(Event::Banned(banned)) => judge_haste(world, ledger, banned, entry),
                 _ => Ok(()),
             };
             if let Err(why) = fine {
@@ -93,7 +94,7 @@ impl Invariant for Table {
 /// A ban for a lie in an open ballot would turn the liar's dissent into none and keep
 /// its second vote away: what the ballot has to note and to do comes first.
 fn judge_haste(
-    rules: &Rules,
+    world: &World,
     ledger: &Ledger,
     banned: &Banned,
     entry: &BoardEntry,
@@ -107,7 +108,7 @@ fn judge_haste(
     if !ballot.is_open() {
         return Ok(());
     }
-    let name = &banned.node_id;
+    let (name, rules) = (&banned.node_id, world.rules_of(lie.as_str()));
     let wrong = |why: &str| Err(format!("{name} is banned for its vote in {lie}, {why}"));
     let notes = |event: &BoardEvent| {
         matches!(&event.event, Some(Event::ViolationFound(found)) if found.node_id == *name)
@@ -122,7 +123,9 @@ fn judge_haste(
     let dissents = |value: &Value| {
         let mut counting = ballot.counting();
         counting.any(|(by, choice)| {
-            matches!(choice, Choice::Value(own) if own != value) && !ledger.banned.contains(by)
+            matches!(choice, Choice::Value(own) if own != value)
+                && !ledger.banned.contains(by)
+                && !world.has_left(lie.as_str(), by)
         })
     };
     let reached = ballot.counting().filter_map(|(_, choice)| choice.value());
@@ -166,7 +169,7 @@ fn judge_expiry(rules: &Rules, ballot: &Counted, now_ms: u64) -> Result<(), Stri
 fn judge(
     world: &World,
     ledger: &Ledger,
-    ballot: Option<&Counted>,
+    tx_id: &str,
     changed: &StateChanged,
     entry: &BoardEntry,
 ) -> Result<(), String> {
@@ -174,7 +177,9 @@ fn judge(
         AbortedByzantine, AbortedSplit, AbortedTimeout, Collecting, Confirmed, Failed, Submitted,
         ThresholdReached, Unspecified,
     };
-    let rules = world.rules();
+    let (rules, ballot) = (world.rules_of(tx_id), ledger.ballots.get(tx_id));
+    let is_out = |name: &str| ledger.banned.contains(name) || world.has_left(tx_id, name);
+    let is_change = tx_id.starts_with("rules:");
     let (from, to, row) = (changed.from(), changed.to(), changed.row);
     let wrong = |why: &str| Err(format!("row {row}, {from:?} to {to:?}: {why}"));
     if ballot.map_or(Unspecified, |ballot| ballot.state) != from {
@@ -194,6 +199,8 @@ fn judge(
         11 => (from, to) == (Submitted, Confirmed),
         12 => (from, to) == (Submitted, Failed),
         13 => matches!(from, Confirmed | Failed) && to == Submitted,
+        16 => matches!(from, Collecting | ThresholdReached) && to == Failed,
+        17 => is_change && rules.safe().is_none() && (from, to) == (Submitted, Confirmed),
         _ => false,
     };
     if !in_table {
@@ -207,7 +214,7 @@ fn judge(
     let dissent = |value: &Value| {
         let mut counting = ballot.counting();
         counting.any(|(name, choice)| {
-            matches!(choice, Choice::Value(own) if own != value) && !ledger.banned.contains(name)
+            matches!(choice, Choice::Value(own) if own != value) && !is_out(name)
         })
     };
     let reached = value.as_ref().is_some_and(|value| ballot.count(value) >= t);
@@ -224,7 +231,7 @@ fn judge(
         5 | 6 => {
             let open = rules.members().map(|member| member.node_id.as_str());
             let open = open.filter(|name| !ballot.votes.contains_key(*name));
-            let open = open.filter(|name| !ledger.banned.contains(*name)).count();
+            let open = open.filter(|name| !is_out(name)).count();
             let split = ballot.most() + open < t;
             match row {
                 5 if !split => wrong("a value can still get t votes"),
@@ -244,13 +251,22 @@ fn judge(
         10 if entry.time_ms < ballot.since_ms + rules.settle_window_ms() => {
             wrong("the settle window is not over")
         }
-        11..=13 => judge_observers(world, entry).or_else(|why| wrong(&why)),
+        16 if !is_change => {
+            let left = rules
+                .members()
+                .filter(|it| !world.has_left(tx_id, it.node_id.as_str()));
+            match rules != world.rules() && (rules.safe().is_some() || left.count() < t) {
+                true => Ok(()),
+                false => wrong("it could go on"),
+            }
+        }
+        11..=13 => judge_observers(world, t, entry).or_else(|why| wrong(&why)),
         _ => Ok(()),
     }
 }
 
 /// t members say the same.
-fn judge_observers(world: &World, entry: &BoardEntry) -> Result<(), String> {
+fn judge_observers(world: &World, t: usize, entry: &BoardEntry) -> Result<(), String> {
     let op = entry.op.as_ref().and_then(|op| op.op.as_ref());
     let Some(Op::Conclude(op)) = op else {
         return Err("no observation says so".into());
@@ -264,7 +280,7 @@ fn judge_observers(world: &World, entry: &BoardEntry) -> Result<(), String> {
         }
         observers.insert(by);
     }
-    match observers.len() >= world.rules().threshold() {
+    match observers.len() >= t {
         true => Ok(()),
         false => Err(format!("only {} members observed it", observers.len())),
     }

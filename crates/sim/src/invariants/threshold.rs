@@ -81,9 +81,9 @@ impl Threshold {
                 Ok(())
             }
             Some(Event::Certified(certified)) => {
-                let genesis = proof::genesis_chain(world.rules());
+                let rules = world.rules_of(tx_id).proof();
                 let proof = certified.proof.clone().unwrap_or_default();
-                let t = world.rules().threshold();
+                let t = world.rules_of(tx_id).threshold();
                 let voters = self.voters(world, &proof.votes)?;
                 let deciders = signers::<DecisionBody>(world, &proof.decisions)?;
                 if voters.min(deciders) < t {
@@ -91,7 +91,7 @@ impl Threshold {
                         "the certificate of {tx_id} is by {voters} voters and {deciders} deciders"
                     ));
                 }
-                let proof = proof::certificate(genesis, proof);
+                let proof = proof::certificate(rules, proof);
                 match offline(world, &proof.encode_to_vec()) {
                     Ok(Fact::Decided { tx_id: found, .. }) if found.as_str() == tx_id => Ok(()),
                     Ok(fact) => Err(format!("the certificate of {tx_id} shows {fact:?}")),
@@ -99,8 +99,8 @@ impl Threshold {
                 }
             }
             Some(Event::AbortProven(proven)) => {
-                let genesis = proof::genesis_chain(world.rules());
-                let proof = proof::abort_proof(genesis, proven.aborts.clone());
+                let rules = world.rules_of(tx_id).proof();
+                let proof = proof::abort_proof(rules, proven.aborts.clone());
                 match offline(world, &proof.encode_to_vec()) {
                     Ok(Fact::Dead { tx_id: found, .. }) if found.as_str() == tx_id => Ok(()),
                     Ok(fact) => Err(format!("the abort proof of {tx_id} shows {fact:?}")),
@@ -152,7 +152,7 @@ impl Threshold {
             });
             votes.count()
         });
-        let t = world.rules().threshold();
+        let t = world.rules_of(body.tx_id.as_str()).threshold();
         if good < t {
             return Err(format!(
                 "{} decides {} for {} on {good} votes; it takes {t}",

@@ -86,7 +86,8 @@ impl Verdicts {
                         BallotState::Submitted | BallotState::Confirmed | BallotState::Failed
                     );
                     reserved
-                        && body.reservation.is_some()
+                        && (body.reservation.is_some()
+                            || body.tx_id.is_rules() && !ballot.superseded)
                         && ballot.reservation == body.reservation
                         && ballot.value.as_ref() == Some(&body.value)
                 });

@@ -11,6 +11,7 @@ use super::{Act, ChainKind, Handed, Noise, Plan, Shape, Step, Tx};
 use crate::liars::LiarKind;
 
 mod faults;
+mod rules;
 mod safe;
 
 /// A kind of bad day.
@@ -36,6 +37,8 @@ pub enum Family {
     LyingStore,
     /// Finished ballots are collected, and asked for again.
     Collected,
+    /// The rules change under load and faults.
+    Rules,
 }
 
 impl Family {
@@ -51,6 +54,7 @@ impl Family {
         Self::Unsafe,
         Self::LyingStore,
         Self::Collected,
+        Self::Rules,
     ];
 
     /// Its name, as people type it.
@@ -66,6 +70,7 @@ impl Family {
             Self::Unsafe => "unsafe",
             Self::LyingStore => "lying-store",
             Self::Collected => "collected",
+            Self::Rules => "rules",
         }
     }
 
@@ -82,6 +87,7 @@ impl Family {
             Self::Unsafe => "more liars than decisions bear: only safety is asked",
             Self::LyingStore => "the store itself lies: only safety is asked",
             Self::Collected => "finished ballots are collected, and asked for again",
+            Self::Rules => "members, keys and t change under load; one misses several epochs",
         }
     }
 }
@@ -101,7 +107,8 @@ pub fn plan(seed: u64) -> Plan {
 pub fn family(seed: u64) -> Family {
     let mut rng = Rng::with_seed(seed);
     match rng.u32(0..100) {
-        0..40 => Family::Mixed,
+        0..32 => Family::Mixed,
+        32..40 => Family::Rules,
         40..52 => Family::Crashes,
         52..60 => Family::Partitions,
         60..68 => Family::Stores,
@@ -163,7 +170,7 @@ impl Draw {
     }
 
     fn plan(&mut self, seed: u64) -> Plan {
-        let shape = self.shape();
+        let mut shape = self.shape();
         let liars = self.liars(&shape);
         let noise = self.noise(&shape);
         let mut steps = Vec::new();
@@ -186,6 +193,10 @@ impl Draw {
                 let at_ms = self.rng.u64(0..span_ms);
                 steps.push(Step { at_ms, act });
             }
+        }
+        if self.family == Family::Rules {
+            shape.submitters = shape.nodes;
+            self.changes(&shape, &liars, span_ms, &mut steps);
         }
         if self.family == Family::Collected {
             self.collection(&shape, span_ms, &mut steps);

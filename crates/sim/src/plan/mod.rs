@@ -164,8 +164,22 @@ impl Tx {
     /// The ballot that is voted on when everything else has ended.
     pub const LAST: Self = Self(999);
 
+    /// From here on the numbers are of ballots on rules.
+    const RULES: u32 = 1 << 31;
+
+    /// The ballot on rules that has this id.
+    pub(crate) fn of_rules(tx_id: &TxId) -> Option<Self> {
+        let (epoch, attempt) = tx_id.rules_change()?;
+        Some(Self(
+            Self::RULES + u32::try_from(epoch << 16 | attempt).ok()?,
+        ))
+    }
+
     /// The transaction's id.
     pub fn id(self) -> TxId {
+        if let Some(rest) = self.0.checked_sub(Self::RULES) {
+            return TxId::rules((rest >> 16).into(), (rest & 0xffff).into());
+        }
         quorate_testkit::tx(&format!("tx-{}", self.0))
     }
 }
@@ -236,6 +250,16 @@ pub enum Act {
         disk: Disk,
         /// How long it is down.
         down_ms: u64,
+    },
+    /// The trustees want other rules, after those that they have wanted before: they propose
+    /// and vote until these are in force.
+    Rules {
+        /// Who leaves.
+        remove: Vec<usize>,
+        /// Who gets new keys; who has left joins again with them.
+        renew: Vec<usize>,
+        /// t from then on.
+        threshold: usize,
     },
     /// A copy of a node's disk is put away.
     Backup {
@@ -448,7 +472,11 @@ impl Act {
     pub fn is_fault(&self) -> bool {
         !matches!(
             self,
-            Self::Vote { .. } | Self::Backup { .. } | Self::Collect { .. } | Self::Unban { .. }
+            Self::Vote { .. }
+                | Self::Rules { .. }
+                | Self::Backup { .. }
+                | Self::Collect { .. }
+                | Self::Unban { .. }
         )
     }
 }

@@ -293,6 +293,11 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
             *bridge = moved(*bridge)?;
             *side = side.iter().filter_map(|member| moved(*member)).collect();
         }
+        Act::Rules { remove, renew, .. } => {
+            for side in [remove, renew] {
+                *side = side.iter().filter_map(|member| moved(*member)).collect();
+            }
+        }
         Act::Partition { side, .. } | Act::Fork { side } => {
             *side = side.iter().filter_map(|member| moved(*member)).collect();
         }

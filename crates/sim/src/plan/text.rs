@@ -30,6 +30,7 @@
 //! at 9200 vote node1 tx-9 42/tx-3    # of a Safe: the same payment again
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
 //! at 1500 partition node1,node2 for 1000
+//! at 2000 rules 3 remove node4 renew nobody   # t; who is renewed gets new keys, or joins again
 //! ```
 //!
 //! The other steps read alike: see [`Act`]'s `Display`, and `golden/` for examples.
@@ -124,7 +125,7 @@ impl fmt::Display for Side<'_> {
 
 impl fmt::Display for Tx {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "tx-{}", self.0)
+        write!(f, "{}", self.id())
     }
 }
 
@@ -362,6 +363,16 @@ impl fmt::Display for ActText<'_> {
                 }
                 write!(f, " {} down {down_ms}", disk.name())
             }
+            Act::Rules {
+                remove,
+                renew,
+                threshold,
+            } => write!(
+                f,
+                "rules {threshold} remove {} renew {}",
+                self.side(remove),
+                self.side(renew)
+            ),
             Act::Backup { node } => write!(f, "backup {}", id(*node)),
             Act::Pause { node, for_ms } => write!(f, "pause {} for {for_ms}", id(*node)),
             Act::Twin { node, copied } => {

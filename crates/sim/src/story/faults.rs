@@ -36,6 +36,18 @@ impl Story {
                     None,
                 )
             }
+            Act::Rules {
+                remove,
+                renew,
+                threshold,
+            } => (
+                format!(
+                    "the trustees want t = {threshold}, {} out, and new keys for {}",
+                    ids(remove),
+                    ids(renew)
+                ),
+                None,
+            ),
             Act::Backup { node } => (format!("{}'s disk is backed up", id(*node)), None),
             Act::Partition { side, for_ms } => {
                 let side = ids(side);

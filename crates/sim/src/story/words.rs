@@ -325,6 +325,9 @@ pub(super) fn op(world: &World, place: usize, op: &BoardOp) -> String {
         }
         Op::Lease(op) => format!("for the lease of {} for {}", op.tx_id, op.node_id),
         Op::Release(op) => format!("to take the lease of {} from {}", op.tx_id, op.node_id),
+        Op::Propose(_) => "to take a proposal".to_owned(),
+        Op::Enact(op) => format!("to enact {}", op.tx_id),
+        Op::Supersede(op) => format!("to supersede {}", op.tx_id),
         Op::Collect(op) => format!("to forget {}", op.tx_id),
     };
     format!("asks the board {asked}")

@@ -144,6 +144,9 @@ impl World {
             return;
         }
         let wall = self.wall(place);
+        let cluster = self
+            .cluster_of(self.clients[index].tx.id().as_str())
+            .clone();
         let client = &mut self.clients[index];
         let tx_id = client.tx.id();
         let handed = match client.handed {
@@ -152,7 +155,7 @@ impl World {
                 let signed = client.signed.get_or_insert_with(|| {
                     let time_ms = wall.saturating_add_signed(off_ms);
                     let choice = client.choice.clone();
-                    self.cluster.vote(client.node, &tx_id, choice, time_ms)
+                    cluster.vote(client.node, &tx_id, choice, time_ms)
                 });
                 Handed::Statement(signed.clone())
             }
@@ -256,7 +259,7 @@ impl World {
         // Banned members' acts count for lifting a ban, not for giving up.
         let may = |node_id: &NodeId| kind == OperatorActKind::Unban || !board.is_banned(node_id);
         (0..self.cluster.n())
-            .filter(|i| may(&self.cluster.node_id(*i)))
+            .filter(|i| self.is_member(*i) && may(&self.cluster.node_id(*i)))
             .take(self.cluster.t())
             .map(|i| {
                 let wall = self.true_wall();
@@ -268,6 +271,7 @@ impl World {
     /// An operator's own hand on the board.
     pub(super) fn operate(&mut self, op: Op) {
         let op = wire::BoardOp { op: Some(op) };
-        self.log_say(0, &op, self.true_wall(), 0);
+        let writer = (0..self.cluster.n()).find(|i| self.is_member(*i));
+        self.log_say(writer.unwrap_or(0), &op, self.true_wall(), 0);
     }
 }

@@ -29,10 +29,10 @@ impl World {
                 let result = if self.faults.keys_away(member, self.now) {
                     Err("the key is away".into())
                 } else {
-                    let mut signed = self.cluster.sign(member, key, domain, statement);
+                    let mut signed = self.places[place].keys.sign(member, key, domain, statement);
                     if let Some(message) = approves {
                         self.safe_approved(member, (domain, &signed.statement), &message);
-                        signed.approval = self.cluster.approve(member, &message);
+                        signed.approval = self.places[place].keys.approve(member, &message);
                     }
                     Ok(signed)
                 };

@@ -136,6 +136,7 @@ impl World {
                     });
                 }
             },
+            Act::Rules { .. } => self.want_rules(act),
             Act::Backup { node } => {
                 let place = &mut self.places[*node];
                 place.backup = place.journal.clone();

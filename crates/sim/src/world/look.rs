@@ -88,7 +88,8 @@ impl World {
 
     /// The members that do not lie.
     pub fn honest(&self) -> impl Iterator<Item = usize> + '_ {
-        (0..self.cluster.n()).filter(|member| !self.is_liar_member(*member))
+        (0..self.cluster.n())
+            .filter(|member| !self.is_liar_member(*member) && self.is_member(*member))
     }
 
     /// The store's boards.
@@ -112,7 +113,7 @@ impl World {
     pub fn sees_clearly(&self) -> bool {
         let misled = self.faults.misled.iter();
         let misled = misled.filter(|member| !self.is_liar_member(**member));
-        misled.count() + self.plan.liars.len() < self.rules().threshold()
+        misled.count() + self.plan.liars.len() < self.least_threshold()
     }
 
     /// Whether a member's own endpoint has made things up.

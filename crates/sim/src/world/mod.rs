@@ -11,6 +11,7 @@ mod blocks;
 pub mod chain;
 mod clients;
 mod effects;
+mod epochs;
 mod faults;
 mod liars;
 mod log;
@@ -28,7 +29,6 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use quorate_consensus::NodeId;
-use quorate_consensus::wire::{RulesChain, RulesLink};
 use quorate_engine::{Effect, Engine, Event};
 use quorate_testkit::Cluster;
 
@@ -96,6 +96,10 @@ enum Due {
     ClockRight(usize),
     /// People have looked at a machine's view of the chain.
     Reconcile(usize),
+    /// The trustees look how far their change of rules has come.
+    Rules,
+    /// An epoch has begun.
+    Epoch,
     /// The faults are over.
     Calm,
     /// Does the world rest?
@@ -161,7 +165,7 @@ pub struct Outcome {
 pub struct World {
     plan: Arc<Plan>,
     cluster: Arc<Cluster>,
-    pub(super) rules_chain: RulesChain,
+    epochs: epochs::Epochs,
     now: u64,
     pub(super) places: Vec<Place>,
     pub(super) store: Store,
@@ -209,10 +213,6 @@ impl World {
         invariants: Vec<Box<dyn Invariant>>,
         story: Option<Story>,
     ) -> Self {
-        let links = vec![RulesLink {
-            document: cluster.rules().document().to_vec(),
-            justification: None,
-        }];
         let watch = |sort: &Sort| {
             let watches = |index: &usize| invariants[*index].watches().contains(sort);
             (0..invariants.len()).filter(watches).collect()
@@ -248,7 +248,7 @@ impl World {
             split: false,
             once_more: None,
             story,
-            rules_chain: RulesChain { links },
+            epochs: epochs::Epochs::default(),
             plan,
             cluster,
         }
@@ -358,7 +358,7 @@ impl World {
         let asking = self.clients.iter().any(|client| {
             !client.is_done() && !self.is_liar_member(client.node) && self.may_answer(client)
         });
-        if asking {
+        if asking || self.wants_rules() {
             return false;
         }
         // What was undone is noticed in the end.
@@ -385,11 +385,7 @@ impl World {
     /// may sign, and one of those that hold the chain key is among them.
     pub fn is_live(&self) -> bool {
         let view = &self.store.views[0];
-        let (n, t) = (self.cluster.n(), self.rules().threshold());
-        if self.store.views.len() > 1
-            || view.is_forged()
-            || self.plan.liars.len() > (n - t).min(t - 1)
-        {
+        if self.store.views.len() > 1 || view.is_forged() {
             return false;
         }
         let signs = |member: &usize| {
@@ -398,7 +394,7 @@ impl World {
             !stopped && !view.board().is_banned(&place.node_id)
         };
         let able: Vec<usize> = self.honest().filter(signs).collect();
-        able.len() >= t && able.iter().any(|i| *i < self.plan.shape.submitters)
+        self.are_enough(&able) && able.iter().any(|i| *i < self.plan.shape.submitters)
     }
 
     /// Whether an honest engine holds a vote that the board may lack: it is recorded in its
@@ -406,7 +402,7 @@ impl World {
     fn holds_votes(&self) -> bool {
         let mut honest = self.places.iter().enumerate();
         honest.any(|(index, place)| {
-            let holds = |engine: &Engine| engine.load().held_votes > 0;
+            let holds = |engine: &Engine| engine.is_member() && engine.load().held_votes > 0;
             !self.is_liar(index) && place.engine().is_some_and(holds)
         })
     }
@@ -430,7 +426,9 @@ impl World {
         refusals.into_iter().find(|(own, refused)| {
             let accused = board.member(refused);
             let accused = accused.is_some_and(|m| m.accusations.contains_key(*own));
-            !accused && !board.is_banned(refused)
+            !accused
+                && !board.is_banned(refused)
+                && [own, refused].iter().all(|id| self.rules().is_member(id))
         })
     }
 
@@ -455,6 +453,8 @@ impl World {
             return;
         }
         match due {
+            Due::Rules => self.pursue_rules(),
+            Due::Epoch => self.begin_epoch(),
             Due::Resume(place) => self.resume(place),
             Due::Event(place, life, event) => {
                 if self.places[place].life == life {
@@ -533,6 +533,9 @@ impl World {
     }
 
     pub(super) fn judge(&mut self, what: &Happening<'_>) {
+        if let Happening::Entry { entry, .. } = what {
+            self.follow_rules(entry);
+        }
         let sort = what.sort() as usize;
         if self.watching[sort].is_empty() && self.story.is_none() {
             return;

@@ -102,6 +102,8 @@ pub(super) struct Doom {
 
 /// One machine of one member.
 pub struct Place {
+    /// The keys that lie on this machine, and its rules file.
+    pub(super) keys: std::sync::Arc<quorate_testkit::Cluster>,
     pub(super) member: usize,
     pub(super) node_id: NodeId,
     pub(super) engine: Option<Box<Engine>>,

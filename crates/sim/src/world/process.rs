@@ -21,6 +21,7 @@ impl World {
         };
         self.places.push(Place {
             member,
+            keys: self.cluster.clone(),
             node_id: self.cluster.node_id(member),
             engine: None,
             runs_engine: beside != Beside::Nothing,
@@ -58,8 +59,7 @@ impl World {
         }
         let config = Config {
             node_id: place.node_id.clone(),
-            rules_chain: self.rules_chain.clone(),
-            rules: self.cluster.rules().clone(),
+            rules: place.keys.rules().clone(),
             signs_votes: true,
             submits: place.member < self.plan.shape.submitters,
         };

@@ -62,7 +62,6 @@ pub struct SafeChain {
     pub(super) account: Account,
     blocks: Blocks,
     rng: Rng,
-    threshold: usize,
     /// By machine and nonce.
     deliverers: BTreeMap<usize, BTreeMap<u64, Held>>,
     /// By nonce and what was signed.
@@ -88,7 +87,6 @@ impl SafeChain {
             account: Account::of(rules)?,
             blocks: Blocks::default(),
             rng: Rng::with_seed(seed ^ 0x7361_6665),
-            threshold: rules.threshold(),
             deliverers: BTreeMap::new(),
             public: BTreeMap::new(),
             believed: BTreeMap::new(),
@@ -103,9 +101,11 @@ impl SafeChain {
         &self.account.done
     }
 
-    /// What a call has the account do at a nonce, if t owners have approved just that.
-    pub fn approved(&self, call: &[u8], nonce: u64) -> Option<SafeTx> {
-        self.account.read(call, nonce).map(|(tx, _)| tx)
+    /// What a call has the account do at a nonce, if t members have approved just that.
+    pub fn approved(&self, call: &[u8], nonce: u64, rules: &Rules) -> Option<SafeTx> {
+        self.account
+            .read(call, nonce, &account::owners_of(rules))
+            .map(|(tx, _)| tx)
     }
 
     /// When final blocks were last undone: milliseconds from the start.
@@ -177,7 +177,7 @@ impl SafeChain {
     /// Anything that t owners have approved, from this nonce on.
     fn any_public(&mut self, next: u64) -> Option<(u64, Arc<[u8]>)> {
         let ready = self.public.range((next, Vec::new())..);
-        let ready = ready.filter(|(_, public)| public.approvals.len() >= self.threshold);
+        let ready = ready.filter(|(_, public)| public.approvals.len() >= self.account.owners().1);
         let ready: Vec<_> = ready.map(|(_, public)| public).collect();
         let public = ready.get(self.rng.usize(0..ready.len().max(1)))?;
         let approvals: Vec<u8> = public.approvals.values().flatten().copied().collect();
@@ -346,7 +346,7 @@ impl World {
             tx.data = format!("stranger {}", self.now).into();
         }
         let message = safe.account.safe.message(&tx);
-        let by = approvals(&self.cluster, 0..self.cluster.t(), &message);
+        let by = approvals(&self.cluster, 0..self.cluster.n(), &message).take(self.cluster.t());
         let signed: BTreeMap<_, _> = by.collect();
         let bytes: Vec<u8> = signed.values().flatten().copied().collect();
         let call = safe.account.safe.execution(&tx, &bytes);
@@ -396,7 +396,9 @@ impl World {
             let place = &self.places[**place];
             place.engine.is_some() && !board.is_banned(&place.node_id)
         };
-        let members: Vec<usize> = (0..self.cluster.n()).collect();
+        let members: Vec<usize> = (0..self.cluster.n())
+            .filter(|i| self.is_member(*i))
+            .collect();
         let able: Vec<usize> = members.iter().filter(runs).copied().collect();
         for place in able.into_iter().take(self.cluster.t()) {
             self.requests += 1;

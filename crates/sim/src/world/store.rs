@@ -68,7 +68,7 @@ impl View {
     pub(super) fn rebuild(&mut self) -> Vec<BoardEntry> {
         self.forged = true;
         self.segments.truncate(self.kept);
-        self.board = Board::new(self.board.rules().clone());
+        self.board = Board::new(self.board.rules().first().clone());
         let before = std::mem::take(&mut self.log);
         for segment in &self.segments {
             let applied = self.board.apply_segment(segment, &FakeVerifier);

@@ -444,10 +444,12 @@ fn a_self_made_ruler_stands_under_a_document_that_nobody_decided() {
         rules: Some(wire::RulesChain {
             links: vec![
                 wire::RulesLink {
+                    observations: Vec::new(),
                     document: rules.document().to_vec(),
                     justification: None,
                 },
                 wire::RulesLink {
+                    observations: Vec::new(),
                     document,
                     justification: None,
                 },

@@ -72,7 +72,7 @@ impl Bench {
         let key = EthereumKey::from_bytes(&Anvil::wallet(wallet).key).unwrap();
         let terms = Terms {
             safe: self.safe.clone(),
-            threshold: T as u64,
+            owners: watch::channel(quorate_testkit::Cluster::new(T, T).rules().clone().into()).1,
             place,
             wallet: GasWallet {
                 endpoints: Arc::new(endpoints),

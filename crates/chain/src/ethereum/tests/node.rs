@@ -187,6 +187,7 @@ impl Script {
                 });
                 Ok(found.collect())
             }
+            "eth_getBalance" => Ok(json!("0x0")),
             other => panic!("asked for {other}"),
         }
     }

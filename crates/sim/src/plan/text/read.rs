@@ -314,6 +314,11 @@ impl Reader {
                     words.ms()?
                 },
             },
+            "rules" => Act::Rules {
+                threshold: words.parse("a threshold")?,
+                remove: words.word("remove").and_then(|()| self.side(words))?,
+                renew: words.word("renew").and_then(|()| self.side(words))?,
+            },
             "backup" => Act::Backup {
                 node: self.member(words)?,
             },

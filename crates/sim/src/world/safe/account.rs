@@ -13,12 +13,22 @@ use crate::world::chain::Mined;
 /// How long an approval is.
 const APPROVAL: usize = 65;
 
+/// In the order of the account's list, and its threshold.
+type Owners = (Vec<ChainAddress>, usize);
+
+pub(super) fn owners_of(rules: &Rules) -> Owners {
+    (
+        rules.members().filter_map(|m| m.chain_address).collect(),
+        rules.threshold(),
+    )
+}
+
 /// An account, as the chain has it.
 #[derive(Debug)]
 pub(in crate::world) struct Account {
     pub(super) safe: Safe,
-    owners: BTreeSet<ChainAddress>,
-    threshold: usize,
+    /// From each block on; never empty.
+    owners: Vec<(u64, Owners)>,
     /// What has used its nonces up: the first one's is 0.
     pub(super) done: Vec<Mined>,
     /// What the courier keeps: the payment and its block, by thing.
@@ -28,12 +38,15 @@ pub(in crate::world) struct Account {
 }
 
 impl Account {
+    pub(super) fn owners(&self) -> &Owners {
+        &self.owners[self.owners.len() - 1].1
+    }
+
     /// The account of these rules, if trustees own one.
     pub(super) fn of(rules: &Rules) -> Option<Self> {
         Some(Self {
             safe: rules.safe()?.clone(),
-            owners: rules.members().filter_map(|m| m.chain_address).collect(),
-            threshold: rules.threshold(),
+            owners: vec![(0, owners_of(rules))],
             done: Vec::new(),
             marks: BTreeMap::new(),
             refusing: BTreeSet::new(),
@@ -44,30 +57,30 @@ impl Account {
         self.done.len() as u64
     }
 
-    /// Whether t owners have signed just this, one after the other, ascending by who signed.
-    fn is_approved(&self, message: &[u8], approvals: &[u8]) -> bool {
-        let signed = approvals.as_chunks::<APPROVAL>().0.iter().map(|approval| {
-            let mut owners = self.owners.iter();
-            owners.find(|owner| fake_approval(owner, message) == approval)
-        });
-        let signed: Vec<_> = signed.take(self.threshold).collect();
-        signed.len() == self.threshold
-            && signed[0].is_some()
-            && signed.is_sorted_by(|before, next| before < next)
-    }
-
-    /// What a call would have the account do at a nonce, and its hash, if t owners want it.
-    pub(super) fn read(&self, call: &[u8], nonce: u64) -> Option<(SafeTx, Word)> {
+    /// What a call would have the account do at a nonce, and its hash, if t of these owners have
+    /// signed just that, ascending by who signed.
+    pub(super) fn read(
+        &self,
+        call: &[u8],
+        nonce: u64,
+        (owners, t): &Owners,
+    ) -> Option<(SafeTx, Word)> {
         let (tx, approvals) = read_execution(call, nonce)?;
         let message = self.safe.message(&tx);
-        let approved = self.is_approved(&message, approvals);
+        let signed = approvals.as_chunks::<APPROVAL>().0.iter().map(|approval| {
+            owners
+                .iter()
+                .find(|owner| fake_approval(owner, &message) == approval)
+        });
+        let signed: Vec<_> = signed.take(*t).collect::<Option<_>>()?;
+        let approved = signed.len() == *t && signed.is_sorted_by(|before, next| before < next);
         approved.then(|| (tx, keccak(&[&message])))
     }
 
     /// Somebody sends a call. What t owners do not want reverts, and is as if it had not been.
     pub(super) fn take(&mut self, call: &[u8], block: u64, poor: bool) -> Option<Mined> {
         let nonce = self.next_nonce();
-        let (tx, hash) = self.read(call, nonce)?;
+        let (tx, hash) = self.read(call, nonce, self.owners())?;
         let packed = read_multi_send(&tx);
         let foreign = packed.is_none();
         let payload = packed.map_or_else(|| tx.data.clone(), <[u8]>::to_vec);
@@ -88,7 +101,7 @@ impl Account {
     /// Makes the calls of a multi-send, or none of them: gives whom it has paid.
     fn pay(&mut self, mut packed: &[u8], block: u64, poor: bool) -> Option<ChainAddress> {
         let mut marks = BTreeMap::new();
-        let mut payee = None;
+        let (mut payee, mut owners) = (None, None);
         while !packed.is_empty() {
             let (to, amount, data, rest) = read_packed(packed)?;
             packed = rest;
@@ -100,6 +113,11 @@ impl Account {
                 if taken || marks.insert(*thing, mark).is_some() {
                     return None;
                 }
+            } else if to == self.safe.account {
+                // Want of money stands for whatever makes a handover fail.
+                manage(owners.get_or_insert_with(|| self.owners().clone()), data)
+                    .filter(|()| !poor)?;
+                payee = ChainAddress::try_from(&marks.keys().next()?[..20]).ok();
             } else if self.refusing.contains(&to) || poor && amount > 0 {
                 return None;
             } else {
@@ -107,6 +125,7 @@ impl Account {
             }
         }
         self.marks.extend(marks);
+        self.owners.extend(owners.map(|owners| (block, owners)));
         payee
     }
 
@@ -119,9 +138,26 @@ impl Account {
     /// Blocks from this height on are no more: gives what was in them, the last first.
     pub(super) fn undo(&mut self, from: u64) -> Vec<Mined> {
         self.marks.retain(|_, mark| block_of(mark) < from);
+        self.owners.retain(|(since, _)| *since < from.max(1));
         let stays = self.done.partition_point(|mined| mined.block < from);
         self.done.drain(stays..).rev().collect()
     }
+}
+
+/// What a Safe does when it calls itself; none where it reverts.
+fn manage((owners, threshold): &mut Owners, call: &[u8]) -> Option<()> {
+    let (last, args) = call.get(4..)?.as_chunks::<32>().0.split_last()?;
+    let place = |owner: &Word| owners.iter().position(|known| known.0 == owner[12..]);
+    match args {
+        [] => {}
+        [new] if place(new).is_none() => owners.insert(0, ChainAddress::try_from(&new[12..]).ok()?),
+        [before, old] if place(before) == place(old)?.checked_sub(1) => {
+            owners.remove(place(old)?);
+        }
+        _ => return None,
+    }
+    *threshold = number(last).filter(|t| (1..=owners.len()).contains(t))?;
+    Some(())
 }
 
 fn block_of(mark: &Word) -> u64 {

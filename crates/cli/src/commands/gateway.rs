@@ -1,0 +1,157 @@
+//! `quorate gateway`: the pages and the HTTP API for others, with TLS.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use quorate_crypto::file::read_secret_text;
+use quorate_gateway::{Access, Gateway, Node, Tls};
+use quorate_telemetry::LogSettings;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use super::ui::JaegerArg;
+use crate::client::channel;
+use crate::contexts::Contexts;
+use crate::failure::{Failure, Outcome};
+use crate::files::read_text;
+use crate::operator::as_operator;
+use crate::output::Out;
+use crate::remote::Target;
+use crate::signals;
+
+const EXAMPLES: &str = r#"Example:
+  quorate gateway --config gateway.toml
+
+with this in gateway.toml; paths count from its directory:
+
+  listen_addr = "0.0.0.0:8443"
+  cert_path = "gateway.crt"
+  key_path = "gateway.key"
+  clients_ca_path = "staff-ca.crt"   # only for callers with certificates
+
+  [callers.shop]
+  token_path = "shop.token"          # openssl rand -hex 24; mode 0600
+  context = "node1"                  # calls with this context's client certificate
+
+  [callers.alice]
+  cert_path = "alice.crt"
+  context = "node1"
+  operator = true                    # with its operator's instead"#;
+
+/// Serve the pages and the HTTP API to others, with TLS
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct GatewayArgs {
+    /// Where to listen, and who may call
+    #[arg(short, long, value_name = "FILE")]
+    config: PathBuf,
+
+    #[command(flatten)]
+    jaeger: JaegerArg,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Config {
+    listen_addr: SocketAddr,
+    cert_path: PathBuf,
+    key_path: PathBuf,
+    clients_ca_path: Option<PathBuf>,
+    callers: BTreeMap<String, Caller>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Caller {
+    token_path: Option<PathBuf>,
+    cert_path: Option<PathBuf>,
+    context: String,
+    #[serde(default)]
+    operator: bool,
+}
+
+impl Config {
+    fn access(&self, dir: &Path) -> Outcome<Access> {
+        let (contexts, mut access) = (Contexts::load(&Contexts::path()?)?, Access::default());
+        // A node takes few connections of one certificate.
+        let mut channels = BTreeMap::new();
+        for (name, caller) in &self.callers {
+            let mut target = Target {
+                name: caller.context.clone(),
+                context: contexts.named(&caller.context)?.clone(),
+                timeout: Duration::ZERO,
+            };
+            if caller.operator {
+                target = as_operator(target)?;
+            }
+            let channel = channels
+                .entry((target.name, caller.operator))
+                .or_insert(channel(&target.context)?);
+            let node = Node::new(name.clone(), channel.clone(), caller.operator);
+            let allowed = match (&caller.token_path, &caller.cert_path, &self.clients_ca_path) {
+                (Some(path), None, _) => access.allow_token(
+                    read_secret_text(&dir.join(path))
+                        .map_err(Failure::usage)?
+                        .trim(),
+                    node,
+                ),
+                (None, Some(path), Some(_)) => {
+                    access.allow_certificate(&read_text(&dir.join(path))?, node)
+                }
+                (None, Some(_), None) => {
+                    Err("name the CA of its certificate in clients_ca_path".into())
+                }
+                _ => Err("give either token_path or cert_path".into()),
+            };
+            allowed.map_err(|why| Failure::usage(format!("callers.{name}: {why}")))?;
+        }
+        Ok(access)
+    }
+
+    fn tls(&self, dir: &Path) -> Outcome<Tls> {
+        let key = read_secret_text(&dir.join(&self.key_path)).map_err(Failure::usage)?;
+        let ca = self
+            .clients_ca_path
+            .as_ref()
+            .map(|path| read_text(&dir.join(path)))
+            .transpose()?;
+        Tls::new(&read_text(&dir.join(&self.cert_path))?, &key, ca.as_deref())
+            .map_err(Failure::usage)
+    }
+}
+
+pub(crate) async fn run(args: GatewayArgs, out: Out) -> Outcome {
+    let config: Config = toml::from_str(&read_text(&args.config)?).map_err(|error| {
+        Failure::usage(format!("{}: {error}", args.config.display()))
+            .hint("`quorate gateway --help` shows such a file")
+    })?;
+    let dir = args.config.parent().unwrap_or(Path::new(""));
+    let gateway = Gateway {
+        access: config.access(dir)?,
+        tls: Some(config.tls(dir)?),
+        jaeger_url: args.jaeger.jaeger_url,
+    };
+    let _log = quorate_telemetry::init(&LogSettings::default()).map_err(Failure::usage)?;
+    let told_to_stop = signals::until_told_to_stop();
+    let listener = TcpListener::bind(config.listen_addr)
+        .await
+        .map_err(|error| {
+            Failure::failed(format!("cannot listen on {}: {error}", config.listen_addr))
+                .hint("set listen_addr to another port")
+        })?;
+    let url = format!(
+        "https://{}",
+        listener.local_addr().map_err(Failure::failed)?
+    );
+    let callers: Vec<_> = config.callers.into_keys().collect();
+    out.json(&json!({ "url": url, "callers": callers }));
+    out.line(format!("serving {url} for {}", callers.join(", ")));
+    tokio::select! {
+        never = gateway.serve(listener) => match never {},
+        _ = told_to_stop => Ok(()),
+    }
+}

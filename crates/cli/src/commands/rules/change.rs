@@ -1,0 +1,246 @@
+//! `quorate rules propose`, `diff` and `vote`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::{ArgGroup, Args};
+use quorate_consensus::{NodeId, Rules, TxId};
+use quorate_crypto::Ed25519Verifier;
+use quorate_crypto::member::read_member;
+use quorate_wire::v1::submit_request::Vote;
+use quorate_wire::v1::{Abstention, ProposeRulesRequest, SubmitRequest, WaitFor};
+use serde_json::json;
+
+use super::current;
+use super::review::Review;
+use crate::client::Client;
+use crate::commands::vote::{Wait, cast};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::operator::{Operator, as_operator};
+use crate::output::Out;
+use crate::remote::RemoteArgs;
+use crate::waiting::until_some;
+
+/// Put other members, keys or t up for a vote; nothing changes until t trustees have voted
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  quorate rules propose --add node6.member --threshold 5
+  quorate rules propose --remove node2 --threshold 3
+  quorate rules propose --replace-key node3 new/node3.member
+
+A member record comes from `quorate certs request`. It takes an operator's certificate, and
+replaces this trustee's last proposal. Proposing is no vote.")]
+#[command(group = ArgGroup::new("what").required(true).multiple(true))]
+pub(super) struct ProposeArgs {
+    /// A new trustee's member record; may be repeated
+    #[arg(long, value_name = "FILE", group = "what")]
+    add: Vec<PathBuf>,
+
+    /// A trustee that leaves; may be repeated
+    #[arg(long, value_name = "NODE_ID", value_delimiter = ',', group = "what")]
+    remove: Vec<NodeId>,
+
+    /// A trustee and its new member record, in which all keys are new; may be repeated
+    #[arg(long, num_args = 2, value_names = ["NODE_ID", "FILE"], group = "what")]
+    replace_key: Vec<String>,
+
+    /// The votes that decide from then on [default: as many as now]
+    #[arg(long, value_name = "T", group = "what")]
+    threshold: Option<usize>,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// Show what is proposed, who has voted for it, and who must act
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  quorate rules diff")]
+pub(super) struct DiffArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// Vote for proposed rules
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  quorate rules vote rules:2:1
+  quorate rules vote rules:2:1 --abstain       a no
+  quorate rules vote                           while there has been only one proposal
+
+Read `quorate rules diff` first, and compare each new peer id with what its owner tells you.")]
+pub(super) struct VoteArgs {
+    /// The proposal's ballot, as `quorate rules diff` names it
+    #[arg(value_name = "TX")]
+    tx_id: Option<TxId>,
+
+    /// Say no
+    #[arg(long)]
+    abstain: bool,
+
+    /// How far to wait
+    #[arg(long, value_enum, default_value_t = Wait::Recorded)]
+    wait: Wait,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+impl ProposeArgs {
+    /// The document that these flags make of the rules in force.
+    fn document(&self, now: &Arc<Rules>) -> Outcome<Vec<u8>> {
+        let (mut records, mut named) = (now.records(), BTreeSet::new());
+        let mut name = |node_id: &NodeId, is_member: bool| {
+            let members: Vec<_> = now
+                .members()
+                .map(|member| member.node_id.as_str())
+                .collect();
+            Err(match (now.is_member(node_id), is_member) {
+                _ if !named.insert(node_id.clone()) => {
+                    Failure::usage(format!("{node_id} is named twice"))
+                        .hint("--replace-key gives a trustee new keys")
+                }
+                (false, true) => Failure::usage(format!(
+                    "{node_id} is no trustee: they are {}",
+                    members.join(", ")
+                )),
+                (true, false) => Failure::usage(format!("{node_id} is a trustee already"))
+                    .hint("--replace-key gives it new keys"),
+                _ => return Ok(()),
+            })
+        };
+        for node_id in &self.remove {
+            name(node_id, true)?;
+            records.remove(node_id);
+        }
+        for file in &self.add {
+            let (record, member) = read_member(file).map_err(Failure::usage)?;
+            name(&member.node_id, false)?;
+            records.insert(member.node_id, record);
+        }
+        for [node_id, file] in self.replace_key.as_chunks().0 {
+            let (record, member) = read_member(file.as_ref()).map_err(Failure::usage)?;
+            if member.node_id.as_str() != node_id {
+                return Err(Failure::usage(format!(
+                    "{file} is the record of {}, not of {node_id}",
+                    member.node_id
+                )));
+            }
+            if now.member(&member.node_id) == Some(&member) {
+                return Err(
+                    Failure::usage(format!("{file} has the keys that {node_id} has now"))
+                        .hint("`quorate certs request` makes new ones, in an empty directory"),
+                );
+            }
+            name(&member.node_id, true)?;
+            records.insert(member.node_id, record);
+        }
+        let (n, t) = (records.len(), self.threshold.unwrap_or(now.threshold()));
+        if n > 0 && !(1..=n).contains(&t) {
+            return Err(
+                Failure::usage(format!("{n} trustees cannot decide with t = {t}"))
+                    .hint(format!("give --threshold, 1 to {n}")),
+            );
+        }
+        let document = now.amended(records, t);
+        now.proposed(&document, &Ed25519Verifier)
+            .map_err(Failure::usage)?;
+        Ok(document)
+    }
+}
+
+pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
+    let target = as_operator(args.remote.target()?)?;
+    let now = current(&Client::connect(&target)?.rules().await?)?;
+    let document = args.document(&now)?;
+    let answer = Operator::connect(&target)?
+        .propose_rules(ProposeRulesRequest { document })
+        .await?;
+    let review = Review::new(&now, answer.proposal.unwrap_or_default())?;
+    out.json_pretty(&review.json());
+    review.print(out);
+    Ok(())
+}
+
+/// The epoch in force, and what is proposed for the next.
+async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
+    let answer = client.rules().await?;
+    let now = current(&answer)?;
+    let all = answer
+        .proposals
+        .into_iter()
+        .map(|proposal| Review::new(&now, proposal));
+    Ok((now.epoch(), all.collect::<Outcome<_>>()?))
+}
+
+pub(super) async fn diff(args: DiffArgs, out: Out) -> Outcome {
+    let (epoch, all) = reviews(&Client::connect(&args.remote.target()?)?).await?;
+    let proposals: Vec<_> = all.iter().map(Review::json).collect();
+    out.json_pretty(&json!({ "epoch": epoch, "proposals": proposals }));
+    all.iter().for_each(|review| review.print(out));
+    if all.is_empty() {
+        out.line(format!("nothing is proposed; epoch {epoch} is in force"));
+    }
+    Ok(())
+}
+
+pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
+    let targets = args.remote.targets()?;
+    let client = Client::connect(
+        targets
+            .first()
+            .ok_or_else(|| Failure::usage("no node was named"))?,
+    )?;
+    let (epoch, all) = reviews(&client).await?;
+    // Any member can replace its proposal between this trustee's look and its vote.
+    let first = TxId::rules(epoch + 1, 1);
+    if args.tx_id.is_none() && all.iter().any(|it| it.proposal.tx_id != first.as_str()) {
+        return Err(Failure::usage(
+            "there has been more than one proposal: name the one that you mean",
+        )
+        .hint("`quorate rules diff` shows them"));
+    }
+    let tx_id = args.tx_id.unwrap_or(first);
+    let value = match all.iter().find(|it| it.proposal.tx_id == tx_id.as_str()) {
+        Some(review) => {
+            out.line(format!("{tx_id}: {}", review.next.changes_in_words()));
+            Some(review.next.digest())
+        }
+        // Who comes after the t-th vote is late, not silent.
+        None => {
+            let now = current(&client.rules().await?)?;
+            let enacted = now.history().find(|rules| {
+                tx_id
+                    .rules_change()
+                    .is_some_and(|(epoch, _)| epoch == rules.epoch())
+            });
+            enacted.map(|rules| rules.digest())
+        }
+    };
+    let digest = value.ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("no rules are proposed as {tx_id}; epoch {epoch} is in force"),
+        )
+        .hint("`quorate rules diff` shows what is proposed")
+    })?;
+    // The others may be a moment behind the first; one that stays so says why when it is asked.
+    for target in targets.iter().skip(1) {
+        let other = Client::connect(target)?;
+        let has_read = async || {
+            let rules = other.rules().await?;
+            let is_there = rules.proposals.iter().any(|it| it.tx_id == tx_id.as_str());
+            Ok((is_there || rules.rules_digest == digest.0).then_some(()))
+        };
+        let _ = until_some("the proposal", target.timeout, has_read).await;
+    }
+    let request = SubmitRequest {
+        tx_id: tx_id.to_string(),
+        vote: Some(match args.abstain {
+            true => Vote::Abstention(Abstention {}),
+            false => Vote::Data(digest.0.to_vec()),
+        }),
+        wait: WaitFor::from(args.wait).into(),
+    };
+    cast(&targets, request, out).await
+}

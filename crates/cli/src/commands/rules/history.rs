@@ -1,0 +1,101 @@
+//! The way from the genesis to the rules in force: told, and written to a file.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use prost::Message as _;
+use quorate_consensus::Rules;
+use quorate_consensus::statement::{VoteBody, parse};
+use serde_json::json;
+
+use super::current;
+use crate::client::Client;
+use crate::failure::Outcome;
+use crate::files;
+use crate::output::{Out, Tone, clock};
+use crate::remote::RemoteArgs;
+
+/// Write the rules in force to a file, with the proof of each change since the genesis
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  quorate rules export -o cluster.rules
+
+A trustee that joins, or has new keys, starts its node with this file. It holds no secret, and
+`quorate rules accept` checks it by the cluster id alone.")]
+pub(super) struct ExportArgs {
+    /// Where to write them
+    #[arg(short, long, value_name = "FILE")]
+    output: PathBuf,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+pub(super) async fn export(args: ExportArgs, out: Out) -> Outcome {
+    let rules = current(&Client::connect(&args.remote.target()?)?.rules().await?)?;
+    files::write_atomically(&args.output, &rules.proof().encode_to_vec())?;
+    let (file, epoch) = (args.output.display().to_string(), rules.epoch());
+    out.json_pretty(
+        &json!({ "file": file, "epoch": epoch, "cluster_id": rules.cluster_id().to_string() }),
+    );
+    out.line(format!("wrote the rules of epoch {epoch} to {file}. Next, whoever gets it:\n  quorate rules accept {file} --cluster-id <64 hex digits> --config <its configuration>"));
+    Ok(())
+}
+
+pub(super) fn show(latest: &Arc<Rules>, out: Out) {
+    let mut table = out.table(&[
+        "epoch",
+        "t of N",
+        "what changed",
+        "ballot",
+        "voted",
+        "signed by",
+    ]);
+    let mut epochs = Vec::new();
+    for rules in latest.history().collect::<Vec<_>>().into_iter().rev() {
+        let votes = rules
+            .link()
+            .justification
+            .iter()
+            .flat_map(|proof| &proof.votes);
+        let votes: Vec<_> = votes
+            .flat_map(|vote| parse::<VoteBody>(&vote.statement))
+            .collect();
+        let signers: Vec<_> = votes
+            .iter()
+            .map(|(header, _)| header.node_id.as_str())
+            .collect();
+        let tx_id = votes.first().map(|(_, vote)| vote.tx_id.as_str());
+        let voted_ms = votes.iter().map(|(_, vote)| vote.time_ms).max();
+        let members: Vec<_> = rules
+            .members()
+            .map(|member| member.node_id.as_str())
+            .collect();
+        let changes = match rules.previous() {
+            Some(_) => rules.changes_in_words(),
+            None => format!("the genesis: {}", members.join(", ")),
+        };
+        epochs.push(json!({
+            "epoch": rules.epoch(),
+            "digest": rules.digest().to_string(),
+            "threshold": rules.threshold(),
+            "members": members,
+            "changes": changes,
+            "tx_id": tx_id,
+            "voted_ms": voted_ms,
+            "signed_by": signers,
+        }));
+        let row = [
+            rules.epoch().to_string(),
+            format!("{} of {}", rules.threshold(), rules.total()),
+            changes,
+            tx_id.unwrap_or_default().to_owned(),
+            voted_ms.map(clock).unwrap_or_default(),
+            signers.join(", "),
+        ];
+        table.add_row(row.map(|text| out.cell(Tone::Plain, text)));
+    }
+    out.json_pretty(&json!({ "cluster_id": latest.cluster_id().to_string(), "epochs": epochs }));
+    out.line(table);
+}

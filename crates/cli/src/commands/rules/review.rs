@@ -1,0 +1,207 @@
+//! A proposal in plain words: what changes, whether t and N stay sensible, and who must act.
+
+use std::sync::Arc;
+
+use quorate_consensus::Rules;
+use quorate_consensus::ballot::state_name;
+use quorate_crypto::Ed25519Verifier;
+use quorate_wire::v1::{BallotState, RulesProposal};
+use serde_json::{Value, json};
+
+use super::rules_json;
+use crate::failure::{Failure, Outcome};
+use crate::output::{Out, Tone};
+
+/// A proposal that was checked against the rules in force.
+pub(super) struct Review {
+    pub(super) proposal: RulesProposal,
+    pub(super) next: Rules,
+    now: Arc<Rules>,
+}
+
+/// What speaks against rules that are legal.
+pub(super) fn warnings(next: &Rules) -> Vec<String> {
+    let (n, t) = (next.total(), next.threshold());
+    let new = next
+        .previous()
+        .map_or(0, |now| next.members_not_in(now).count());
+    let all = [
+        (
+            t == n,
+            format!(
+                "t = N = {n}: when one trustee is gone or has lost a key, nobody can decide any more, nor change the rules"
+            ),
+        ),
+        (
+            t == 1 && n > 1,
+            "t = 1: each trustee alone can decide anything, and remove the others".to_owned(),
+        ),
+        (
+            t > 1 && 2 * t <= n,
+            format!("t = {t} is no majority of {n}: two halves can each decide"),
+        ),
+        (
+            2 * t > n && 3 * t < 2 * n,
+            format!(
+                "t = {t} is less than two thirds of {n}: {} who lie, with a store that lies, can have two values decided",
+                (2 * t).saturating_sub(n)
+            ),
+        ),
+        (
+            n - new < t,
+            format!(
+                "only {} keep their keys, and t = {t}: nothing is decided until nodes with the new keys run",
+                n - new
+            ),
+        ),
+    ];
+    all.into_iter()
+        .filter_map(|(is_so, text)| is_so.then_some(text))
+        .collect()
+}
+
+impl Review {
+    pub(super) fn new(now: &Arc<Rules>, proposal: RulesProposal) -> Outcome<Self> {
+        let next = now.proposed(&proposal.document, &Ed25519Verifier);
+        let next = next.map_err(|error| Failure::failed(format!("{}: {error}", proposal.tx_id)))?;
+        Ok(Self {
+            proposal,
+            next,
+            now: now.clone(),
+        })
+    }
+
+    /// Whether votes can still bring it about.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(
+            self.proposal.state(),
+            BallotState::Unspecified | BallotState::Collecting
+        )
+    }
+
+    /// Who must do what.
+    fn steps(&self) -> Vec<String> {
+        let Self {
+            proposal,
+            next,
+            now,
+        } = self;
+        let tx_id = &proposal.tx_id;
+        let mut steps = vec![match proposal.state() {
+            _ if self.is_open() => {
+                let members = now.members().map(|member| member.node_id.to_string());
+                let others: Vec<_> = members.filter(|id| !proposal.voters.contains(id)).collect();
+                format!(
+                    "{} of {} run `quorate rules vote {tx_id}`, within {} s of each other",
+                    now.threshold().saturating_sub(proposal.voters.len()),
+                    others.join(", "),
+                    now.vote_timeout_ms().div_ceil(1000)
+                )
+            }
+            BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed => {
+                format!("it is decided: `quorate status {tx_id}` says what it waits for")
+            }
+            state => {
+                return vec![format!(
+                    "it has ended {}, and the rules stay: propose again",
+                    state_name(state)
+                )];
+            }
+        }];
+        if now.safe().is_some() {
+            steps.push("nothing is paid until the account's new owners are final; ballots without a nonce then end FAILED, and are voted on again".to_owned());
+        }
+        for member in next.members_not_in(now) {
+            steps.push(format!(
+                "then {} starts its node with the file that `quorate rules export` writes",
+                member.node_id
+            ));
+        }
+        for member in now.members_not_in(next) {
+            steps.push(format!(
+                "then the old certificates of {} are revoked, and its access to the stores",
+                member.node_id
+            ));
+        }
+        steps
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let state = Some(self.proposal.state()).filter(|state| *state != BallotState::Unspecified);
+        json!({
+            "tx_id": self.proposal.tx_id,
+            "proposed_by": self.proposal.node_id,
+            "state": state.map(state_name),
+            "voters": self.proposal.voters,
+            "changes": self.next.changes_in_words(),
+            "warnings": warnings(&self.next),
+            "steps": self.steps(),
+            "rules": rules_json(&self.next),
+        })
+    }
+
+    pub(super) fn print(&self, out: Out) {
+        let Self {
+            proposal,
+            next,
+            now,
+        } = self;
+        out.line(format!(
+            "{}, proposed by {}: {}",
+            out.bold(&proposal.tx_id),
+            proposal.node_id,
+            next.changes_in_words()
+        ));
+        let (n, t) = (next.total(), next.threshold());
+        out.line(format!(
+            "  decides  {t} of {n} ({} may be away); now {} of {}",
+            n - t,
+            now.threshold(),
+            now.total()
+        ));
+        // Whole, for people compare them with what their owner says.
+        for member in next.members_not_in(now) {
+            let address = member.chain_address.map(|it| format!(", chain key {it}"));
+            out.line(format!(
+                "  keys     {}: peer id {}{}",
+                member.node_id,
+                member.peer_id,
+                address.unwrap_or_default()
+            ));
+        }
+        out.line(format!("  digest   {}", next.digest()));
+        if !proposal.voters.is_empty() {
+            out.line(format!("  voted    {}", proposal.voters.join(", ")));
+        }
+        for warning in warnings(next) {
+            out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
+        }
+        for step in self.steps() {
+            out.line(format!("  next     {step}"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_testkit::{Cluster, Options};
+
+    use super::*;
+
+    #[test]
+    fn rules_that_are_not_sensible_are_named() {
+        let now = Cluster::new(5, 4);
+        let told = |n, t| warnings(now.successor(n, t, Options::default()).rules()).join("; ");
+        assert_eq!([told(6, 4), told(4, 3)], ["", ""]);
+        for (n, t, words) in [
+            (1, 1, "nobody can decide"),
+            (4, 4, "nobody can decide"),
+            (2, 1, "alone"),
+            (6, 3, "two halves"),
+            (5, 3, "two thirds"),
+            (8, 6, "until nodes with the new keys run"),
+        ] {
+            assert!(told(n, t).contains(words), "{t} of {n}: {}", told(n, t));
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! One program for all tests of this crate: it is linked once, and tests that wait do so side
+//! by side.
+
+mod audit;
+mod benchmark;
+mod byzantine;
+mod calls;
+mod certs;
+mod cluster;
+mod command_line;
+mod common;
+mod configuration;
+mod demo;
+mod etcd;
+mod ethereum;
+mod flags;
+mod hostile;
+mod json_fields;
+mod large;
+mod manual;
+mod operator;
+mod playground;
+mod reconcile;
+mod remote;
+mod rules;
+mod sim;

@@ -1,0 +1,30 @@
+//! The manual's commands run, and what its pages show is what comes.
+
+use std::process::Command;
+
+fn is_true(pages: &[&str]) {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+    let mut session = Command::new(format!("{root}/tools/session"));
+    session
+        .arg(env!("CARGO_BIN_EXE_quorate"))
+        .args(pages)
+        .current_dir(root);
+    let ended = session.output().expect("it runs");
+    let said = [ended.stdout, ended.stderr].concat();
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&said));
+}
+
+#[test]
+fn the_playground() {
+    is_true(&["docs/playground.md"]);
+}
+
+#[test]
+fn five_changes_of_the_rules() {
+    is_true(&["docs/setup.md", "docs/rules.md"]);
+}
+
+#[test]
+fn a_gateway_and_curl() {
+    is_true(&["docs/setup.md", "docs/http.md"]);
+}

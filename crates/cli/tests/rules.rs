@@ -1,0 +1,92 @@
+//! Changes of the rules beside the usual ones, which are those of docs/rules.md.
+
+use crate::common::chain::Chain;
+use crate::common::{Dev, Home, change_rules, metrics, until, until_status};
+
+#[test]
+fn a_node_that_missed_three_epochs_follows_and_one_is_left_alone() {
+    let home = Home::new();
+    let dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
+    for (flags, words) in [
+        (["--remove", "node9"], "no trustee"),
+        (["--remove", "node1,node2"], "give --threshold"),
+        (["--threshold", "2"], "changes nothing"),
+        (["--add", "nothing.member"], "nothing.member"),
+    ] {
+        let refused = home
+            .run(&[&["rules", "propose"][..], &flags].concat())
+            .expect(2);
+        assert!(refused.stderr.contains(words), "{}", refused.stderr);
+    }
+    home.run(&["rules", "vote"]).expect(4);
+    home.run(&["rules", "propose", "--threshold", "3"])
+        .expect(0);
+    home.vote(&["rules", "vote", "--abstain", "--node", "node1,node2"]);
+    until_status(&home, "node1", "rules:2:1", |it| {
+        it["state"] == "ABORTED_SPLIT"
+    });
+    home.run(&["rules", "propose", "--threshold", "1"])
+        .expect(0);
+    // Nobody votes unseen for what has taken the place of what was read.
+    home.run(&["rules", "vote"]).expect(2);
+
+    home.run(&["dev", "--data-dir", "cluster", "stop", "node3"])
+        .expect(0);
+    change_rules(&home, &["--threshold", "1"], "node1,node2");
+    change_rules(&home, &["--threshold", "2"], "node1");
+    change_rules(&home, &["--remove", "node2"], "node1,node2");
+    home.run(&["dev", "--data-dir", "cluster", "start", "node3"])
+        .expect(0);
+    change_rules(
+        &home,
+        &["--remove", "node1", "--threshold", "1"],
+        "node1,node3",
+    );
+    let series = metrics(&dev.node(3));
+    assert_eq!(series["quorate_rules_epoch"], 5.0);
+    assert!(
+        !series
+            .keys()
+            .any(|name| name.starts_with("quorate_peer_connected{")),
+        "{series:?}"
+    );
+
+    assert_eq!(dev.terminate(), 0);
+    let _dev = Dev::start(&home, &[]);
+    home.vote(&["vote", "alone", "--value", "1", "--node", "node3"]);
+    until_status(&home, "node3", "alone", |it| it["state"] == "CONFIRMED");
+    let refused = home
+        .run(&["vote", "other", "--value", "1", "--node", "node1", "--json"])
+        .expect(1);
+    assert_eq!(refused.error()["reason"], "NOT_A_MEMBER");
+}
+
+#[test]
+fn nothing_is_paid_while_the_account_is_handed_over() {
+    let home = Home::new();
+    let dev = Dev::start(
+        &home,
+        &["--nodes", "2", "--threshold", "1", "--chain", "anvil"],
+    );
+    Chain::of(&dev).stand_still();
+    home.run(&["rules", "propose", "--threshold", "2"])
+        .expect(0);
+    home.vote(&["rules", "vote", "--wait", "decided"]);
+    let payee = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
+    home.vote(&["vote", "rent", "--call", payee, "--amount", "1gwei"]);
+    until_status(&home, "node1", "rent", |it| {
+        it["reason"].to_string().contains("waits until rules:2:1")
+    });
+
+    // The chain goes on with the next start, and the one after that finds other owners.
+    assert_eq!(dev.terminate(), 0);
+    for _ in 0..2 {
+        let dev = Dev::start(&home, &["--chain", "anvil"]);
+        until_status(&home, "node1", "rent", |it| it["state"] == "FAILED");
+        until("a node that is ready", || {
+            (home.run(&["info", "--json"]).json()["nodes"][0]["answer"]["ready"] == true)
+                .then_some(())
+        });
+        assert_eq!(dev.terminate(), 0);
+    }
+}

@@ -1,0 +1,34 @@
+//! How a Safe gets other owners. It keeps them in a linked list, and whoever removes one must
+//! name the one before it: so their order is followed from the genesis on.
+
+use super::ChainAddress;
+use super::abi::{self, Arg};
+
+/// A Safe's owners, in its order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owners(pub Vec<ChainAddress>);
+
+impl Owners {
+    /// Makes these the owners; gives the account's calls to itself that do the same. They are
+    /// one transaction, so nobody sees the threshold of 1 between them.
+    pub fn change(&mut self, owners: &[ChainAddress], threshold: usize) -> Vec<Vec<u8>> {
+        let one = abi::number(1_u8);
+        let mut calls = Vec::new();
+        for owner in owners {
+            if !self.0.contains(owner) {
+                self.0.insert(0, *owner);
+                let args = [abi::address(owner), one].map(Arg::Word);
+                calls.push(abi::call("addOwnerWithThreshold(address,uint256)", &args));
+            }
+        }
+        while let Some(at) = self.0.iter().position(|owner| !owners.contains(owner)) {
+            // The list begins at the address 1.
+            let before = self.0[..at].last().map_or(one, abi::address);
+            let args = [before, abi::address(&self.0.remove(at)), one].map(Arg::Word);
+            calls.push(abi::call("removeOwner(address,address,uint256)", &args));
+        }
+        let threshold = Arg::Word(abi::number(threshold as u64));
+        calls.push(abi::call("changeThreshold(uint256)", &[threshold]));
+        calls
+    }
+}

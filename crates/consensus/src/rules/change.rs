@@ -1,0 +1,172 @@
+//! From one epoch's rules to the next: what may change, what does, and what that takes on
+//! Ethereum.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use prost::Message as _;
+
+use super::{Member, Rules, RulesError, wrong};
+use crate::evm::{ChainAddress, Owners};
+use crate::ids::NodeId;
+use crate::verifier::Verifier;
+use crate::wire::{RulesDocument, SignedMemberRecord};
+
+/// The most differences between two epochs: on Ethereum they all go into one decision, which
+/// has 16 KiB.
+pub const MAX_CHANGES: usize = 32;
+
+/// One difference to the epoch before.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A new member.
+    Added(NodeId),
+    /// A member no more.
+    Removed(NodeId),
+    /// The same member with new keys.
+    Rekeyed(NodeId),
+    /// t: before, and after.
+    Threshold(usize, usize),
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Added(node_id) => write!(f, "{node_id} joins"),
+            Self::Removed(node_id) => write!(f, "{node_id} leaves"),
+            Self::Rekeyed(node_id) => write!(f, "{node_id} gets new keys"),
+            Self::Threshold(from, to) => write!(f, "t goes from {from} to {to}"),
+        }
+    }
+}
+
+impl Member {
+    fn shares_a_key(&self, other: &Self) -> bool {
+        let keys = [&other.vote_key, &other.node_key];
+        keys.contains(&&self.vote_key)
+            || keys.contains(&&self.node_key)
+            || self.chain_address.is_some() && self.chain_address == other.chain_address
+    }
+}
+
+impl Rules {
+    fn decoded(&self) -> RulesDocument {
+        // It was decoded when it was read.
+        RulesDocument::decode(self.document()).unwrap_or_default()
+    }
+
+    /// The members' records, as they signed them.
+    pub fn records(&self) -> BTreeMap<NodeId, SignedMemberRecord> {
+        self.members
+            .keys()
+            .cloned()
+            .zip(self.decoded().members)
+            .collect()
+    }
+
+    /// The next epoch's document, with these members and this t. Nothing is checked.
+    pub fn amended(
+        &self,
+        records: BTreeMap<NodeId, SignedMemberRecord>,
+        threshold: usize,
+    ) -> Vec<u8> {
+        RulesDocument {
+            epoch: self.epoch + 1,
+            predecessor: self.digest.0.to_vec(),
+            members: records.into_values().collect(),
+            threshold: u32::try_from(threshold).unwrap_or(u32::MAX),
+            ..self.decoded()
+        }
+        .encode_to_vec()
+    }
+
+    /// Reads a document that is to be voted on as the next.
+    ///
+    /// # Errors
+    /// [`RulesError`] as for [`Rules::successor`]; or when it changes nothing, too much, or
+    /// more than members and t, or when a new record has a key that was used before.
+    pub fn proposed(
+        self: &Arc<Self>,
+        document: &[u8],
+        verifier: &dyn Verifier,
+    ) -> Result<Self, RulesError> {
+        let next = self.successor(document, verifier)?;
+        // So what `rules diff` shows is all that there is to see.
+        if self.amended(next.records(), next.threshold) != document {
+            return wrong("document", "only members and threshold can change");
+        }
+        match next.changes().len() {
+            0 => return wrong("document", "changes nothing"),
+            1..=MAX_CHANGES => {}
+            _ => return wrong("members", format!("at most {MAX_CHANGES} changes at once")),
+        }
+        // Else a key that was stolen could count again, in the ballots of its old epoch too.
+        for new in next.members_not_in(self) {
+            let mut earlier = self.history().flat_map(|rules| rules.members());
+            if let Some(old) = earlier.find(|old| old.shares_a_key(new)) {
+                let (new, old) = (&new.node_id, &old.node_id);
+                return wrong(
+                    "members",
+                    format!(
+                        "the new record of {new} has a key that {old} has had: make all its keys anew"
+                    ),
+                );
+            }
+        }
+        Ok(next)
+    }
+
+    /// The members that `other` has not, or has with other keys.
+    pub fn members_not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Member> {
+        self.members()
+            .filter(move |member| !other.keeps(self, &member.node_id))
+    }
+
+    /// What differs from the epoch before.
+    pub fn changes(&self) -> Vec<Change> {
+        let Some(before) = self.previous() else {
+            return Vec::new();
+        };
+        let came = self
+            .members_not_in(before)
+            .map(|member| match member.node_id.clone() {
+                node_id if before.is_member(&node_id) => Change::Rekeyed(node_id),
+                node_id => Change::Added(node_id),
+            });
+        let went = before
+            .members
+            .keys()
+            .filter(|node_id| !self.is_member(node_id));
+        let (from, to) = (before.threshold, self.threshold);
+        let threshold = (from != to).then_some(Change::Threshold(from, to));
+        came.chain(went.cloned().map(Change::Removed))
+            .chain(threshold)
+            .collect()
+    }
+
+    /// The same in one line.
+    pub fn changes_in_words(&self) -> String {
+        let changes: Vec<_> = self.changes().iter().map(Change::to_string).collect();
+        changes.join(", ")
+    }
+
+    /// The payload that hands the paying account from the epoch before to this one; none
+    /// where the trustees own none.
+    pub fn handover(&self) -> Option<Vec<u8>> {
+        let addresses = |rules: &Self| -> Vec<ChainAddress> {
+            rules
+                .members()
+                .filter_map(|member| member.chain_address)
+                .collect()
+        };
+        let safe = self.safe()?;
+        let mut before: Vec<_> = self.previous()?.history().collect();
+        let mut owners = Owners(addresses(before.pop()?));
+        for rules in before.into_iter().rev() {
+            owners.change(&addresses(rules), rules.threshold);
+        }
+        let calls = owners.change(&addresses(self), self.threshold);
+        Some(safe.handover(self.epoch, &self.digest.0, &calls))
+    }
+}

@@ -1,0 +1,139 @@
+//! Changes of the rules: this operator's proposal, and how the engine goes on in a new epoch.
+//! Streams end with their epoch, so both ends of one always stand under the same rules.
+
+use quorate_consensus::ballot::Ballot;
+use quorate_consensus::statement::OperatorActBody;
+use quorate_consensus::wire::log_message::Said;
+use quorate_consensus::wire::{GoodbyeReason, OperatorActKind, SignedProposal, SignedStatement};
+
+use super::mesh::mesh_for;
+use super::{Engine, Pending, Signing};
+use crate::api::{Effect, Now, Reject};
+
+impl Engine {
+    /// Whether the rules in force name this node's keys.
+    pub fn is_member(&self) -> bool {
+        self.board
+            .rules()
+            .keeps(&self.config.rules, &self.config.node_id)
+    }
+
+    /// Whether a ballot's rules name this node's keys.
+    pub(super) fn takes_part(&self, ballot: &Ballot) -> bool {
+        ballot.rules.keeps(&self.config.rules, &self.config.node_id)
+    }
+
+    /// Whether the log has not come to the epoch in which this node joins.
+    pub(super) fn is_early(&self) -> bool {
+        !self.is_member() && self.board.rules().epoch() < self.config.rules.epoch()
+    }
+
+    /// Why this node's keys do not count, if they do not.
+    pub(super) fn not_a_member(&self) -> Option<String> {
+        let (own, known) = (&self.config.node_id, &self.config.rules);
+        let history = self.board.rules().history();
+        let since = history
+            .take_while(|rules| !rules.keeps(known, own))
+            .last()?;
+        let epoch = since.epoch();
+        Some(if self.is_early() {
+            format!(
+                "the log is at epoch {}, and {own} has these keys in epoch {}: it reads on. If that lasts, see that it uses the others' store",
+                self.board.rules().epoch(),
+                known.epoch()
+            )
+        } else if since.is_member(own) {
+            format!(
+                "{own} has other keys since epoch {epoch}: start it with those, and with the rules that `quorate rules export` gives"
+            )
+        } else {
+            format!(
+                "{own} is no trustee since epoch {epoch}, by the trustees' decision: stop this node"
+            )
+        })
+    }
+
+    /// A node whose keys have left the rules only reads on.
+    pub(super) fn stop_if_removed(&mut self) {
+        if let Some(why) = self.not_a_member().filter(|_| !self.is_early()) {
+            let reject = Reject::NotAMember(why.clone());
+            self.signing = Signing::Stopped(why);
+            self.writer.retire();
+            for tx_id in self.locals.keys().cloned().collect::<Vec<_>>() {
+                if let Some(ballot) = self.board.ballot_as_it_is(&tx_id) {
+                    self.answer_waiters(&ballot);
+                }
+                self.reject_waiters(&tx_id, &reject);
+            }
+        }
+    }
+
+    pub(super) fn operator_propose(&mut self, now: Now, document: Vec<u8>) -> Result<(), Reject> {
+        self.check_live()?;
+        let invalid = |detail| Reject::Invalid {
+            field: "document",
+            detail,
+        };
+        let (rules, own) = (self.board.rules().clone(), &self.config.node_id);
+        let next = rules.proposed(&document, self.verifier.as_ref());
+        let next = next.map_err(|error| invalid(error.to_string()))?;
+        // Later than its last one, whatever the clock said then.
+        let last = self.board.proposals().find(|(by, _)| *by == own);
+        let time_ms = now
+            .wall_ms
+            .max(last.map_or(0, |(_, last)| last.time_ms.saturating_add(1)));
+        let allowed = self.board.may_propose(own, time_ms);
+        allowed.map_err(|refusal| invalid(refusal.to_string()))?;
+        let body = OperatorActBody {
+            kind: OperatorActKind::Propose,
+            subject: next.digest().to_string(),
+            pardoned: Vec::new(),
+            time_ms,
+            nonce: 0,
+        };
+        self.sign(now, |_| Pending::SignProposal(document), &rules, &body);
+        Ok(())
+    }
+
+    /// It is this node's to write: the others read it in the log.
+    pub(super) fn proposal_signed(&mut self, now: Now, document: Vec<u8>, act: SignedStatement) {
+        let act = Some(act);
+        self.writer
+            .put(now, Said::Proposal(SignedProposal { document, act }));
+    }
+
+    /// The segment that was just read has begun the next epoch.
+    pub(super) fn enter_epoch(&mut self) {
+        let rules = self.board.rules().clone();
+        let Some(before) = rules.previous() else {
+            return;
+        };
+        let detail = format!("epoch {} has begun", rules.epoch());
+        for id in self.streams.keys().copied().collect::<Vec<_>>() {
+            self.close(id, GoodbyeReason::OtherRules, &detail);
+        }
+        self.mesh = mesh_for(&rules, &self.config.node_id, self.generation);
+        self.generations.clear();
+        self.writer.enter_epoch();
+        self.addresses.enter_epoch(&rules);
+        self.accusations.clear();
+        self.heard_accusations.clear();
+        self.acts.clear();
+        self.refused.retain(|node_id| self.board.is_banned(node_id));
+        for member in before.members().chain(rules.members_not_in(before)) {
+            let node_id = member.node_id.clone();
+            let welcome = rules.is_member(&node_id) && !self.refused.contains(&node_id);
+            self.out.push(Effect::Admit { node_id, welcome });
+        }
+        // Proofs are put together anew, of those who stay.
+        for local in self.locals.values_mut() {
+            local.decisions.retain(|by, _| rules.keeps(before, by));
+            local.aborts.retain(|by, _| rules.keeps(before, by));
+            local.observations.retain(|by, _| rules.keeps(before, by));
+            local.written.clear();
+            local.own_vote_mono = 0;
+        }
+        self.touched.extend(self.locals.keys().cloned());
+        self.stop_if_removed();
+    }
+}

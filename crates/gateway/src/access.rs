@@ -1,0 +1,201 @@
+//! Who calls: by a token in the `Authorization` header or in a cookie, or by a client
+//! certificate. Each stands for one certificate that the node knows.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::Form;
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use blake3::{Hash, hash};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde::Deserialize;
+
+use crate::error::Problem;
+use crate::node::Node;
+use crate::server::Site;
+
+/// A token has at least so many characters, for nothing limits guessing.
+pub const LEAST_TOKEN_LEN: usize = 32;
+
+/// 192 random bits.
+///
+/// # Errors
+/// When the system gives no randomness.
+pub fn new_token() -> io::Result<String> {
+    let mut bytes = [0; 24];
+    getrandom::fill(&mut bytes).map_err(|error| io::Error::other(error.to_string()))?;
+    Ok(hex::encode(bytes))
+}
+
+/// The digest of the client certificate that a connection has shown.
+#[derive(Clone, Copy)]
+pub(crate) struct Shown(pub(crate) Option<Hash>);
+
+/// Who may call. Secrets are looked up by their digests, so timing tells nothing of them.
+#[derive(Default)]
+pub struct Access {
+    tokens: HashMap<Hash, Arc<Node>>,
+    certificates: HashMap<Hash, Arc<Node>>,
+    /// The token of a link that was not used yet, and the one that it is exchanged for.
+    link: Mutex<Option<(Hash, String)>>,
+}
+
+impl Access {
+    /// Lets whoever has a token call.
+    ///
+    /// # Errors
+    /// When it is too short, does not fit into a header, or is another caller's.
+    pub fn allow_token(&mut self, token: &str, node: Arc<Node>) -> Result<(), String> {
+        let fits = |c: char| c.is_ascii_alphanumeric() || "-._~+/=".contains(c);
+        if token.len() < LEAST_TOKEN_LEN || !token.chars().all(fits) {
+            return Err(format!(
+                "a token is {LEAST_TOKEN_LEN} or more of A-Z a-z 0-9 - . _ ~ + / = on one line: `openssl rand -hex 24` makes one"
+            ));
+        }
+        only_once(self.tokens.insert(hash(token.as_bytes()), node))
+    }
+
+    /// Lets whoever shows the first certificate in a PEM text call.
+    ///
+    /// # Errors
+    /// When there is none, or it is another caller's.
+    pub fn allow_certificate(&mut self, pem: &str, node: Arc<Node>) -> Result<(), String> {
+        let der = CertificateDer::from_pem_slice(pem.as_bytes());
+        let der = der.map_err(|error| format!("no certificate: {error}"))?;
+        only_once(self.certificates.insert(hash(&der), node))
+    }
+
+    /// Lets `/enter?token=<link>` give one browser `token`: links stay in histories and in the
+    /// list of processes.
+    pub fn allow_link(&mut self, link: &str, token: &str) {
+        *self.link() = Some((hash(link.as_bytes()), token.to_owned()));
+    }
+
+    fn link(&self) -> MutexGuard<'_, Option<(Hash, String)>> {
+        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn by_token(&self, token: &str) -> Option<&Arc<Node>> {
+        self.tokens.get(&hash(token.as_bytes()))
+    }
+}
+
+fn only_once(before: Option<Arc<Node>>) -> Result<(), String> {
+    before.map_or(Ok(()), |node| Err(format!("{} has the same", node.caller)))
+}
+
+fn unknown(message: &str) -> Problem {
+    Problem::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message)
+}
+
+fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
+    Some(headers.get(name)?.to_str().unwrap_or_default())
+}
+
+/// A browser sends cookies and certificates for any page that asks it to, and says which.
+fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
+    let own = format!(
+        "{}://{}",
+        site.scheme(),
+        text(headers, header::HOST).unwrap_or_default()
+    );
+    match text(headers, header::ORIGIN) {
+        Some(origin) if origin != own => Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "CROSS_ORIGIN",
+            "another site has sent this request",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn caller(site: &Site, request: &Request) -> Result<Arc<Node>, Problem> {
+    let (access, headers) = (&site.access, request.headers());
+    if let Some(value) = text(headers, header::AUTHORIZATION) {
+        let bearer = value
+            .split_once(' ')
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let node = bearer.and_then(|(_, token)| access.by_token(token.trim()));
+        return node
+            .cloned()
+            .ok_or_else(|| unknown("this token is not known here"));
+    }
+    check_origin(site, headers)?;
+    let cookies = text(headers, header::COOKIE).unwrap_or_default().split(';');
+    let mut own = cookies.filter_map(|it| it.trim().strip_prefix(&site.cookie)?.strip_prefix('='));
+    let shown = || {
+        access
+            .certificates
+            .get(&request.extensions().get::<Shown>()?.0?)
+    };
+    let node = own.find_map(|token| access.by_token(token)).or_else(shown);
+    node.cloned()
+        .ok_or_else(|| unknown("no token or certificate that is known here was sent"))
+}
+
+/// Gives a request its caller's [`Node`], or refuses it.
+pub(crate) async fn admit(
+    State(site): State<Arc<Site>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let node = caller(&site, &request)?;
+    let acts = (request.method() == Method::POST).then(|| request.uri().clone());
+    request.extensions_mut().insert(node.clone());
+    let response = next.run(request).await;
+    if let Some(uri) = acts {
+        // Several callers may stand for one certificate: the node cannot tell them apart.
+        tracing::info!(caller = node.caller, %uri, status = response.status().as_u16(), "gateway.called");
+    }
+    Ok(response)
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Entry {
+    token: String,
+}
+
+fn signed_in(site: &Site, token: &str) -> Response {
+    let secure = if site.is_tls { "; Secure" } else { "" };
+    let cookie = format!(
+        "{}={token}; Path=/; HttpOnly; SameSite=Lax{secure}",
+        site.cookie
+    );
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+}
+
+pub(crate) async fn enter_by_link(
+    State(site): State<Arc<Site>>,
+    Query(entry): Query<Entry>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let link = site
+        .access
+        .link()
+        .take_if(|(link, _)| *link == hash(entry.token.as_bytes()));
+    match link {
+        Some((_, token)) => Ok(signed_in(&site, &token)),
+        None if caller(&site, &request).is_ok() => Ok(Redirect::to("/").into_response()),
+        None => Err(unknown(
+            "this link was used before, or is of an earlier start. If you did not use it, end the command that printed it",
+        )),
+    }
+}
+
+pub(crate) async fn enter_by_token(
+    State(site): State<Arc<Site>>,
+    headers: HeaderMap,
+    Form(entry): Form<Entry>,
+) -> Result<Response, Problem> {
+    check_origin(&site, &headers)?;
+    let token = entry.token.trim();
+    site.access
+        .by_token(token)
+        .ok_or_else(|| unknown("this token is not known here"))?;
+    Ok(signed_in(&site, token))
+}

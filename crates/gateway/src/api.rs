@@ -1,0 +1,270 @@
+//! `/v1`: each route is one method of the node, in protobuf's own JSON mapping. Path, query and
+//! body fill the fields of its request.
+
+use std::sync::{Arc, LazyLock};
+
+use axum::body::Bytes;
+use axum::extract::{Path, Query};
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::{get, post};
+use axum::{Extension, Json, Router};
+use prost::Message as _;
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
+use quorate_consensus::wire::{GetCertificateRequest, GetCertificateResponse, Proof, proof};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::error::Problem;
+use crate::node::Node;
+use crate::server::Site;
+use crate::{events, openapi};
+
+/// HTTP method, path, and the node's method.
+pub(crate) const ROUTES: [(&str, &str, &str); 12] = [
+    ("get", "/v1/ballots", "VoteService/List"),
+    ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
+    ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
+    (
+        "get",
+        "/v1/ballots/{tx_id}/certificate",
+        "VoteService/GetCertificate",
+    ),
+    (
+        "post",
+        "/v1/ballots/{tx_id}/give-up",
+        "OperatorService/GiveUp",
+    ),
+    ("get", "/v1/rules", "VoteService/GetRules"),
+    ("get", "/v1/trustees", "OperatorService/Reputation"),
+    ("post", "/v1/trustees/{node_id}/ban", "OperatorService/Ban"),
+    (
+        "post",
+        "/v1/trustees/{node_id}/unban",
+        "OperatorService/Unban",
+    ),
+    ("get", "/v1/violations", "OperatorService/Violations"),
+    ("get", "/v1/peers", "OperatorService/Peers"),
+    ("get", "/v1/info", "OperatorService/Info"),
+];
+
+pub(crate) const PROOF: &str = "/v1/ballots/{tx_id}/proof";
+pub(crate) const EVENTS: &str = "/v1/events";
+
+/// Names and values of a path or a query.
+pub(crate) type Pairs = Vec<(String, String)>;
+
+/// A method by the name that [`ROUTES`] gives it.
+pub(crate) fn describe(name: &str) -> Result<MethodDescriptor, Problem> {
+    static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+        DescriptorPool::decode(quorate_proto::FILE_DESCRIPTOR_SET).unwrap_or_default()
+    });
+    let found = name.split_once('/').and_then(|(service, name)| {
+        let service = POOL.get_service_by_name(&format!("quorate.v1.{service}"))?;
+        service.methods().find(|method| method.name() == name)
+    });
+    found.ok_or_else(|| Problem::internal(format!("the protos have no {name}")))
+}
+
+pub(crate) fn routes() -> Router<Arc<Site>> {
+    let own = Router::new()
+        .route(
+            "/v1/openapi.json",
+            get(async || openapi::document().map(Json)),
+        )
+        .route(EVENTS, get(events::serve))
+        .route(PROOF, get(download));
+    ROUTES.into_iter().fold(own, |router, (verb, path, name)| {
+        let handler = move |Extension(node): Extension<Arc<Node>>,
+                            Path(path): Path<Pairs>,
+                            Query(query): Query<Pairs>,
+                            body: Bytes| async move {
+            let method = describe(name)?;
+            let request = read(&method.input(), [path, query].concat(), &body)?;
+            let answer = node.call(name, request.encode_to_vec()).await?;
+            write(method.output(), &answer).map(Json)
+        };
+        router.route(
+            path,
+            if verb == "get" {
+                get(handler)
+            } else {
+                post(handler)
+            },
+        )
+    })
+}
+
+/// A request of its parameters and its body.
+pub(crate) fn read(
+    kind: &MessageDescriptor,
+    parameters: Pairs,
+    body: &[u8],
+) -> Result<DynamicMessage, Problem> {
+    let mut request = match body
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(body)
+        .trim_ascii()
+    {
+        [] => DynamicMessage::new(kind.clone()),
+        body => read_body(kind, body).map_err(|why| {
+            Problem::invalid(format!("the body is no {} in JSON: {why}", kind.name()))
+        })?,
+    };
+    for (name, text) in parameters {
+        let field = kind
+            .get_field_by_name(&name)
+            .or_else(|| kind.get_field_by_json_name(&name));
+        let field = field.ok_or_else(|| {
+            let known: Vec<_> = kind.fields().map(|field| field.name().to_owned()).collect();
+            Problem::invalid(format!(
+                "there is no parameter {name:?}; there are: {}",
+                known.join(", ")
+            ))
+        })?;
+        // CONFIRMED will do for BALLOT_STATE_CONFIRMED.
+        let ending = format!("_{}", text.to_uppercase());
+        let long = match field.kind() {
+            Kind::Enum(all) => all.values().find(|value| value.name().ends_with(&ending)),
+            _ => None,
+        };
+        let value = Value::from(long.as_ref().map_or(&*text, |value| value.name()));
+        let value = if field.is_list() {
+            Value::from(vec![value])
+        } else {
+            value
+        };
+        let one =
+            DynamicMessage::deserialize(kind.clone(), Value::from_iter([(name.clone(), value)]));
+        let one = one.map_err(|error| Problem::invalid(format!("{name}: {error}")))?;
+        let rivals = field
+            .containing_oneof()
+            .map_or(vec![field.clone()], |all| all.fields().collect());
+        let differs = |rival| {
+            request.has_field(rival)
+                && (*rival != field || request.get_field(rival) != one.get_field(rival))
+        };
+        if !field.is_list() && rivals.iter().any(differs) {
+            return Err(Problem::invalid(format!(
+                "{name} contradicts what else the request says"
+            )));
+        }
+        request.transcode_from(&one).map_err(Problem::internal)?;
+    }
+    Ok(request)
+}
+
+fn read_body(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, String> {
+    let fields: Map<String, Value> =
+        serde_json::from_slice(body).map_err(|error| error.to_string())?;
+    // A vote for a number that was rounded on its way is a dissent, and that bans.
+    let is_exact =
+        |value: &Value| !value.is_number() || value.as_u64().is_some_and(|number| number < 1 << 53);
+    if let Some((name, _)) = fields.iter().find(|(_, value)| !is_exact(value)) {
+        return Err(format!(
+            "{name} must be a whole number, not negative, and in quotes from 2^53 on"
+        ));
+    }
+    let mut json = serde_json::Deserializer::from_slice(body);
+    DynamicMessage::deserialize(kind.clone(), &mut json).map_err(|error| error.to_string())
+}
+
+/// An answer in JSON, with the fields that hold their default too.
+pub(crate) fn write(kind: MessageDescriptor, answer: &[u8]) -> Result<Value, Problem> {
+    let answer = DynamicMessage::decode(kind, answer).map_err(Problem::internal)?;
+    let options = SerializeOptions::new().skip_default_fields(false);
+    answer
+        .serialize_with_options(serde_json::value::Serializer, &options)
+        .map_err(Problem::internal)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Which {
+    /// The first, second, … evidence instead of the certificate.
+    evidence: Option<std::num::NonZeroUsize>,
+}
+
+/// The file that `quorate verify` reads.
+async fn download(
+    Extension(node): Extension<Arc<Node>>,
+    Path(tx_id): Path<String>,
+    Query(which): Query<Which>,
+) -> Result<impl IntoResponse, Problem> {
+    let request = GetCertificateRequest {
+        tx_id: tx_id.clone(),
+    };
+    let all: GetCertificateResponse = node.ask("VoteService/GetCertificate", request).await?;
+    let (proof, name) = match which.evidence {
+        None => (all.proof, tx_id),
+        Some(number) => {
+            let evidence = all.evidence.into_iter().nth(number.get() - 1);
+            (
+                evidence.map(|it| Proof {
+                    kind: Some(proof::Kind::Evidence(it)),
+                }),
+                format!("{tx_id}.evidence-{number}"),
+            )
+        }
+    };
+    let proof = proof.ok_or_else(|| {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            "NO_PROOF",
+            "this ballot has no such proof",
+        )
+    })?;
+    // The node has taken the tx_id, so it holds no quote.
+    let file = format!("attachment; filename=\"{name}.proof\"");
+    Ok(([(header::CONTENT_DISPOSITION, file)], proof.encode_to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::wire::submit_request::Vote;
+    use quorate_consensus::wire::{SubmitRequest, WaitFor};
+
+    use super::*;
+
+    fn vote(query: &[(&str, &str)], body: &str) -> Result<SubmitRequest, String> {
+        let pairs = [("tx_id", "a")]
+            .iter()
+            .chain(query)
+            .map(|(name, text)| ((*name).into(), (*text).into()));
+        let kind = describe("VoteService/Submit").unwrap().input();
+        let read = read(&kind, pairs.collect(), body.as_bytes());
+        Ok(read
+            .map_err(|problem| problem.message)?
+            .transcode_to()
+            .unwrap())
+    }
+
+    #[test]
+    fn a_vote_is_read_exactly_or_not_at_all() {
+        let read = vote(
+            &[("wait", "confirmed")],
+            "\u{feff}{\"number\": \"18446744073709551615\", \"txId\": \"a\"}\r\n",
+        )
+        .unwrap();
+        assert_eq!(
+            (read.wait(), read.vote),
+            (WaitFor::Confirmed, Some(Vote::Number(u64::MAX)))
+        );
+        for (query, body, words) in [
+            (&[][..], r#"{"number": 9007199254740993}"#, "in quotes"),
+            (&[], r#"{"number": 1e19}"#, "whole number"),
+            (&[], r#"{"number": 1, "data": "AQ=="}"#, "oneof"),
+            (&[], r#"{"number": 1, "number": 2}"#, "oneof"),
+            (&[], r#"{"txId": "b"}"#, "contradicts"),
+            (&[("number", "1")], r#"{"abstention": {}}"#, "contradicts"),
+            (&[], r#"{"numbre": 1}"#, "numbre"),
+            (&[("wiat", "1")], "", "there are: tx_id"),
+            (&[], &"[".repeat(60_000), "no SubmitRequest"),
+        ] {
+            let why = vote(query, body).unwrap_err();
+            assert!(why.contains(words), "{why}");
+        }
+    }
+}

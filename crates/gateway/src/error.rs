@@ -1,0 +1,132 @@
+//! Errors as HTTP status, stable reason and advice.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use axum::Json;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+/// Why a request was not carried out.
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    pub(crate) status: StatusCode,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    metadata: BTreeMap<String, String>,
+    retry_secs: Option<u64>,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, reason: &str, message: impl ToString) -> Self {
+        Self {
+            status,
+            reason: reason.to_owned(),
+            message: message.to_string(),
+            metadata: BTreeMap::new(),
+            retry_secs: None,
+        }
+    }
+
+    pub(crate) fn invalid(message: impl ToString) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", message)
+    }
+
+    pub(crate) fn internal(message: impl ToString) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", message)
+    }
+
+    /// What to do next.
+    pub(crate) fn advice(&self) -> &'static str {
+        match (&*self.reason, self.status.as_u16()) {
+            ("SECOND_CHOICE", _) => "a vote cannot be changed; another value takes a new tx_id",
+            ("BANNED", _) => "the operators of t trustees can lift the ban",
+            ("NOT_A_MEMBER", _) => "/v1/rules says who the trustees are",
+            ("NODE_UNREACHABLE", _) => {
+                "see whether the node runs: `quorate doctor` tells what is wrong"
+            }
+            ("CROSS_ORIGIN", _) => {
+                "use the pages of this address, or send a token in the Authorization header"
+            }
+            ("NO_SUCH_ROUTE", _) | (_, 405) => "/v1/openapi.json lists what there is",
+            (_, 401) => {
+                "send `Authorization: Bearer <token>`, or a client certificate that the gateway knows"
+            }
+            (_, 403) => "ask the trustee for a token or certificate of an operator",
+            (_, 404) => {
+                "check the tx_id: a ballot is there from its first vote on, and its proof a moment after its end"
+            }
+            (_, 409) => "look at the ballot or the trustee as it is now; repeating will not help",
+            (_, 429 | 503) => "wait a moment and repeat the same request: that is safe",
+            (_, 504) => "a vote stays recorded: ask for its ballot, or repeat the request",
+            (_, 400..500) => {
+                "correct what the message names; /v1/openapi.json describes each field"
+            }
+            _ => "the node's log says more",
+        }
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(status: Status) -> Self {
+        let details = status.get_error_details();
+        // A node names a reason for all that it refuses.
+        let Some(info) = details.error_info() else {
+            let cause = std::iter::successors(status.source(), |&cause| cause.source()).last();
+            let cause = cause.map_or_else(|| status.message().to_owned(), ToString::to_string);
+            return Self::new(
+                StatusCode::BAD_GATEWAY,
+                "NODE_UNREACHABLE",
+                format!("the node does not answer: {cause}"),
+            );
+        };
+        let code = match status.code() {
+            Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::Unauthenticated | Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+            Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+            Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        let retry = details.retry_info().and_then(|retry| retry.retry_delay);
+        Self {
+            metadata: info.metadata.clone().into_iter().collect(),
+            retry_secs: retry.map(|delay| delay.as_secs_f64().ceil() as u64),
+            ..Self::new(code, &info.reason, status.message())
+        }
+    }
+}
+
+impl From<&Problem> for serde_json::Value {
+    fn from(problem: &Problem) -> Self {
+        json!({ "error": {
+            "status": problem.status.as_u16(),
+            "reason": problem.reason,
+            "message": problem.message,
+            "advice": problem.advice(),
+            "metadata": problem.metadata,
+        }})
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let mut response = (self.status, Json(serde_json::Value::from(&self))).into_response();
+        let headers = response.headers_mut();
+        headers.extend(
+            self.retry_secs
+                .map(|secs| (header::RETRY_AFTER, HeaderValue::from(secs))),
+        );
+        if self.status == StatusCode::UNAUTHORIZED {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        // For who shows it as a page.
+        response.extensions_mut().insert(self);
+        response
+    }
+}

@@ -1,0 +1,182 @@
+//! The OpenAPI document, made of the routes and the protos with their comments.
+
+use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
+use serde_json::{Map, Value, json};
+
+use crate::api::{EVENTS, PROOF, ROUTES, describe};
+use crate::error::Problem;
+
+pub(crate) fn document() -> Result<Value, Problem> {
+    let (mut schemas, mut paths) = (Schemas::default(), json!({}));
+    let text = json!({ "type": "string" });
+    for (verb, path, name) in ROUTES {
+        paths[path][verb] = schemas.operation(verb, path, name, None)?;
+    }
+
+    let after = parameter(
+        "after",
+        "query",
+        "The id of the last event seen; the header Last-Event-ID wins over it.",
+        &text,
+    );
+    let mut events = schemas.operation("get", EVENTS, "VoteService/Watch", Some(after))?;
+    events["responses"]["200"] = json!({
+        "description": "Server-sent events; with `Upgrade: websocket`, text messages. Each is a WatchResponse, with an `id` if it has an event; or an Error, which is the last.",
+        "content": { "text/event-stream": { "schema": text } },
+    });
+    paths[EVENTS]["get"] = events;
+
+    let evidence = parameter(
+        "evidence",
+        "query",
+        "The first, second, … evidence instead.",
+        &json!({ "type": "integer", "minimum": 1 }),
+    );
+    let mut proof =
+        schemas.operation("get", PROOF, "VoteService/GetCertificate", Some(evidence))?;
+    proof["operationId"] = "DownloadProof".into();
+    proof["responses"]["200"] = json!({
+        "description": "The file that `quorate verify` reads.",
+        "content": { "application/octet-stream": {} },
+    });
+    paths[PROOF]["get"] = proof;
+
+    let error = json!({ "type": "object", "properties": {
+        "status": { "type": "integer" },
+        "reason": { "type": "string", "description": "Stable, in upper case." },
+        "message": text,
+        "advice": text,
+        "metadata": { "type": "object", "additionalProperties": text },
+    }});
+    schemas.0.insert(
+        "Error".into(),
+        json!({ "type": "object", "properties": { "error": error } }),
+    );
+    Ok(json!({
+        "openapi": "3.1.0",
+        "info": { "title": "Quorate", "version": env!("CARGO_PKG_VERSION") },
+        "security": [{ "token": [] }, { "certificate": [] }],
+        "paths": paths,
+        "components": {
+            "schemas": schemas.0,
+            "securitySchemes": {
+                "token": { "type": "http", "scheme": "bearer" },
+                "certificate": { "type": "mutualTLS" },
+            },
+        },
+    }))
+}
+
+fn parameter(name: &str, place: &str, description: &str, schema: &Value) -> Value {
+    json!({ "name": name, "in": place, "required": place == "path", "description": description, "schema": schema })
+}
+
+fn reference(name: &str) -> Value {
+    json!({ "$ref": format!("#/components/schemas/{name}") })
+}
+
+/// The comment above something in a proto file.
+fn comment(file: &FileDescriptor, path: &[i32]) -> String {
+    let mut all = file
+        .file_descriptor_proto()
+        .source_code_info
+        .iter()
+        .flat_map(|info| &info.location);
+    let text = all
+        .find(|it| it.path == path)
+        .map_or("", |it| it.leading_comments());
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// The messages that were met.
+#[derive(Default)]
+struct Schemas(Map<String, Value>);
+
+impl Schemas {
+    fn operation(
+        &mut self,
+        verb: &str,
+        path: &str,
+        name: &str,
+        extra: Option<Value>,
+    ) -> Result<Value, Problem> {
+        let method = describe(name)?;
+        let mut parameters = Vec::from_iter(extra);
+        for field in method.input().fields() {
+            let place = match path.contains(&format!("{{{}}}", field.name())) {
+                true => "path",
+                false if verb == "get" => "query",
+                false => continue,
+            };
+            parameters.push(parameter(
+                field.name(),
+                place,
+                &comment(&field.parent_file(), field.path()),
+                &self.field(&field),
+            ));
+        }
+        let content = |description: &str, schema: Value| json!({ "description": description, "content": { "application/json": { "schema": schema } } });
+        let mut operation = json!({
+            "operationId": method.name(),
+            "tags": [method.parent_service().name()],
+            "description": comment(&method.parent_file(), method.path()),
+            "parameters": parameters,
+            "responses": {
+                "200": content("The answer.", self.message(&method.output())),
+                "default": content("Why there is none.", reference("Error")),
+            },
+        });
+        if verb == "post" {
+            operation["requestBody"] = content(
+                "What the path names may be left out.",
+                self.message(&method.input()),
+            );
+        }
+        Ok(operation)
+    }
+
+    fn message(&mut self, message: &MessageDescriptor) -> Value {
+        if !self.0.contains_key(message.name()) {
+            let description = comment(&message.parent_file(), message.path());
+            self.0.insert(
+                message.name().into(),
+                json!({ "type": "object", "description": description }),
+            );
+            for field in message.fields() {
+                let mut schema = self.field(&field);
+                schema["description"] = comment(&field.parent_file(), field.path()).into();
+                self.0[message.name()]["properties"][field.json_name()] = schema;
+            }
+        }
+        reference(message.name())
+    }
+
+    fn field(&mut self, field: &FieldDescriptor) -> Value {
+        let one = match field.kind() {
+            Kind::Message(message) => self.message(&message),
+            Kind::Enum(all) => {
+                let names: Vec<_> = all.values().map(|value| value.name().to_owned()).collect();
+                self.0.insert(
+                    all.name().into(),
+                    json!({ "type": "string", "enum": names }),
+                );
+                reference(all.name())
+            }
+            Kind::String => json!({ "type": "string" }),
+            Kind::Bytes => json!({ "type": "string", "format": "byte" }),
+            Kind::Bool => json!({ "type": "boolean" }),
+            Kind::Double | Kind::Float => json!({ "type": "number" }),
+            Kind::Uint64 | Kind::Fixed64 => json!({ "type": "string", "format": "uint64" }),
+            Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => {
+                json!({ "type": "string", "format": "int64" })
+            }
+            Kind::Uint32 | Kind::Fixed32 | Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+                json!({ "type": "integer" })
+            }
+        };
+        match field.is_list() {
+            true => json!({ "type": "array", "items": one }),
+            false => one,
+        }
+    }
+}

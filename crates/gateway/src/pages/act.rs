@@ -1,0 +1,280 @@
+//! Votes, bans, lifted bans and payments given up. `GET /act` names the consequence and does
+//! nothing; its button sends the same query by `POST`.
+
+use axum::extract::Query;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+use quorate_consensus::ballot::state_name;
+use quorate_consensus::evm::Call;
+use quorate_consensus::wire::submit_request::Vote;
+use quorate_consensus::wire::{
+    self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
+    GiveUpResponse, PayloadEncoding, SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse,
+};
+use quorate_consensus::{Choice, NodeId, Value};
+use serde::Deserialize;
+
+use super::words::{ballot_url, choice};
+use super::{Page, View};
+use crate::error::Problem;
+
+#[derive(Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case")]
+pub(super) enum Act {
+    Vote {
+        tx_id: String,
+        kind: Kind,
+        value: String,
+    },
+    Ban {
+        node_id: String,
+    },
+    Unban {
+        node_id: String,
+    },
+    GiveUp {
+        tx_id: String,
+    },
+}
+
+/// How what was typed is read.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Kind {
+    Number,
+    Text,
+    Hex,
+    Payment,
+    Abstention,
+}
+
+impl Kind {
+    fn read(self, typed: &str) -> Result<Choice, Problem> {
+        let text = typed.trim();
+        let data = match self {
+            Self::Abstention => return Ok(Choice::Abstention),
+            Self::Number => {
+                let number = text.parse().map_err(|_| {
+                    Problem::invalid(format!(
+                        "the value must be a whole number, 0 to {}",
+                        u64::MAX
+                    ))
+                })?;
+                return Ok(Value::Number(number).into());
+            }
+            Self::Text => typed.into(),
+            Self::Hex => hex::decode(text.strip_prefix("0x").unwrap_or(text)).map_err(|error| {
+                Problem::invalid(format!("the value is not hexadecimal: {error}"))
+            })?,
+            Self::Payment => {
+                let (amount, to) = text
+                    .split_once(" to ")
+                    .ok_or_else(|| Problem::invalid("a payment is written as: 0.1ether to 0x…"))?;
+                let amount = amount.trim().parse().map_err(Problem::invalid)?;
+                let to = to.trim().parse().map_err(Problem::invalid)?;
+                Call {
+                    to,
+                    amount,
+                    data: Vec::new(),
+                    again: None,
+                }
+                .to_value()
+            }
+        };
+        Ok(Value::data(&data).map_err(Problem::invalid)?.into())
+    }
+}
+
+/// Where a vote for a value that is in a ballot is confirmed.
+pub(super) fn vote_url(tx_id: &str, value: &wire::Choice) -> String {
+    let (kind, value) = match Value::try_from(value) {
+        Ok(Value::Number(number)) => ("number", number.to_string()),
+        Ok(Value::Data(data)) => ("hex", hex::encode(data)),
+        Err(_) => ("abstention", String::new()),
+    };
+    format!("/act?do=vote&tx_id={tx_id}&kind={kind}&value={value}")
+}
+
+#[derive(Deserialize)]
+pub(super) struct Filled {
+    tx_id: Option<String>,
+}
+
+pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
+    let main = html! {
+        p { "In the name of " strong { (view.rules.node_id) } ". Nothing is signed before you confirm it on the next page." }
+        form action="/act" {
+            input type="hidden" name="do" value="vote";
+            label { "Transaction" input name="tx_id" value=[filled.tx_id] required maxlength="128" autocapitalize="off"; }
+            label {
+                "Kind"
+                select name="kind" {
+                    @if view.summary().encoding() == PayloadEncoding::EvmCall {
+                        option value="payment" { "a payment: 0.1ether to 0x…" }
+                    } @else {
+                        option value="number" { "a number" }
+                        option value="text" { "text" }
+                    }
+                    option value="hex" { "bytes, in hexadecimal" }
+                    option value="abstention" { "an abstention" }
+                }
+            }
+            label { "Value" input name="value" autocomplete="off" autocapitalize="off"; }
+            button { "Review" }
+        }
+    };
+    view.show("Vote", &main)
+}
+
+pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
+    let (own, rules) = (view.rules.node_id.clone(), view.summary());
+    let t = rules.threshold;
+    // Anybody can make a link to here: only names go into the sentences.
+    if let Act::Ban { node_id } | Act::Unban { node_id } = &act {
+        NodeId::new(node_id).map_err(Problem::invalid)?;
+    }
+    let (title, consequence, back) = match &act {
+        Act::Vote { tx_id, kind, value } => {
+            let ballot = match view.ballot(tx_id).await {
+                Err(problem) if problem.status == StatusCode::NOT_FOUND => None,
+                ballot => Some(ballot?),
+            };
+            let back = ballot
+                .as_ref()
+                .map_or("/".to_owned(), |_| ballot_url(tx_id));
+            (
+                format!("Vote on {tx_id}"),
+                voting(&view, ballot, &kind.read(value)?),
+                back,
+            )
+        }
+        Act::Ban { node_id } => {
+            let text = html! {
+                p { (own) " stops speaking with " (node_id) " at once, and accuses it in the log." }
+                p .notice.warn {
+                    "When " (t) " trustees accuse it, it is banned: its votes count no more, and " (t) " of the other "
+                    (rules.total_nodes - 1) " must agree on each ballot. You cannot take the accusation back alone."
+                }
+            };
+            (format!("Ban {node_id}"), text, "/trustees".to_owned())
+        }
+        Act::Unban { node_id } => {
+            let text = html! {
+                p { (own) " signs that the ban of " (node_id) " be lifted." }
+                p .notice.warn { "When " (t) " trustees have, its votes count again, and what it was banned for is pardoned for good." }
+            };
+            (
+                format!("Lift the ban of {node_id}"),
+                text,
+                "/trustees".to_owned(),
+            )
+        }
+        Act::GiveUp { tx_id } => {
+            let ballot = view.ballot(tx_id).await?;
+            let text = html! {
+                p { (own) " approves cancelling " strong { (choice(rules.encoding(), ballot.value.as_ref())) } ". That cannot be taken back." }
+                p .notice.warn {
+                    "When " (t) " trustees have, an empty transaction races the payment for its nonce. "
+                    "Until the ballot is FAILED the payment may still come: do not vote for it again before."
+                }
+            };
+            (format!("Give up {tx_id}"), text, ballot_url(tx_id))
+        }
+    };
+    let main = html! {
+        (consequence)
+        form method="post" { button { (title) } a .button href=(back) { "Cancel" } }
+    };
+    view.show(&format!("{title}?"), &main)
+}
+
+/// What a vote would do to a ballot, if there is one yet.
+fn voting(view: &View, ballot: Option<Ballot>, chosen: &Choice) -> Markup {
+    let (own, ballot) = (&view.rules.node_id, ballot.unwrap_or_default());
+    let rules = ballot.rules.clone().unwrap_or_else(|| view.summary());
+    let (wired, t) = (Some(wire::Choice::from(chosen)), rules.threshold);
+    let words = |value: &Option<wire::Choice>| choice(rules.encoding(), value.as_ref());
+    let (alike, others): (Vec<_>, Vec<_>) = ballot.tally.iter().partition(|it| it.value == wired);
+    let count = 1 + alike.first().map_or(0, |it| it.count);
+    let before = ballot
+        .trustees
+        .iter()
+        .find(|it| it.node_id == *own && it.choice.is_some());
+    html! {
+        p { (own) " signs " strong .value { (words(&wired)) } ". A vote cannot be changed or taken back." }
+        @if ballot.tx_id.starts_with("rules:") {
+            p .notice.bad { "This changes who decides: " (ballot.reason) ". Read " code { "quorate rules diff" } " first." }
+        }
+        p .notice.warn {
+            @if let Some(before) = before {
+                (own) " has chosen " (words(&before.choice)) " already, and its node signs no other choice."
+            } @else if !matches!(ballot.state(), BallotState::Unspecified | BallotState::Collecting) {
+                "The ballot is " (state_name(ballot.state())) " already; the vote goes on record."
+            } @else if chosen.value().is_none() {
+                "It counts for no value: " (t) " of the others must agree."
+            } @else if count >= t {
+                "This is vote " (count) " of the " (t) " needed: it decides, and the cluster submits the value to the chain."
+            } @else {
+                "This is vote " (count) " of the " (t) " needed. With the last, the cluster submits the value to the chain."
+            }
+        }
+        @if let (Some(other), Some(_)) = (others.first(), chosen.value()) {
+            p .notice.bad {
+                (other.count) " voted for " (words(&other.value)) " instead. Who votes against " (t) " others "
+                @if rules.dissent() == DissentPolicy::Abort {
+                    "aborts an open ballot and can be banned, for a typing error too."
+                } @else {
+                    "is outvoted, with a violation on record."
+                }
+            }
+        }
+    }
+}
+
+pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Response, Problem> {
+    let node = &view.node;
+    let next = match act {
+        Act::Vote { tx_id, kind, value } => {
+            let vote = Some(match kind.read(&value)? {
+                Choice::Value(Value::Number(number)) => Vote::Number(number),
+                Choice::Value(Value::Data(data)) => Vote::Data(data.into()),
+                Choice::Abstention => Vote::Abstention(Abstention {}),
+            });
+            let request = SubmitRequest {
+                tx_id: tx_id.clone(),
+                vote,
+                ..SubmitRequest::default()
+            };
+            node.ask::<SubmitResponse>("VoteService/Submit", request)
+                .await?;
+            ballot_url(&tx_id)
+        }
+        Act::Ban { node_id } => {
+            node.ask::<BanResponse>("OperatorService/Ban", BanRequest { node_id })
+                .await?;
+            "/trustees".to_owned()
+        }
+        Act::Unban { node_id } => {
+            let request = UnbanRequest {
+                node_id,
+                ..UnbanRequest::default()
+            };
+            node.ask::<UnbanResponse>("OperatorService/Unban", request)
+                .await?;
+            "/trustees".to_owned()
+        }
+        Act::GiveUp { tx_id } => {
+            let done: GiveUpResponse = node
+                .ask("OperatorService/GiveUp", GiveUpRequest { tx_id })
+                .await?;
+            // The ballot shows nothing of it before t have acted.
+            let main = html! {
+                p .notice { (done.acts_by.len()) " of the " (done.threshold) " needed give it up: " (done.acts_by.join(", ")) "." }
+                p { a href=(ballot_url(&done.tx_id)) { "Back to " (done.tx_id) } }
+            };
+            return Ok(view.show("Signed", &main).into_response());
+        }
+    };
+    Ok(Redirect::to(&next).into_response())
+}

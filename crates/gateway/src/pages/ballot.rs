@@ -1,0 +1,221 @@
+//! One ballot: who voted what and when, its time line, its proofs.
+
+use std::sync::Arc;
+
+use axum::extract::{Query, State};
+use maud::{Markup, html};
+use quorate_consensus::ballot::{is_aborted, state_name};
+use quorate_consensus::statement::{VoteBody, parse};
+use quorate_consensus::wire::misbehaviour::Kind;
+use quorate_consensus::wire::{
+    Ballot, BallotState, Evidence, GetCertificateRequest, GetCertificateResponse, PayloadEncoding,
+    Standing, TrusteeStanding,
+};
+use quorate_consensus::words::violation_word;
+use quorate_consensus::{ClusterId, TxId};
+use quorate_telemetry::TraceId;
+use serde::Deserialize;
+
+use super::act::vote_url;
+use super::words::{badge, choice, moment, state, table};
+use super::{Page, View};
+use crate::server::Site;
+
+#[derive(Deserialize)]
+pub(super) struct Which {
+    tx_id: String,
+}
+
+pub(super) async fn page(
+    mut view: View,
+    State(site): State<Arc<Site>>,
+    Query(Which { tx_id }): Query<Which>,
+) -> Page {
+    let ballot = view.ballot(&tx_id).await?;
+    let is_certified = ballot.submission.as_ref().is_some_and(|it| it.certified);
+    // Proofs are large: they are fetched only for what the ballot does not say.
+    let proofs: GetCertificateResponse =
+        match is_aborted(ballot.state()) || ballot.violations.iter().any(|it| it.proven) {
+            true => {
+                view.look(
+                    "VoteService/GetCertificate",
+                    GetCertificateRequest {
+                        tx_id: tx_id.clone(),
+                    },
+                )
+                .await?
+            }
+            false => GetCertificateResponse::default(),
+        };
+    let has_proof =
+        is_certified || proofs.proof.is_some() || ballot.state() == BallotState::Confirmed;
+    let names = ClusterId::try_from(&*view.rules.cluster_id)
+        .ok()
+        .zip(TxId::new(&tx_id).ok());
+    let trace = names
+        .map(|(cluster_id, tx_id)| TraceId::of(&cluster_id, &tx_id).to_string())
+        .unwrap_or_default();
+    let encoding = view.summary().encoding();
+    let file = format!("/v1/ballots/{tx_id}/proof");
+    let main = html! {
+        div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
+            p #state { (state(ballot.state())) " " (ballot.reason) }
+            p .actions {
+                (actions(&view, &ballot))
+                @if has_proof {
+                    a .button href=(file) download {
+                        @if is_aborted(ballot.state()) { "Download the abort proof" } @else { "Download the certificate" }
+                    }
+                }
+            }
+            dl {
+                @if ballot.value.is_some() { dt { "Value" } dd .value { (choice(encoding, ballot.value.as_ref())) } }
+                @if let Some(rules) = &ballot.rules {
+                    dt { "Rules" } dd { (rules.threshold) " of " (rules.total_nodes) " decide, epoch " (rules.epoch) }
+                }
+                @if let Some(submission) = &ballot.submission {
+                    @if let Some(it) = &submission.reservation { dt { "Nonce" } dd { (it.nonce) " of " (it.account) } }
+                    @if !submission.tx_hash.is_empty() && submission.block_number > 0 {
+                        dt { "Receipt" }
+                        dd { "block " (submission.block_number) ", " code { "0x" (hex::encode(&submission.tx_hash)) } }
+                    }
+                }
+                dt { "Trace" }
+                dd {
+                    @match &site.jaeger_url {
+                        Some(url) => a href={ (url) "/trace/" (trace) } { code { (trace) } },
+                        None => { code { (trace) } " (a link with " code { "--jaeger-url" } ")" }
+                    }
+                }
+            }
+            @if !ballot.violations.is_empty() {
+                h2 { "Violations" }
+                (violations(&ballot, &proofs.evidence, encoding, &file))
+            }
+            // Of a ballot that was collected only its end is known.
+            @if !ballot.trustees.is_empty() {
+                h2 { "Votes" }
+                (table(["Trustee", "Standing", "Choice", "Signed"], ballot.trustees.iter().map(|it| vote(it, encoding))))
+                h2 { "Time line" }
+                (time_line(&ballot))
+            }
+        }
+    };
+    view.show(&tx_id, &main)
+}
+
+/// What this caller can do about it.
+fn actions(view: &View, ballot: &Ballot) -> Markup {
+    let (tx_id, encoding) = (&ballot.tx_id, view.summary().encoding());
+    let own = ballot
+        .trustees
+        .iter()
+        .find(|it| it.node_id == view.rules.node_id);
+    let hangs = ballot.state() == BallotState::Submitted
+        && ballot.submission.as_ref().is_some_and(|it| !it.given_up);
+    html! {
+        @if own.is_some_and(|own| own.standing() == Standing::Missing) && !is_aborted(ballot.state()) {
+            @for value in ballot.tally.iter().flat_map(|tally| &tally.value) {
+                a .button href=(vote_url(tx_id, value)) { "Vote for " (format!("{:.60}", choice(encoding, Some(value)))) "…" }
+            }
+            a .button href={ "/vote?tx_id=" (tx_id) } { "Vote otherwise…" }
+        }
+        @if hangs && view.node.is_operator && encoding != PayloadEncoding::QuorateV1 {
+            a .button href={ "/act?do=give-up&tx_id=" (tx_id) } { "Give up…" }
+        }
+    }
+}
+
+fn vote(trustee: &TrusteeStanding, encoding: PayloadEncoding) -> (&'static str, [Markup; 4]) {
+    let (tone, word) = match trustee.standing() {
+        Standing::Agreed => ("good", "agreed"),
+        Standing::Voted | Standing::Unspecified => ("open", "voted"),
+        Standing::Abstained => ("open", "abstained"),
+        Standing::Late => ("open", "late"),
+        Standing::Missing => ("warn", "missing"),
+        Standing::Silent => ("warn", "silent"),
+        Standing::Dissented => ("bad", "dissented"),
+        Standing::Equivocated => ("bad", "signed two choices"),
+        Standing::Banned => ("bad", "banned"),
+    };
+    let cells = [
+        html! { (trustee.node_id) },
+        html! { (badge(tone, word)) @if trustee.banned && word != "banned" { " " (badge("bad", "banned")) } },
+        html! { span .value { (choice(encoding, trustee.choice.as_ref())) } },
+        moment(trustee.time_ms),
+    ];
+    (if tone == "bad" { tone } else { "" }, cells)
+}
+
+/// The node gives evidence in the order of the violations that it proves.
+fn violations(
+    ballot: &Ballot,
+    evidence: &[Evidence],
+    encoding: PayloadEncoding,
+    file: &str,
+) -> Markup {
+    let mut evidence = evidence.iter().zip(1..);
+    let rows = ballot.violations.iter().map(|violation| {
+        let shown = html! {
+            @match violation.proven.then(|| evidence.next()).flatten() {
+                Some((evidence, number)) => {
+                    (lie(evidence, encoding)) " "
+                    a href={ (file) "?evidence=" (number) } download { "Download the evidence" }
+                }
+                None => "counted from the log; no signature proves it",
+            }
+        };
+        let tone = if violation.proven { "bad" } else { "warn" };
+        (
+            "",
+            [
+                html! { (violation.node_id) },
+                badge(tone, violation_word(violation.r#type())),
+                shown,
+                moment(violation.detected_ms),
+            ],
+        )
+    });
+    table(["Trustee", "Violation", "Evidence", "Found"], rows)
+}
+
+fn lie(evidence: &Evidence, encoding: PayloadEncoding) -> String {
+    let (one, link, other) = match evidence
+        .misbehaviour
+        .as_ref()
+        .and_then(|it| it.kind.as_ref())
+    {
+        Some(Kind::DoubleVote(it)) => (it.first.as_ref(), "and also", it.second.as_ref()),
+        Some(Kind::MinorityVote(it)) => (
+            it.dissent.as_ref(),
+            "and t others signed",
+            it.majority.first(),
+        ),
+        None => return String::new(),
+    };
+    let [one, other] = [one, other].map(|signed| {
+        let vote = signed.and_then(|signed| parse::<VoteBody>(&signed.statement).ok());
+        choice(
+            encoding,
+            vote.map(|(_, vote)| (&vote.choice).into()).as_ref(),
+        )
+    });
+    format!("It signed {one}, {link} {other}.")
+}
+
+/// Votes by their signers' clocks, states by the log's.
+fn time_line(ballot: &Ballot) -> Markup {
+    let voted = ballot.trustees.iter().filter(|it| it.time_ms > 0);
+    let votes = voted.map(|it| (it.time_ms, html! { (it.node_id) " votes" }));
+    let states = ballot.path.iter().map(|it| (it.at_ms, state(it.state())));
+    let mut steps: Vec<_> = votes.chain(states).collect();
+    steps.sort_by_key(|(at_ms, _)| *at_ms);
+    let first_ms = steps.first().map_or(0, |(at_ms, _)| *at_ms);
+    html! {
+        ol .line {
+            @for (at_ms, what) in steps {
+                li { code { (format!("+{:.3} s", (at_ms - first_ms) as f64 / 1e3)) } " " (what) }
+            }
+        }
+    }
+}

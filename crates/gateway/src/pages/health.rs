@@ -1,0 +1,161 @@
+//! What is wrong now: alerts, the node, its stores, and the account on the chain.
+
+use maud::{Markup, html};
+use quorate_consensus::evm::Amount;
+use quorate_consensus::wire::{
+    Ballot, BallotState, ChainStatus, FiringAlert, InfoResponse, ListRequest, ListResponse,
+};
+
+use super::words::{badge, ballot_url, for_operators, moment, span, table};
+use super::{Page, View};
+
+const WEI_IN_GWEI: u128 = 1_000_000_000;
+
+/// For the head of every page.
+pub(super) fn at_a_glance(info: &InfoResponse) -> Markup {
+    let firing = info
+        .alerts
+        .iter()
+        .filter(|alert| alert.severity != "info")
+        .count();
+    html! {
+        @if info.ready { (badge("good", "ready")) } @else { (badge("bad", "not ready")) }
+        @if firing > 0 { " " (badge("bad", &format!("alerts: {firing}"))) }
+    }
+}
+
+pub(super) async fn page(mut view: View) -> Page {
+    let Some(info) = view.info.clone() else {
+        return view.show("Health", &for_operators("its health, alerts and account"));
+    };
+    let request = ListRequest {
+        states: vec![BallotState::Submitted.into()],
+        page_size: 200,
+        ..ListRequest::default()
+    };
+    let submitted: ListResponse = view.look("VoteService/List", request).await?;
+    let nonce = |ballot: &&Ballot| Some(ballot.submission.as_ref()?.reservation.as_ref()?.nonce);
+    let next_nonce = info
+        .chain_status
+        .as_ref()
+        .map_or(0, |chain| chain.next_nonce);
+    // What is in a block already holds nothing up.
+    let unsent = submitted
+        .ballots
+        .iter()
+        .filter(|it| nonce(it) >= Some(next_nonce));
+    let first = unsent.min_by_key(nonce);
+    let waiting = info
+        .ballots
+        .iter()
+        .find(|it| it.state() == BallotState::Submitted)
+        .map_or(0, |it| it.count);
+    let main = html! {
+        div #health data-live data-spoken=(if info.ready { "The node is ready" } else { "The node is not ready" }) {
+            @for cause in &info.causes {
+                p .notice.bad { strong { (cause.cause) } ": " (cause.detail) br; (cause.advice) }
+            }
+            h2 { "Alerts" }
+            @if info.alerts.is_empty() {
+                p { "None of this node's own alerts fires." }
+            } @else {
+                (table(["Alert", "Severity", "What", "Since"], info.alerts.iter().map(alert)))
+            }
+            h2 { "Account" }
+            @for trouble in info.chain_status.iter().flat_map(|chain| &chain.troubles) {
+                p .notice.warn { strong { (trouble.trouble) } ": " (trouble.detail) }
+            }
+            dl {
+                @match &info.chain_status {
+                    Some(chain) => (account(chain)),
+                    None => { dt { "Chain" } dd { "the embedded ledger, which has no balance and no fees" } }
+                }
+                dt { "On their way" } dd { a href="/?state=SUBMITTED" { (waiting) " SUBMITTED" } }
+                @if let Some(first) = first {
+                    dt { "Next to go" @if !submitted.next_page_token.is_empty() { ", of the latest 200" } }
+                    dd { a href=(ballot_url(&first.tx_id)) { (first.tx_id) } ": " (first.reason) }
+                }
+            }
+            h2 { "Stores" }
+            (stores(&info))
+            h2 { "Node" }
+            dl {
+                dt { "Cluster" } dd { (info.cluster_name) ", " code { (hex::encode(&info.cluster_id)) } }
+                dt { "Version" } dd { (info.version) }
+                dt { "Started" } dd { (moment(info.started_ms)) }
+                dt { "Certificate ends" } dd { (moment(info.certificate_not_after_ms)) }
+            }
+        }
+    };
+    view.show("Health", &main)
+}
+
+fn alert(alert: &FiringAlert) -> (&'static str, [Markup; 4]) {
+    let tone = match &*alert.severity {
+        "critical" => "bad",
+        "warning" => "warn",
+        _ => "open",
+    };
+    (
+        "",
+        [
+            html! { span .whole { (alert.name) } },
+            badge(tone, &alert.severity),
+            html! { (alert.detail) },
+            moment(alert.since_ms),
+        ],
+    )
+}
+
+fn account(chain: &ChainStatus) -> Markup {
+    html! {
+        dt { "Account" } dd { code { (chain.account) } " on chain " (chain.chain_id) }
+        dt { "Balance" } dd { @match chain.balance_wei.parse() { Ok(wei) => (Amount(wei)), Err(_) => "not known" } }
+        dt { "Next nonce" } dd { (chain.next_nonce) }
+        dt { "Blocks" }
+        dd { (chain.latest_block) " is the latest, " (chain.final_block) " is final; that takes " (span(chain.finality_ms)) }
+        dt { "Base fee" } dd { (format!("{:.3}", chain.base_fee_wei as f64 / WEI_IN_GWEI as f64)) " gwei" }
+        dt { "Gas wallet" }
+        dd {
+            @match &chain.wallet {
+                Some(wallet) => {
+                    code { (wallet.address) } " has " (Amount(u128::from(wallet.balance_gwei) * WEI_IN_GWEI))
+                    ", enough for " (wallet.payments) " payments"
+                }
+                None => "none: other nodes deliver",
+            }
+        }
+    }
+}
+
+fn stores(info: &InfoResponse) -> Markup {
+    let lag = info.queues.map_or(0, |queues| queues.audit_lag);
+    let all = [
+        (
+            "Log",
+            &info.coordinator,
+            "board_",
+            format!("at revision {}", info.board_revision),
+        ),
+        (
+            "Audit record",
+            &info.audit_store,
+            "audit_",
+            format!("{lag} revisions behind, as last seen"),
+        ),
+        ("Chain", &info.chain, "chain_", String::new()),
+    ];
+    let rows = all.map(|(name, kind, prefix, detail)| {
+        let cause = info.causes.iter().find(|it| it.cause.starts_with(prefix));
+        let state = cause.map_or_else(|| badge("good", "answers"), |it| badge("bad", &it.cause));
+        (
+            "",
+            [
+                html! { (name) },
+                html! { (kind) },
+                html! { (state) " " (detail) },
+            ],
+        )
+    });
+    table(["Store", "Kind", "State"], rows)
+}

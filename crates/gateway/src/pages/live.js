@@ -1,0 +1,43 @@
+// Loads the page again each second, and puts the parts with data-live in place of the old ones.
+
+const toggle = document.querySelector("#switch input");
+const stale = document.getElementById("stale");
+let seen = new Date();
+
+/** @param {HTMLElement} part @param {HTMLElement} next */
+function replace(part, next) {
+  const selection = getSelection();
+  const isCopied = !selection.isCollapsed && selection.containsNode(part, true);
+  if (part.isEqualNode(next) || isCopied || part.matches(":active")) return;
+  if (next.dataset.spoken !== part.dataset.spoken) {
+    document.getElementById("spoken").textContent = next.dataset.spoken;
+  }
+  const focused = part.querySelector("a:focus");
+  part.replaceWith(next);
+  const isFocused = (link) => link.href === focused.href || (link.id && link.id === focused.id);
+  if (focused) [...next.querySelectorAll("a")].find(isFocused)?.focus({ preventScroll: true });
+}
+
+async function refresh() {
+  const options = { headers: { "x-refresh": "1" }, signal: AbortSignal.timeout(15000) };
+  const answer = await fetch(location.href, options);
+  const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+  if (document.getElementById("problem")) return answer.ok && location.reload();
+  if (!answer.ok) throw new Error(page.getElementById("problem")?.textContent ?? answer.statusText);
+  for (const part of document.querySelectorAll("[data-live]")) {
+    replace(part, page.getElementById(part.id));
+  }
+  seen = new Date();
+}
+
+toggle.parentElement.hidden = false;
+for (;;) {
+  await new Promise((resolve) => setTimeout(resolve, 1000));
+  if (document.hidden || !toggle.checked) continue;
+  const since = seen.toISOString().slice(11, 19);
+  const text = await refresh().then(
+    () => "",
+    (error) => `This is how it was at ${since} UTC. No news: ${error.message}`,
+  );
+  if (stale.textContent !== text) stale.textContent = text;
+}

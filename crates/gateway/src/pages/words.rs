@@ -1,0 +1,108 @@
+//! Times, states, values and tables, as all pages show them.
+
+use maud::{Markup, html};
+use quorate_consensus::ballot::state_name;
+use quorate_consensus::evm::Call;
+use quorate_consensus::wire::{self, BallotState, PayloadEncoding};
+use quorate_consensus::{Choice, Value};
+use time::OffsetDateTime;
+
+/// Where a ballot's page is. A tx_id that a node has taken needs no escaping in a query.
+pub(super) fn ballot_url(tx_id: &str) -> String {
+    format!("/ballot?tx_id={tx_id}")
+}
+
+/// Milliseconds since the Unix epoch; a dash for 0.
+pub(super) fn moment(ms: u64) -> Markup {
+    let at = OffsetDateTime::from_unix_timestamp((ms / 1000).cast_signed())
+        .ok()
+        .filter(|_| ms > 0);
+    let Some(at) = at else { return html! { "–" } };
+    let text = format!(
+        "{} {:02}:{:02}:{:02}",
+        at.date(),
+        at.hour(),
+        at.minute(),
+        at.second()
+    );
+    html! { time datetime={ (text) "Z" } { (text) " UTC" } }
+}
+
+/// A length of time in the unit that suits it.
+pub(super) fn span(ms: u64) -> String {
+    match ms / 1000 {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// A word that stands out; `tone` is a class of the style sheet, and never says it alone.
+pub(super) fn badge(tone: &str, word: &str) -> Markup {
+    html! { span class={ "badge " (tone) } { (word) } }
+}
+
+pub(super) fn state(state: BallotState) -> Markup {
+    let tone = match state {
+        BallotState::Confirmed => "good",
+        BallotState::Failed | BallotState::AbortedByzantine => "bad",
+        BallotState::AbortedSplit | BallotState::AbortedTimeout => "warn",
+        _ => "open",
+    };
+    badge(tone, state_name(state))
+}
+
+/// A choice, whole: whoever votes for it must see all of it.
+pub(super) fn choice(encoding: PayloadEncoding, choice: Option<&wire::Choice>) -> String {
+    let value = match choice.map(Choice::try_from) {
+        Some(Ok(Choice::Value(value))) => value,
+        Some(Ok(Choice::Abstention)) => return "abstention".to_owned(),
+        _ => return "–".to_owned(),
+    };
+    match (&value, Call::read(&value)) {
+        (Value::Number(number), _) => number.to_string(),
+        (_, Ok(call)) if encoding == PayloadEncoding::EvmCall => call.to_string(),
+        // Other characters can hide, turn the line round, or look like these.
+        (Value::Data(data), _) if data.iter().all(|byte| (b' '..=b'~').contains(byte)) => {
+            format!("“{}”", String::from_utf8_lossy(data))
+        }
+        (Value::Data(data), _) => format!("0x{}", hex::encode(data)),
+    }
+}
+
+/// A table that becomes a list of cards on a narrow screen. A row is its class and its cells;
+/// the first cell names it.
+pub(super) fn table<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = (&'static str, [Markup; N])>,
+) -> Markup {
+    html! {
+        table {
+            thead { tr { @for heading in headings { th scope="col" { (heading) } } } }
+            tbody {
+                @for (class, cells) in rows {
+                    tr class=(class) {
+                        @for (at, (cell, heading)) in cells.iter().zip(headings).enumerate() {
+                            @if at == 0 {
+                                th scope="row" { (cell) }
+                            } @else {
+                                td data-label=(heading) { (cell) }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// In the place of what a client's certificate is not shown.
+pub(super) fn for_operators(what: &str) -> Markup {
+    html! {
+        p .notice {
+            "The node shows " (what) " only to its operators, and you call it as a client. "
+            code { "quorate certs issue --role operator" } " makes an operator's certificate."
+        }
+    }
+}

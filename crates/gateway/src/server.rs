@@ -1,0 +1,234 @@
+//! Connections, TLS, limits, and what every answer has in common.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tower::Layer as _;
+
+use crate::access::{self, Access, Shown};
+use crate::error::Problem;
+use crate::{api, pages};
+
+/// The most connections at once; more wait.
+const MOST_CONNECTIONS: usize = 900;
+
+/// How long a handshake, the head of a request, and its body may take.
+const SLOWEST: Duration = Duration::from_secs(10);
+
+/// The most bytes in a request's body: a statement of 24 KiB in base64 fits.
+const MAX_BODY_LEN: usize = 64 * 1024;
+
+const HEADERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    // With less, a browser would not name the origin of our own forms.
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+/// TLS 1.3 towards callers.
+#[derive(Clone)]
+pub struct Tls(TlsAcceptor);
+
+impl Tls {
+    /// From PEM texts. With a `clients_ca`, callers may show a certificate by it.
+    ///
+    /// # Errors
+    /// Which of them is no good, and why.
+    pub fn new(chain: &str, key: &str, clients_ca: Option<&str>) -> Result<Self, String> {
+        let certificates = |what: &str, pem: &str| {
+            let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+            all.ok()
+                .filter(|all| !all.is_empty())
+                .ok_or_else(|| format!("{what} is no certificate in PEM"))
+        };
+        let clients = match clients_ca {
+            None => WebPkiClientVerifier::no_client_auth(),
+            Some(pem) => {
+                let mut roots = RootCertStore::empty();
+                roots.add_parsable_certificates(certificates("the clients' CA", pem)?);
+                let verifier = WebPkiClientVerifier::builder(roots.into()).allow_unauthenticated();
+                verifier
+                    .build()
+                    .map_err(|error| format!("the clients' CA: {error}"))?
+            }
+        };
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+            .map_err(|_| "the key is no private key in PEM")?;
+        let config = ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+            .with_client_cert_verifier(clients)
+            .with_single_cert(certificates("the gateway's own", chain)?, key)
+            .map_err(|error| format!("certificate and key do not fit: {error}"))?;
+        Ok(Self(Arc::new(config).into()))
+    }
+}
+
+/// Pages and API.
+pub struct Gateway {
+    /// Who may call.
+    pub access: Access,
+    /// None only on loopback.
+    pub tls: Option<Tls>,
+    /// Where Jaeger's pages are.
+    pub jaeger_url: Option<String>,
+}
+
+/// What all requests share.
+pub(crate) struct Site {
+    pub(crate) access: Access,
+    pub(crate) is_tls: bool,
+    pub(crate) jaeger_url: Option<String>,
+    /// Named after the port: browsers keep cookies by host.
+    pub(crate) cookie: String,
+}
+
+impl Site {
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.is_tls { "https" } else { "http" }
+    }
+}
+
+impl Gateway {
+    /// Serves until it is dropped.
+    pub async fn serve(self, listener: TcpListener) -> Infallible {
+        let site = Arc::new(Site {
+            access: self.access,
+            is_tls: self.tls.is_some(),
+            jaeger_url: self.jaeger_url,
+            cookie: format!(
+                "quorate-{}",
+                listener.local_addr().map_or(0, |addr| addr.port())
+            ),
+        });
+        let router = api::routes()
+            .merge(pages::routes())
+            .fallback(async || {
+                Problem::new(
+                    StatusCode::NOT_FOUND,
+                    "NO_SUCH_ROUTE",
+                    "there is nothing at this path",
+                )
+            })
+            .layer(from_fn_with_state(site.clone(), access::admit))
+            .merge(pages::assets())
+            .route(
+                "/enter",
+                get(access::enter_by_link).post(access::enter_by_token),
+            )
+            .layer(from_fn(frame))
+            .with_state(site);
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(_) = connections.join_next() => {}
+                accepted = listener.accept(), if connections.len() < MOST_CONNECTIONS => match accepted {
+                    Ok((stream, _)) => {
+                        connections.spawn(connect(stream, self.tls.clone(), router.clone()));
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "gateway.accept_failed");
+                        tokio::time::sleep(Duration::from_secs(1)).await;
+                    }
+                },
+            }
+        }
+    }
+}
+
+async fn connect(stream: TcpStream, tls: Option<Tls>, router: Router) {
+    // Only events would come later without.
+    let _ = stream.set_nodelay(true);
+    let Some(Tls(acceptor)) = tls else {
+        return speak(stream, Shown(None), router).await;
+    };
+    // Who fails here is told by TLS itself.
+    if let Ok(Ok(stream)) = timeout(SLOWEST, acceptor.accept(stream)).await {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let shown = Shown(chain.first().map(|leaf| blake3::hash(leaf)));
+        speak(stream, shown, router).await;
+    }
+}
+
+async fn speak(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    shown: Shown,
+    router: Router,
+) {
+    let service = TowerToHyperService::new(Extension(shown).layer(router));
+    // A caller that goes away is no news.
+    let _ = hyper::server::conn::http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(SLOWEST)
+        .max_buf_size(MAX_BODY_LEN)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades()
+        .await;
+}
+
+/// Reads a request whole, and gives every error one shape: JSON under `/v1`, else a page.
+async fn frame(request: Request, next: Next) -> Response {
+    let is_api = request.uri().path().starts_with("/v1/");
+    let is_safe = request.method().is_safe();
+    let (parts, body) = request.into_parts();
+    let mut response = match timeout(SLOWEST, to_bytes(body, MAX_BODY_LEN)).await {
+        Ok(Ok(body)) => next.run(Request::from_parts(parts, Body::from(body))).await,
+        Ok(Err(_)) => Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "TOO_LARGE",
+            format!("a body has at most {MAX_BODY_LEN} bytes"),
+        )
+        .into_response(),
+        Err(_) => Problem::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "TOO_SLOW",
+            "the body did not come within 10 s",
+        )
+        .into_response(),
+    };
+    let status = response.status();
+    if status.is_client_error() && response.extensions().get::<Problem>().is_none() {
+        // The router's and the extractors' own refusals.
+        let said = to_bytes(response.into_body(), MAX_BODY_LEN)
+            .await
+            .unwrap_or_default();
+        response = match status {
+            StatusCode::METHOD_NOT_ALLOWED => {
+                Problem::new(status, "WRONG_METHOD", "this path takes another method")
+            }
+            _ => Problem::invalid(String::from_utf8_lossy(&said)),
+        }
+        .into_response();
+    }
+    if !is_api && let Some(problem) = response.extensions().get::<Problem>() {
+        response = pages::problem(problem, is_safe);
+    }
+    for (name, value) in HEADERS {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
+}

@@ -1,0 +1,31 @@
+//! One program for all tests of this crate: it is linked once, and tests that wait do so side
+//! by side.
+
+mod alerts;
+mod bad_input;
+mod certificates;
+mod collected;
+mod common;
+mod compaction;
+mod decide;
+mod discovery;
+mod etcd;
+mod health;
+mod hostile_bytes;
+mod hostile_clock;
+mod hostile_disk;
+mod hostile_floods;
+mod hostile_quota;
+mod hostile_slow;
+mod hostile_twins;
+mod killed;
+mod metrics;
+mod operator;
+mod payments;
+mod postgres;
+mod reconcile;
+mod restart;
+mod roles;
+mod snapshots;
+mod streams;
+mod traces;

@@ -1,0 +1,113 @@
+//! **epochs**: rules begin only by a decision that a stranger can check, when nothing of the
+//! epoch before is on its way to the chain; and keys that have left them count for nothing.
+
+use std::collections::BTreeSet;
+
+use quorate_consensus::proof::verify_rules;
+use quorate_consensus::statement::{AbortBody, Body, DecisionBody, ObservationBody, VoteBody};
+use quorate_consensus::wire::board_event::Event;
+use quorate_consensus::wire::board_op::Op;
+use quorate_consensus::wire::{BallotState, BoardEvent, SignedStatement};
+use quorate_testkit::FakeVerifier;
+
+use super::{Happening, Invariant, Sort, verified};
+use crate::world::World;
+
+#[derive(Default)]
+pub(super) struct Epochs {
+    submitted: BTreeSet<String>,
+    changing: Option<String>,
+}
+
+impl Invariant for Epochs {
+    fn name(&self) -> &'static str {
+        "epochs"
+    }
+
+    fn watches(&self) -> &'static [Sort] {
+        &[Sort::Entry]
+    }
+
+    fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
+        let Happening::Entry { entry, .. } = what else {
+            return Ok(());
+        };
+        entry
+            .events
+            .iter()
+            .try_for_each(|event| self.take(world, event))?;
+        match entry.op.as_ref().and_then(|op| op.op.as_ref()) {
+            _ if world.rules().epoch() == 1 => Ok(()),
+            Some(Op::RecordVote(op)) => by_members::<VoteBody>(world, op.vote.as_slice()),
+            Some(Op::Certify(op)) => by_members::<DecisionBody>(world, &op.decisions),
+            Some(Op::ProveAbort(op)) => by_members::<AbortBody>(world, &op.aborts),
+            Some(Op::Conclude(op)) => by_members::<ObservationBody>(world, &op.observations),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Epochs {
+    fn take(&mut self, world: &World, event: &BoardEvent) -> Result<(), String> {
+        let (tx_id, pays) = (&event.tx_id, world.safe().is_some());
+        match &event.event {
+            Some(Event::Reserved(reserved)) => {
+                if let Some(change) = self.changing.as_ref().filter(|_| pays || !reserved.anew) {
+                    return Err(format!("{tx_id} gets a nonce behind {change}"));
+                }
+                let then = world.rules_of(tx_id);
+                let stay = then
+                    .members()
+                    .filter(|it| !world.has_left(tx_id, it.node_id.as_str()));
+                if !reserved.anew && stay.count() < then.threshold() {
+                    return Err(format!(
+                        "{tx_id} gets a nonce that too few are left to certify"
+                    ));
+                }
+                if pays && world.rules_of(tx_id) != world.rules() {
+                    return Err(format!(
+                        "{tx_id} gets a nonce, and the account has other owners"
+                    ));
+                }
+            }
+            Some(Event::StateChanged(changed)) => {
+                match changed.to() {
+                    BallotState::Submitted => self.submitted.insert(tx_id.clone()),
+                    _ => self.submitted.remove(tx_id),
+                };
+                if changed.row == 10 && tx_id.starts_with("rules:") {
+                    self.changing = Some(tx_id.clone());
+                }
+                self.changing
+                    .take_if(|change| change == tx_id && changed.to() == BallotState::Failed);
+            }
+            Some(Event::RulesChanged(changed)) => {
+                let (rules, epoch) = (world.rules(), changed.epoch);
+                self.changing = None;
+                if let Some(other) = self.submitted.first() {
+                    return Err(format!("epoch {epoch} begins while {other} is SUBMITTED"));
+                }
+                let proven = verify_rules(&rules.proof(), &rules.cluster_id(), &FakeVerifier);
+                proven.map_err(|error| format!("epoch {epoch} begins, and {error}"))?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn by_members<B: Body + Clone + 'static>(
+    world: &World,
+    all: &[SignedStatement],
+) -> Result<(), String> {
+    for signed in all {
+        let (by, body) = verified::<B>(world, signed)?;
+        if let Some(tx_id) = body
+            .ballot()
+            .filter(|tx_id| world.has_left(tx_id.as_str(), by.as_str()))
+        {
+            return Err(format!("a key that {by} has had counts in {tx_id}"));
+        }
+    }
+    Ok(())
+}

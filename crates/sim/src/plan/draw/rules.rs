@@ -1,0 +1,67 @@
+//! Changes of the rules, each of which leaves no more liars than decisions bear.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Draw;
+use crate::liars::LiarKind;
+use crate::plan::{Act, Disk, Shape, Step};
+
+impl Draw {
+    pub(super) fn changes(
+        &mut self,
+        shape: &Shape,
+        liars: &BTreeMap<usize, LiarKind>,
+        span_ms: u64,
+        steps: &mut Vec<Step>,
+    ) {
+        let mut honest: BTreeSet<_> = (0..shape.nodes)
+            .filter(|i| !liars.contains_key(i))
+            .collect();
+        // The ballots go on through all epochs, and faults leave some time to decide in.
+        let stretch = self.pick(&[1, 3, 8]);
+        let mut firsts = BTreeMap::new();
+        for step in steps.iter_mut() {
+            step.at_ms += (stretch - 1)
+                * match step.act {
+                    Act::Vote { tx, .. } => *firsts.entry(tx).or_insert(step.at_ms),
+                    _ => step.at_ms,
+                };
+        }
+        let (span_ms, mut at_ms) = (span_ms * stretch, 0);
+        if self.rng.bool() {
+            let act = Act::Crash {
+                node: self.node(shape),
+                effects: 0,
+                disk: Disk::Kept,
+                down_ms: span_ms,
+            };
+            steps.push(Step { at_ms: 100, act });
+        }
+        for _ in 0..self.rng.usize(1..=4) {
+            let (mut remove, mut renew) = (Vec::new(), Vec::new());
+            for node in 0..shape.nodes {
+                let lies = liars.contains_key(&node);
+                match self.rng.u32(0..8) {
+                    0..3 if lies => remove.push(node),
+                    0 if honest.len() > liars.len() + 1 && honest.remove(&node) => {
+                        remove.push(node)
+                    }
+                    1 => renew.push(node),
+                    3..6 if !lies && !honest.contains(&node) => renew.push(node),
+                    _ => {}
+                }
+            }
+            honest.extend(&renew);
+            let threshold = self.rng.usize(liars.len() + 1..=honest.len());
+            at_ms += self.rng.u64(0..span_ms / 3);
+            steps.push(Step {
+                at_ms,
+                act: Act::Rules {
+                    remove,
+                    renew,
+                    threshold,
+                },
+            });
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Trustees who want other rules, and what becomes of machines and keys when they get them.
+//! Every key that has left the rules is in a thief's hands, and a member writes what it signs.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use quorate_consensus::ballot::{Ballot, is_aborted, is_final};
+use quorate_consensus::proof::rules_value;
+use quorate_consensus::wire::board_event::Event as Happened;
+use quorate_consensus::wire::{BallotState, BoardEntry};
+use quorate_consensus::{Choice, NodeId, Rules};
+use quorate_engine::{Engine, Event, OperatorAct, RequestId};
+use quorate_testkit::{Cluster, FakeVerifier, ops};
+
+use super::{Due, World};
+use crate::plan::{Act, Disk, Handed, Tx};
+
+/// How often the trustees look how far their change has come.
+const LOOK_MS: u64 = 500;
+
+#[derive(Default)]
+pub(super) struct Epochs {
+    /// Each an [`Act::Rules`]; the first is under way.
+    wanted: VecDeque<Act>,
+    looking: bool,
+    /// Before this time nobody proposes, or votes on the same try, again.
+    patient_until: u64,
+    voted: Option<Tx>,
+    /// The trustees as they were when each ballot opened.
+    opened: BTreeMap<String, Arc<Cluster>>,
+}
+
+impl World {
+    /// The rules under which a ballot has opened.
+    pub fn rules_of(&self, tx_id: &str) -> &Rules {
+        self.cluster_of(tx_id).rules()
+    }
+
+    pub(super) fn cluster_of(&self, tx_id: &str) -> &Arc<Cluster> {
+        self.epochs.opened.get(tx_id).unwrap_or(&self.cluster)
+    }
+
+    /// Whether the keys by which a ballot knows a member have left the rules.
+    pub fn has_left(&self, tx_id: &str, name: &str) -> bool {
+        let (then, now) = (self.rules_of(tx_id), self.rules());
+        then != now && NodeId::new(name).is_ok_and(|name| then.member(&name) != now.member(&name))
+    }
+
+    /// Whether a ballot has lost members since it opened.
+    pub fn has_lost_members(&self, ballot: &Ballot) -> bool {
+        ballot.rules.members_not_in(self.rules()).next().is_some()
+    }
+
+    /// The least t that there has been.
+    pub fn least_threshold(&self) -> usize {
+        self.cluster
+            .rules()
+            .history()
+            .map(|rules| rules.threshold())
+            .min()
+            .unwrap_or(1)
+    }
+
+    /// Whether a trustee is a member now.
+    pub fn is_member(&self, member: usize) -> bool {
+        self.rules().epoch() == 1 || self.rules().is_member(&self.cluster.node_id(member))
+    }
+
+    /// Whether the trustees still want other rules.
+    pub fn wants_rules(&self) -> bool {
+        !self.epochs.wanted.is_empty()
+    }
+
+    /// Whether these members are t of the rules in force, and of each unfinished ballot's.
+    pub fn are_enough(&self, able: &[usize]) -> bool {
+        let enough = |ballot: &Ballot| {
+            let stays =
+                |i: &&usize| !self.has_left(ballot.tx_id.as_str(), self.node_id(**i).as_str());
+            let may_be_undone = ballot.reservation.as_ref().is_some_and(|it| {
+                ballot.state == BallotState::Confirmed
+                    && !self.mined().any(|mined| mined.payload == it.payload)
+            });
+            let is_over = is_final(ballot.state) && ballot.is_proven() && !may_be_undone;
+            is_over || able.iter().filter(stays).count() >= ballot.rules.threshold()
+        };
+        let mut ballots = self.store.views[0].board().ballots();
+        able.len() >= self.rules().threshold()
+            && self.plan.liars.len() < self.least_threshold()
+            && (self.rules().epoch() == 1 || ballots.all(enough))
+    }
+
+    pub(super) fn want_rules(&mut self, act: &Act) {
+        self.epochs.wanted.push_back(act.clone());
+        if !self.epochs.looking {
+            self.pursue_rules();
+        }
+    }
+
+    /// Proposes, or votes, or waits.
+    pub(super) fn pursue_rules(&mut self) {
+        self.epochs.looking = self.wants_rules();
+        let Some(Act::Rules {
+            remove,
+            renew,
+            threshold,
+        }) = self.epochs.wanted.front()
+        else {
+            return;
+        };
+        let document = self.cluster.amended(remove, renew, *threshold);
+        self.schedule(LOOK_MS, Due::Rules);
+        let Ok(next) = self.cluster.rules().proposed(&document, &FakeVerifier) else {
+            self.epochs.wanted.pop_front();
+            return;
+        };
+        let board = self.store.views[0].board();
+        let is_lost =
+            |ballot: &Ballot| is_aborted(ballot.state) || ballot.state == BallotState::Failed;
+        let tries = board.proposals().map(|(_, proposal)| &proposal.tx_id);
+        let latest = tries
+            .filter(|tx_id| !board.ballot(tx_id).is_some_and(is_lost))
+            .filter_map(Tx::of_rules)
+            .max();
+        let is_new = latest.is_some() && latest != self.epochs.voted;
+        let is_under_way = latest.is_some_and(|tx| board.ballot(&tx.id()).is_some());
+        if !is_new && (is_under_way || self.now < self.epochs.patient_until) {
+            return;
+        }
+        (self.epochs.patient_until, self.epochs.voted) = (self.now + 4 * LOOK_MS, latest);
+        let members: Vec<_> = (0..self.cluster.n())
+            .filter(|i| self.is_member(*i))
+            .collect();
+        if let Some(tx) = latest {
+            for member in members {
+                self.client(
+                    member,
+                    tx,
+                    rules_value(next.digest()).into(),
+                    Handed::Choice,
+                );
+            }
+            return;
+        }
+        let serves = |i: &usize| self.places[*i].engine().is_some_and(Engine::is_in_service);
+        let serving: Vec<_> = members.into_iter().filter(serves).collect();
+        if let Some(place) = self.rng.choice(serving) {
+            self.requests += 1;
+            let (request, act) = (RequestId(self.requests), OperatorAct::Propose { document });
+            self.post(0, place, Event::Operate { request, act });
+        }
+    }
+
+    /// Follows the rules, before anybody judges an entry.
+    pub(super) fn follow_rules(&mut self, entry: &BoardEntry) {
+        for event in &entry.events {
+            match &event.event {
+                Some(Happened::StateChanged(changed)) if changed.row == 1 => {
+                    self.epochs
+                        .opened
+                        .insert(event.tx_id.clone(), self.cluster.clone());
+                }
+                Some(Happened::RulesChanged(_)) => {
+                    self.cluster =
+                        Arc::new(self.cluster.under(self.store.views[0].board().rules()));
+                    self.epochs.wanted.pop_front();
+                    self.epochs.patient_until = 0;
+                    self.schedule(0, Due::Epoch);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Machines get their new keys, and thieves use the old ones.
+    pub(super) fn begin_epoch(&mut self) {
+        for place in 0..self.places.len() {
+            let (keys, name) = (&self.places[place].keys, self.node_id(place));
+            if self.rules().is_member(name) && !self.rules().keeps(keys.rules(), name) {
+                let down_ms = self.rng.u64(1..200);
+                self.die(place, Disk::Kept, down_ms);
+                self.places[place].keys = self.cluster.clone();
+            }
+        }
+        let Some(writer) = self.honest().next() else {
+            return;
+        };
+        let (now_ms, mut votes) = (self.true_wall(), Vec::new());
+        for ballot in self.store.views[0].board().ballots() {
+            let then = self.cluster_of(ballot.tx_id.as_str());
+            let stolen = ballot.rules.members_not_in(self.rules());
+            let stolen = stolen.filter_map(|member| then.index(&member.node_id));
+            votes.extend(stolen.map(|i| then.vote(i, &ballot.tx_id, Choice::Abstention, now_ms)));
+        }
+        self.rng.shuffle(&mut votes);
+        for vote in votes.into_iter().take(4) {
+            self.log_say(writer, &ops::record_vote(vote), now_ms, 0);
+        }
+    }
+}
