@@ -76,6 +76,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	tools/check-alerts
 	tools/mutants --check-patches
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
 	cargo build --locked $(BUILT)
 	tools/surface $(QUORATE)
 	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked
@@ -111,7 +112,7 @@ sbom: ## Write target/quorate.cdx.json, the list of all that is in the binary (C
 	tools/sbom
 
 .PHONY: release
-release: ## Build target/dist/quorate, the same bytes in any directory, and its SHA-256
+release: ## Build target/dist/quorate and quorate-node, the same bytes in any directory
 	@tools/setup build
 	tools/release
 

@@ -1,6 +1,6 @@
 //! Compiles `proto/` for the two crates that hold generated code, without a
 //! system `protoc`: `quorate-wire` gets the plain messages, which the pure crates
-//! may use, and `quorate-proto` the gRPC services over those same messages.
+//! may use, and `quorate-grpc` the gRPC services over those same messages.
 
 use std::{env, error::Error, fs, path::Path, path::PathBuf};
 

@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# The image of one node: `quorate` and nothing to build it with.
+# The image of one node: `quorate-node`, also as `quorate`, and nothing to build it with.
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
@@ -10,14 +10,15 @@ COPY crates crates
 COPY tools/protoc tools/protoc
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --locked --release -p quorate-cli \
-    && install -D target/release/quorate /out/quorate
+    cargo build --locked --release -p quorate-cli --no-default-features \
+    && install -D target/release/quorate /out/quorate-node \
+    && ln -s quorate-node /out/quorate
 
 FROM debian:bookworm-slim
 RUN groupadd --gid 10001 quorate \
     && useradd --uid 10001 --gid quorate --no-create-home --home-dir /var/lib/quorate quorate \
     && install -d -o quorate -g quorate -m 0700 /cluster /shared /var/lib/quorate
-COPY --from=build /out/quorate /usr/local/bin/quorate
+COPY --from=build /out/ /usr/local/bin/
 COPY certs/generate-certs.sh docker/setup.sh /usr/local/lib/quorate/
 USER quorate
 WORKDIR /var/lib/quorate

@@ -1,4 +1,4 @@
-//! How many entries of the board's log each audit store projects in a second, in
+//! How many entries of the log each audit store projects in a second, in
 //! batches as a node makes them, and how many questions of engines it answers.
 //!
 //! ```text
@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use quorate_audit::postgres::{Options, PostgresAudit};
 use quorate_audit::{AuditStore, Mark, SqliteAudit};
-use quorate_consensus::Rules;
-use quorate_consensus::wire::{BoardEntry, BoardEvent, VoteRecorded, board_event::Event};
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::Rules;
+use quorate_protocol::wire::{BoardEntry, BoardEvent, VoteRecorded, board_event::Event};
 use quorate_testkit::servers::{Durability, Postgres};
 use quorate_testkit::{Cluster, NOW, number, tx};
 
@@ -99,7 +99,7 @@ async fn asked(store: &Arc<dyn AuditStore>, cluster: &Cluster, each: Duration) -
             while begun.elapsed() < each {
                 let nonce = done * ASKING + engine;
                 let (tx_id, value) = (tx(&format!("asked{nonce}")), number(nonce));
-                let reservation = quorate_consensus::wire::Reservation {
+                let reservation = quorate_protocol::wire::Reservation {
                     account: rules.chain().account.clone(),
                     nonce,
                     payload: rules.payload(&tx_id, &value),

@@ -1,19 +1,19 @@
-//! What an entry of the board's log changes in the tables. Pure, and the same for
+//! What an entry of the log changes in the tables. Pure, and the same for
 //! every backend: a backend only carries changes out.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_consensus::detector::accused_vote;
-use quorate_consensus::statement::{AbortBody, VoteBody, parse};
-use quorate_consensus::wire::ban_proof::Kind as BanKind;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::{
+use quorate_protocol::detector::accused_vote;
+use quorate_protocol::statement::{AbortBody, VoteBody, parse};
+use quorate_protocol::wire::ban_proof::Kind as BanKind;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{
     self, AbortProof, AccusationKind, BallotState, BanProof, BoardEntry, BoardEvent, BoardOp,
     Certificate, ChainOutcome, Proof, Reservation, SignedStatement, ViolationType, proof,
 };
-use quorate_consensus::{Choice, NodeId, PeerId, TxId, Value, log};
+use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value, log};
 
 use crate::evidence;
 use crate::lineage::Lineage;

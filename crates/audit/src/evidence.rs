@@ -2,13 +2,13 @@
 //! check.
 
 use prost::Message;
-use quorate_consensus::statement::{AccusationBody, VoteBody, parse};
-use quorate_consensus::wire::misbehaviour::Kind;
-use quorate_consensus::wire::{
+use quorate_protocol::statement::{AccusationBody, VoteBody, parse};
+use quorate_protocol::wire::misbehaviour::Kind;
+use quorate_protocol::wire::{
     AccusationProof, Evidence, Misbehaviour, Proof, SignedStatement, ViolationType, proof,
 };
-use quorate_consensus::words::accusation_word;
-use quorate_consensus::{RulesDigest, TxId};
+use quorate_protocol::words::accusation_word;
+use quorate_protocol::{RulesDigest, TxId};
 use serde_json::{Map, Value, json};
 
 use crate::lineage::Lineage;

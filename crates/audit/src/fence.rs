@@ -2,9 +2,9 @@
 //! every backend: a backend finds the rows, keeps everybody else from them meanwhile,
 //! and writes what is to be written.
 
-use quorate_consensus::wire::Reservation;
-use quorate_consensus::{TxId, Value};
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::wire::Reservation;
+use quorate_protocol::{TxId, Value};
 
 use crate::rows::{SubmissionRow, SubmissionState};
 

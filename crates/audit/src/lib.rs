@@ -1,12 +1,11 @@
 //! The audit store: the durable SQL record of what the cluster did. Two things write
 //! to it: the submission fences that an engine asks for before it sends anything
-//! ([`AuditStore::ask`]), and the projection of the board's log
+//! ([`AuditStore::ask`]), and the projection of the log
 //! ([`AuditStore::project`]), whose rows and reached revision go into one SQL
 //! transaction, so that a stopped database loses nothing and a restart repeats
 //! nothing.
 
 pub mod archive;
-mod aside;
 mod change;
 mod evidence;
 mod fence;
@@ -15,6 +14,7 @@ pub mod mark;
 mod page;
 pub mod parting;
 pub mod postgres;
+mod quarantine;
 pub mod rows;
 pub mod seal;
 pub mod sqlite;

@@ -3,9 +3,9 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use quorate_consensus::rules::Member;
-use quorate_consensus::wire::RulesChain;
-use quorate_consensus::{ClusterId, NodeId, PeerId, Rules, RulesDigest};
+use quorate_protocol::rules::Member;
+use quorate_protocol::wire::RulesChain;
+use quorate_protocol::{ClusterId, NodeId, PeerId, Rules, RulesDigest};
 
 /// The latest rules that are known, with those before them. Copies learn together.
 #[derive(Clone, Debug)]

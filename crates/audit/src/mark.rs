@@ -2,7 +2,7 @@
 //! Two logs with the same digest at a revision are the same up to there; so a store
 //! can tell whether the log that it is to go on with is the one it knows.
 
-pub use quorate_consensus::log::{first, next};
+pub use quorate_protocol::log::{first, next};
 
 use crate::store::AuditError;
 

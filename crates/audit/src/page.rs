@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::wire::ViolationType;
-use quorate_consensus::{ClusterId, NodeId, PeerId, TxId, Value};
+use quorate_protocol::wire::ViolationType;
+use quorate_protocol::{ClusterId, NodeId, PeerId, TxId, Value};
 
 use crate::change::Change;
 use crate::rows::{

@@ -8,9 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::TxId;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::{BoardEntry, Reservation};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{BoardEntry, Reservation};
 
 use crate::change::Batch;
 use crate::lineage::Lineage;

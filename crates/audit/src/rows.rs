@@ -1,9 +1,9 @@
 //! What the tables hold, as Rust types. The same for every backend.
 
-use quorate_consensus::wire::{
+use quorate_protocol::wire::{
     AccusationKind, BallotState, BanProof, SignedStatement, ViolationType,
 };
-use quorate_consensus::{Choice, NodeId, PeerId, TxId, Value};
+use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value};
 
 /// State of a row of `blockchain_submissions`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -206,7 +206,7 @@ pub struct DecisionRow {
     /// Some value had t votes.
     pub threshold_reached: bool,
     /// Bytes of a `quorate.v1.Proof` that holds the certificate, or the abort proof, once
-    /// it is on the board.
+    /// it is in the log.
     pub certificate: Option<Vec<u8>>,
 }
 

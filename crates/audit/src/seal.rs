@@ -2,14 +2,14 @@
 //! its own content, so that no row can be edited, taken out or put in between without
 //! all later seals being wrong. The same for every backend.
 //!
-//! Who may write everything can make new seals too; but not the board's log, with
+//! Who may write everything can make new seals too; but not the log, with
 //! which [`verify`](crate::verify) compares the rows.
 
-use quorate_consensus::ClusterId;
+use quorate_protocol::ClusterId;
 use serde_json::Value;
 
 use crate::rows::ViolationRow;
-use quorate_consensus::words::violation_word;
+use quorate_protocol::words::violation_word;
 
 /// Says what is hashed, and in which version.
 const TAG: &[u8] = b"quorate.audit.violation.v1\0";
@@ -100,8 +100,8 @@ pub(crate) fn canonical(value: &Value, out: &mut String) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::wire::ViolationType;
-    use quorate_consensus::{NodeId, PeerId, TxId};
+    use quorate_protocol::wire::ViolationType;
+    use quorate_protocol::{NodeId, PeerId, TxId};
     use serde_json::json;
 
     use super::*;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_consensus::wire::{BallotState, BoardEntry};
-use quorate_consensus::{ClusterId, NodeId, TxId};
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::{ClusterId, NodeId, TxId};
 
 use crate::archive::{Archived, Horizon};
 use crate::lineage::Lineage;
@@ -103,7 +103,7 @@ pub trait AuditStore: Send + Sync + 'static {
     ///
     /// A PENDING row for a tx_id that has one with *another* nonce of the same account
     /// is answered [`AuditAnswer::Unavailable`]. With a lower one: a reservation made
-    /// anew takes effect here once the board's log says so, and not by anybody's asking.
+    /// anew takes effect here once the log says so, and not by anybody's asking.
     /// With a higher one: who asks has not read as far as the log says.
     async fn ask(&self, ask: AuditAsk) -> AuditAnswer {
         let answer = self.ask_all(vec![ask]).await.pop();

@@ -1,4 +1,4 @@
-//! Does the audit store say what the board's log says? Who may write to the database
+//! Does the audit store say what the log says? Who may write to the database
 //! can edit, remove and invent rows; here that comes out: the violations are sealed
 //! one by the other ([`seal`](mod@crate::seal)), and they, the decisions, the
 //! certificates and the submissions are compared with what the log gives.
@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::wire::BoardEntry;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::{TxId, log};
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::{TxId, log};
 
-use crate::aside::said;
 use crate::change::Batch;
 use crate::evidence;
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::page::Page;
 use crate::parting::{DECISIONS, KEYS, Losses, SUBMISSIONS, VIOLATIONS};
+use crate::quarantine::said;
 use crate::rows::{DecisionRow, Filter, SubmissionRow, SubmissionState, ViolationRow};
 use crate::seal::{Head, seal};
 use crate::store::{AuditError, AuditStore};
@@ -102,7 +102,7 @@ pub enum VerifyError {
     /// The audit store.
     #[error(transparent)]
     Audit(#[from] AuditError),
-    /// The board's log cannot be read.
+    /// The log cannot be read.
     #[error("the board's log: {0}")]
     Log(String),
     /// The store has seen more of the log than there is.
@@ -128,7 +128,7 @@ pub enum VerifyError {
 /// So often rows that differ are looked at again while the projection goes on.
 const PASSES: usize = 20;
 
-/// Compares a store with the board's log, of which `log` gives some entries after a
+/// Compares a store with the log, of which `log` gives some entries after a
 /// revision, none at its end. They must be entries that the caller believes. While
 /// somebody projects, what differs is looked at again.
 ///
@@ -201,7 +201,7 @@ pub async fn verify(
 }
 
 /// What follows in the log: its last revision, and what was reserved. An engine writes
-/// a PENDING row when its reservation is on the board, which may be before the
+/// a PENDING row when its reservation is in the log, which may be before the
 /// projection comes to it.
 async fn rest(
     mut after: u64,

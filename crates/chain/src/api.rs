@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_consensus::Rules;
 use quorate_engine::{ChainAnswer, ChainAsk};
+use quorate_protocol::Rules;
 
 /// A block.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_consensus::wire::Reservation;
 use quorate_engine::{ChainAnswer, ChainAsk, Prepared, SendOutcome, Sighting};
+use quorate_protocol::wire::Reservation;
 
 use crate::api::{Chain, ChainError};
 use crate::faults::{Faults, FaultyChain};

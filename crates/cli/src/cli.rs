@@ -4,29 +4,36 @@
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    audit, backup, ban, benchmark, certificate, certs, chain, completions, config, demo, dev,
-    doctor, drain, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers,
-    reconcile, reputation, rules, run, safe, send, sim, status, surface, test_byzantine, trace, ui,
-    unban, verify, version, violations, vote, watch,
+    audit, backup, ban, benchmark, certificate, certs, chain, completions, config, doctor, drain,
+    gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers, reconcile,
+    reputation, rules, run, safe, send, status, surface, trace, ui, unban, verify, version,
+    violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate demo                                  seven scenarios, told and checked
-  quorate dev                                   a five-node cluster on this machine
   quorate vote --tx-id tx_001 --value 42 --node node1,node2,node3,node4
   quorate status tx_001
   quorate certificate tx_001 -o tx_001.proof
-  quorate verify tx_001.proof --cluster-id <64 hex digits>
-  quorate sim                                   hunts for faults in a simulated world";
+  quorate verify tx_001.proof --cluster-id <64 hex digits>";
+
+const LAB_EXAMPLES: &str = match cfg!(feature = "lab") {
+    false => "",
+    true => {
+        "
+  quorate demo                                  seven scenarios, told and checked
+  quorate dev                                   a five-node cluster on this machine
+  quorate sim                                   hunts for faults in a simulated world"
+    }
+};
 
 /// Lets N independent trustees decide, submits what t of them agree on exactly once,
 /// and proves who lied.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, propagate_version = false)]
-#[command(after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}"))]
+#[command(after_help = format!("{EXAMPLES}{LAB_EXAMPLES}\n\n{EXIT_CODES}"))]
 #[command(arg_required_else_help = true, max_term_width = 100)]
 pub(crate) struct Cli {
     /// Print JSON instead of text; errors go to standard error, as JSON too
@@ -39,8 +46,9 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Demo(demo::DemoArgs),
-    Dev(dev::DevArgs),
+    #[cfg(feature = "lab")]
+    #[command(flatten)]
+    Lab(crate::lab::Command),
     Run(run::RunArgs),
     Vote(vote::VoteArgs),
     Status(status::StatusArgs),
@@ -74,8 +82,6 @@ enum Command {
     Safe(safe::SafeArgs),
     Keygen(keygen::KeygenArgs),
     Config(config::ConfigArgs),
-    Sim(sim::SimArgs),
-    TestByzantine(test_byzantine::TestByzantineArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
     #[command(hide = true)]
@@ -87,8 +93,8 @@ impl Cli {
     /// Carries the command out.
     pub(crate) async fn run(self, out: Out) -> Outcome {
         match self.command {
-            Command::Demo(args) => demo::run(args, out).await,
-            Command::Dev(args) => dev::run(args, out).await,
+            #[cfg(feature = "lab")]
+            Command::Lab(command) => command.run(out).await,
             Command::Run(args) => run::run(args, out).await,
             Command::Vote(args) => vote::run(args, out).await,
             Command::Status(args) => status::run(args, out).await,
@@ -122,8 +128,6 @@ impl Cli {
             Command::Chain(args) => chain::run(args, out).await,
             Command::Keygen(args) => keygen::run(args, out),
             Command::Config(args) => config::run(args, out),
-            Command::Sim(args) => sim::run(args, out).await,
-            Command::TestByzantine(args) => test_byzantine::run(args, out).await,
             Command::Completions(args) => completions::run(args, out),
             Command::Man(args) => man::run(args, out),
             Command::Surface(args) => surface::run(args, out),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
 use quorate_wire::v1::{
     Ballot, GetCertificateRequest, GetCertificateResponse, GetRulesRequest, GetRulesResponse,

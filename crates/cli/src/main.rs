@@ -1,26 +1,25 @@
 //! The command `quorate`: runs nodes, talks to them, and checks what they prove.
 // The doc comments of arguments are the help that clap prints: <FILE> is no HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
+// Some helpers serve the lab alone.
+#![cfg_attr(not(feature = "lab"), allow(dead_code))]
 
-mod byzantine;
 mod calls;
 mod cli;
 mod client;
 mod commands;
 mod contexts;
-mod demo;
 mod doctor;
 mod failure;
 mod files;
-mod local;
+#[cfg(feature = "lab")]
+mod lab;
 mod operator;
 mod output;
-mod playground;
 mod remote;
 mod rounds;
 mod screen;
 mod signals;
-mod simulator;
 mod waiting;
 
 use std::process::ExitCode;

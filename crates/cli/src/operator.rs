@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_proto::v1::operator_service_client::OperatorServiceClient;
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_wire::v1::{
     BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
     InfoRequest, InfoResponse, PeersRequest, PeersResponse, ProposeRulesRequest,

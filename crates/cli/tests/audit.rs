@@ -1,4 +1,4 @@
-//! `quorate audit`: the record of a running cluster is compared with the board's log,
+//! `quorate audit`: the record of a running cluster is compared with the log,
 //! and the tables on PostgreSQL are made for a role that may do no more than it needs.
 
 use std::fs::Permissions;
@@ -35,7 +35,7 @@ fn the_record_of_a_running_cluster_holds() {
         (&0.into(), &0.into())
     );
     assert_eq!(archived["ballots"], 0, "it has just ended");
-    // The same story twice: from the board's log, and from the audit store.
+    // The same story twice: from the log, and from the audit store.
     let told = |more: &[&str]| {
         let command = [&["trace", "tx_001", "--json"], more].concat();
         home.run(&command).expect(0).json()

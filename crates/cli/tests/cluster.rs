@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
 use quorate_wire::v1::{
     Ballot, BallotState, GetRulesRequest, ListRequest, Standing, StatusRequest, SubmitRequest,
@@ -144,7 +144,7 @@ async fn a_node_killed_in_the_middle_of_a_ballot_comes_back_and_agrees() {
     ];
     home.run(&waiting).expect(5);
 
-    // Killed in the middle, with its vote on the board.
+    // Killed in the middle, with its vote in the log.
     let killed = dev.pid(2);
     signal(killed, "KILL");
     until_gone(killed);

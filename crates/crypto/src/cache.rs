@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_consensus::evm::ChainAddress;
-use quorate_consensus::{Domain, PublicKey, Verifier};
+use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::{Domain, PublicKey, Verifier};
 
 use crate::key::SigningKey;
 use crate::verify::{Ed25519Verifier, ItemRef, VerifyItem, verify_refs};

@@ -7,7 +7,7 @@ mod keystore;
 use std::path::{Path, PathBuf};
 
 use k256::ecdsa::SigningKey;
-use quorate_consensus::evm::{ChainAddress, keccak};
+use quorate_protocol::evm::{ChainAddress, keccak};
 use zeroize::Zeroizing;
 
 use crate::file::{self, FileError};

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_consensus::ClusterId;
-use quorate_consensus::Rules;
-use quorate_consensus::proof::verify_rules;
-use quorate_consensus::rules::{self, RulesError, digest_of};
-use quorate_consensus::wire::{
+use quorate_protocol::ClusterId;
+use quorate_protocol::Rules;
+use quorate_protocol::proof::verify_rules;
+use quorate_protocol::rules::{self, RulesError, digest_of};
+use quorate_protocol::wire::{
     ChainKind, ChainTarget, DissentPolicy, MemberRecord, PayloadEncoding, RulesChain,
     RulesDocument, SignedMemberRecord, SilencePolicy,
 };
@@ -32,7 +32,7 @@ pub enum GenesisError {
 }
 
 /// What a genesis says beside its members. Limits are those of
-/// [`quorate_consensus::rules`].
+/// [`quorate_protocol::rules`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct GenesisParams {
     /// The cluster's name: `[a-z0-9-]`, 1 to 63 characters.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ed25519_dalek::Signer;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{DecodePrivateKey, EncodePrivateKey, KeypairBytes};
-use quorate_consensus::{Domain, PublicKey};
+use quorate_protocol::{Domain, PublicKey};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::file::{self, FileError};

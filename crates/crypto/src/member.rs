@@ -4,11 +4,11 @@
 use std::path::{Path, PathBuf};
 
 use prost::Message;
-use quorate_consensus::evm::ChainAddress;
-use quorate_consensus::ids::{NameError, check_cluster_name};
-use quorate_consensus::rules::{self, Member, RulesError};
-use quorate_consensus::wire::{MemberRecord, SignatureScheme, SignedMemberRecord};
-use quorate_consensus::{Domain, NodeId};
+use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::ids::{NameError, check_cluster_name};
+use quorate_protocol::rules::{self, Member, RulesError};
+use quorate_protocol::wire::{MemberRecord, SignatureScheme, SignedMemberRecord};
+use quorate_protocol::{Domain, NodeId};
 
 use crate::ethereum::EthereumKey;
 use crate::file::{self, FileError};

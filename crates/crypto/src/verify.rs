@@ -5,9 +5,9 @@
 use std::convert::Infallible;
 
 use ed25519_zebra::{Signature, VerificationKeyBytes, batch};
-use quorate_consensus::evm::{ChainAddress, keccak};
-use quorate_consensus::wire::SignatureScheme;
-use quorate_consensus::{Domain, PublicKey, Verifier};
+use quorate_protocol::evm::{ChainAddress, keccak};
+use quorate_protocol::wire::SignatureScheme;
+use quorate_protocol::{Domain, PublicKey, Verifier};
 use rand_core::{TryCryptoRng, TryRng};
 
 /// The least number of signatures for which a batch is worth its set-up.

@@ -1,11 +1,11 @@
 //! Chain keys against `proto/vectors/ethereum.json`, whose signatures ethers made and the
 //! Safe's own contracts took.
 
-use quorate_consensus::Verifier;
-use quorate_consensus::evm::{Amount, Call, ChainAddress, Safe, keccak};
-use quorate_consensus::wire::Reservation;
-use quorate_consensus::{TxId, Value};
 use quorate_crypto::{Ed25519Verifier, EthereumKey};
+use quorate_protocol::Verifier;
+use quorate_protocol::evm::{Amount, Call, ChainAddress, Safe, keccak};
+use quorate_protocol::wire::Reservation;
+use quorate_protocol::{TxId, Value};
 use serde_json::Value as Json;
 
 fn vectors() -> Json {

@@ -1,9 +1,9 @@
 //! The test vectors for clients in other languages, with real signatures; and
 //! proofs with real signatures, of which no bit may change.
 
-use quorate_consensus::proof::{Fact, verify};
-use quorate_consensus::{ClusterId, Domain, PublicKey, Rules, Verifier};
 use quorate_crypto::{CachedVerifier, Ed25519Verifier, SigningKey};
+use quorate_protocol::proof::{Fact, verify};
+use quorate_protocol::{ClusterId, Domain, PublicKey, Rules, Verifier};
 use serde_json::Value as Json;
 
 fn vectors() -> Json {

@@ -3,10 +3,10 @@
 //! everything up to and including an [`Effect::Persist`] must be durable before any
 //! effect after it is carried out.
 
-use quorate_consensus::segment::Head;
-use quorate_consensus::statement::KeyRole;
-use quorate_consensus::wire::{self, BoardEntry, Frame, SignedStatement};
-use quorate_consensus::{Address, Domain, NodeId, TxId};
+use quorate_protocol::segment::Head;
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::{self, BoardEntry, Frame, SignedStatement};
+use quorate_protocol::{Address, Domain, NodeId, TxId};
 
 mod clients;
 mod journal;

@@ -8,7 +8,8 @@
 
 pub mod api;
 mod engine;
+pub mod gossip;
 
+pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;
 pub use engine::{Config, Engine, Load, PROTOCOL_MIN, PROTOCOL_VERSION};
-pub use quorate_gossip::Counts as MeshCounts;

@@ -1,10 +1,10 @@
 //! Where members are reached, and which protocol versions run together.
 
 use crate::world::World;
-use quorate_consensus::statement::AddressBody;
-use quorate_consensus::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
-use quorate_consensus::{Address, Value};
 use quorate_engine::{Alert, PROTOCOL_MIN, PROTOCOL_VERSION, StreamId, Wait};
+use quorate_protocol::statement::AddressBody;
+use quorate_protocol::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
+use quorate_protocol::{Address, Value};
 use quorate_testkit::{Cluster, NOW, tx};
 
 fn at(text: &str) -> Address {

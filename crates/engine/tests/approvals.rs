@@ -2,10 +2,10 @@
 //! leased or stored, and what was given up is cancelled by the same hands.
 
 use crate::world::World;
-use quorate_consensus::evm::{Amount, Call, ChainAddress};
-use quorate_consensus::wire::{BallotState, ChainOutcome};
-use quorate_consensus::{Domain, TxId, Value};
 use quorate_engine::{OperatorAct, Reject, Wait};
+use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::wire::{BallotState, ChainOutcome};
+use quorate_protocol::{Domain, TxId, Value};
 use quorate_testkit::{Cluster, Options, data, tx};
 
 fn four() -> World {
@@ -141,8 +141,8 @@ fn give_up_undecided(world: &mut World) -> TxId {
     let spent = world.failing_signatures;
     assert!(spent < 100, "the keys were asked");
     let acts = (0..3).map(|i| {
-        let body = quorate_consensus::statement::OperatorActBody {
-            kind: quorate_consensus::wire::OperatorActKind::GiveUp,
+        let body = quorate_protocol::statement::OperatorActBody {
+            kind: quorate_protocol::wire::OperatorActKind::GiveUp,
             subject: id.to_string(),
             pardoned: Vec::new(),
             time_ms: world.wall(),

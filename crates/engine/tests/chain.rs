@@ -5,11 +5,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use crate::world::{OnChain, World};
-use quorate_consensus::Domain;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::frame::Body;
-use quorate_consensus::wire::{BallotState, Batch, OperatorActKind};
 use quorate_engine::{Alert, AuditAsk, Effect, Wait};
+use quorate_protocol::Domain;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::frame::Body;
+use quorate_protocol::wire::{BallotState, Batch, OperatorActKind};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
 fn four() -> World {
@@ -20,7 +20,7 @@ fn four() -> World {
     ))
 }
 
-fn decide(world: &mut World, id: &str) -> quorate_consensus::TxId {
+fn decide(world: &mut World, id: &str) -> quorate_protocol::TxId {
     let id = tx(id);
     for i in 0..3 {
         world.submit(i, &id, number(42), Wait::Recorded);

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use crate::world::World;
-use quorate_consensus::statement::{self, VoteBody};
-use quorate_consensus::wire::BallotState;
-use quorate_consensus::{Choice, Domain, TxId};
 use quorate_engine::{Alert, Effect, Reject, Wait};
+use quorate_protocol::statement::{self, VoteBody};
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::{Choice, Domain, TxId};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
 fn four() -> World {

@@ -2,10 +2,10 @@
 //! it otherwise.
 
 use crate::world::World;
-use quorate_consensus::Choice;
-use quorate_consensus::Domain;
-use quorate_consensus::wire::{BallotState, Standing, ViolationType};
 use quorate_engine::{Alert, Reject, Wait};
+use quorate_protocol::Choice;
+use quorate_protocol::Domain;
+use quorate_protocol::wire::{BallotState, Standing, ViolationType};
 use quorate_testkit::{Cluster, Options, number, tx};
 
 fn five() -> World {
@@ -33,7 +33,7 @@ fn four_equal_votes_are_confirmed_and_proven() {
         let proof = world.engine(i).proof(&id).expect("certificate");
         let bytes = prost::Message::encode_to_vec(&proof);
         let cluster_id = world.cluster.rules().cluster_id();
-        let checked = quorate_consensus::proof::verify(
+        let checked = quorate_protocol::proof::verify(
             &bytes,
             &cluster_id,
             None,

@@ -3,12 +3,12 @@
 
 use crate::world::World;
 use prost::Message as _;
-use quorate_consensus::Domain;
-use quorate_consensus::statement::KeyRole;
-use quorate_consensus::wire::{
+use quorate_engine::{Alert, Event, Handed, Reject, Submit, Wait};
+use quorate_protocol::Domain;
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::{
     self, AccusationKind, BallotState, DissentPolicy, GoodbyeReason, ViolationType, frame,
 };
-use quorate_engine::{Alert, Event, Handed, Reject, Submit, Wait};
 use quorate_testkit::{Cluster, Options, number, tx};
 
 fn options() -> Options {

@@ -6,6 +6,8 @@ mod approvals;
 mod chain;
 mod crash;
 mod decide;
+mod gossip_network;
+mod gossip_peers;
 mod lies;
 mod mesh;
 mod operator;

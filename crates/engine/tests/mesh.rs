@@ -1,9 +1,9 @@
 //! Statements in clusters of more than 12 nodes: relayed, announced, requested.
 
 use crate::world::World;
-use quorate_consensus::Domain;
-use quorate_consensus::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
 use quorate_engine::{StreamId, Wait};
+use quorate_protocol::Domain;
+use quorate_protocol::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
 use quorate_testkit::{Cluster, number, tx};
 
 /// All started and in service; each has a stream to the next one only.

@@ -2,12 +2,12 @@
 //! go from node to node.
 
 use crate::world::World;
-use quorate_consensus::detector::proof_digest;
-use quorate_consensus::statement::OperatorActBody;
-use quorate_consensus::wire::{
+use quorate_engine::{MAX_MESSAGE, OperatorAct, Reject, Wait};
+use quorate_protocol::detector::proof_digest;
+use quorate_protocol::statement::OperatorActBody;
+use quorate_protocol::wire::{
     self, AccusationKind, BallotState, GoodbyeReason, OperatorActKind, ViolationType, frame,
 };
-use quorate_engine::{MAX_MESSAGE, OperatorAct, Reject, Wait};
 use quorate_testkit::{Cluster, Options, number, tx};
 
 /// Five, four of whom decide; the first is whom the others have something against.
@@ -190,7 +190,7 @@ fn acts_of_banned_trustees_count_when_they_are_carried_by_hand() {
 #[test]
 fn what_cannot_be_is_refused_with_its_reason() {
     let mut world = five();
-    let stranger = quorate_consensus::NodeId::new("nobody").unwrap();
+    let stranger = quorate_protocol::NodeId::new("nobody").unwrap();
     let request = world.operate(1, OperatorAct::Ban { node_id: stranger });
     let own = ban(&mut world, 1, 1);
     let nothing_to_lift = unban(&mut world, 1, 0);

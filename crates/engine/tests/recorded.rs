@@ -3,8 +3,8 @@
 
 use crate::world::World;
 use prost::Message as _;
-use quorate_consensus::wire::{Frame, GoodbyeReason};
 use quorate_engine::Alert;
+use quorate_protocol::wire::{Frame, GoodbyeReason};
 use quorate_testkit::Cluster;
 
 const PROTOCOL_1: &str = include_str!("recorded/protocol1.txt");

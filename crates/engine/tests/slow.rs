@@ -2,12 +2,10 @@
 //! or asked of it for ever.
 
 use crate::world::World;
-use quorate_consensus::Domain;
-use quorate_consensus::statement::{self, AbortBody, ObservationBody};
-use quorate_consensus::wire::{
-    self, AbortReason, AccusationKind, BallotState, ChainOutcome, frame,
-};
 use quorate_engine::{Alert, Handed, Reject, Submit, Wait};
+use quorate_protocol::Domain;
+use quorate_protocol::statement::{self, AbortBody, ObservationBody};
+use quorate_protocol::wire::{self, AbortReason, AccusationKind, BallotState, ChainOutcome, frame};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
 fn five() -> World {
@@ -99,7 +97,7 @@ fn four() -> World {
 
 /// A ballot that one vote opened, 200 ms before it expires, and node 0 just started
 /// with a journal that takes half a second to answer.
-fn about_to_expire(world: &mut World) -> quorate_consensus::TxId {
+fn about_to_expire(world: &mut World) -> quorate_protocol::TxId {
     let id = tx("tx_001");
     world.submit(1, &id, number(1), Wait::Recorded);
     world.run(21_800);

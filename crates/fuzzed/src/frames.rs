@@ -3,7 +3,7 @@
 //! and an abort are signed for one transaction, or when a request is answered twice.
 
 use prost::Message;
-use quorate_consensus::wire::{BoardOp, ExchangeRequest};
+use quorate_protocol::wire::{BoardOp, ExchangeRequest};
 use quorate_testkit::number;
 
 use crate::resign;

@@ -2,12 +2,12 @@
 //! what lies behind it is reached. A liar who holds its own keys can do the same.
 
 use prost::Message;
-use quorate_consensus::NodeId;
-use quorate_consensus::statement::{
+use quorate_protocol::NodeId;
+use quorate_protocol::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, HelloBody, ObservationBody,
     OperatorActBody, VoteBody,
 };
-use quorate_consensus::wire::{self, SignedStatement, board_op::Op, frame, misbehaviour, proof};
+use quorate_protocol::wire::{self, SignedStatement, board_op::Op, frame, misbehaviour, proof};
 use quorate_testkit::Cluster;
 
 /// The fields that all statements begin with.

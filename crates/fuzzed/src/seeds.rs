@@ -1,13 +1,13 @@
 //! What the fuzzer begins with: one good example of everything.
 
 use prost::Message;
-use quorate_consensus::proof;
-use quorate_consensus::statement::{AddressBody, CheckpointBody};
-use quorate_consensus::wire::{
+use quorate_protocol::proof;
+use quorate_protocol::statement::{AddressBody, CheckpointBody};
+use quorate_protocol::wire::{
     self, AbortReason, AccusationKind, BallotState, ChainOutcome, ExchangeRequest, Frame,
     OperatorActKind, SignedStatement, frame, misbehaviour,
 };
-use quorate_consensus::{Address, Choice, Value};
+use quorate_protocol::{Address, Choice, Value};
 use quorate_testkit::ops;
 use quorate_testkit::{Cluster, NOW, data, number, tx};
 

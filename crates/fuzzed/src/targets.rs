@@ -4,13 +4,13 @@ use std::fmt::Debug;
 use std::sync::LazyLock;
 
 use prost::Message;
-use quorate_consensus::board::subject;
-use quorate_consensus::proof::{self, verify_rules};
-use quorate_consensus::statement::{
+use quorate_protocol::board::subject;
+use quorate_protocol::proof::{self, verify_rules};
+use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, Body, BootBody, CheckpointBody, DecisionBody,
     HelloBody, ObservationBody, OperatorActBody, VoteBody, parse,
 };
-use quorate_consensus::{ClusterId, Rules, rules as ruling, wire};
+use quorate_protocol::{ClusterId, Rules, rules as ruling, wire};
 use quorate_testkit::{Cluster, FakeVerifier};
 
 use crate::cluster;

@@ -13,7 +13,7 @@ use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
-use quorate_consensus::wire::{GetCertificateRequest, GetCertificateResponse, Proof, proof};
+use quorate_protocol::wire::{GetCertificateRequest, GetCertificateResponse, Proof, proof};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -59,7 +59,7 @@ pub(crate) type Pairs = Vec<(String, String)>;
 /// A method by the name that [`ROUTES`] gives it.
 pub(crate) fn describe(name: &str) -> Result<MethodDescriptor, Problem> {
     static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
-        DescriptorPool::decode(quorate_proto::FILE_DESCRIPTOR_SET).unwrap_or_default()
+        DescriptorPool::decode(quorate_grpc::FILE_DESCRIPTOR_SET).unwrap_or_default()
     });
     let found = name.split_once('/').and_then(|(service, name)| {
         let service = POOL.get_service_by_name(&format!("quorate.v1.{service}"))?;
@@ -223,8 +223,8 @@ async fn download(
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::wire::submit_request::Vote;
-    use quorate_consensus::wire::{SubmitRequest, WaitFor};
+    use quorate_protocol::wire::submit_request::Vote;
+    use quorate_protocol::wire::{SubmitRequest, WaitFor};
 
     use super::*;
 

@@ -17,8 +17,8 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use prost::Message as _;
-use quorate_consensus::wire::WatchRequest;
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::wire::WatchRequest;
 use serde_json::Value;
 
 use crate::api::{Pairs, describe, read, write};

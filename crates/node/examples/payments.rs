@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 use common::paying::{self, ETHER, payee, payment};
 use common::scrape::Samples;
 use common::{Client, Cluster, connected};
-use quorate_consensus::wire::{SubmitRequest, WaitFor};
 use quorate_node::{Limits, NodeHandle};
+use quorate_protocol::wire::{SubmitRequest, WaitFor};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
 
 /// Votes that a trustee's clients have under way at once.

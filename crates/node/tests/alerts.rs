@@ -12,9 +12,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use quorate_chain::{Chain as _, ChainKey, Ledger, LedgerOptions};
-use quorate_consensus::wire::{BallotState, Reservation};
 use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
 use quorate_node::{NodeHandle, Parts};
+use quorate_protocol::wire::{BallotState, Reservation};
 use serde_json::Value;
 use tokio::sync::mpsc;
 

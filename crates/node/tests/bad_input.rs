@@ -4,13 +4,13 @@
 use crate::common::calls::{Callers, METHODS, call, truncated};
 use crate::common::*;
 use prost::Message as _;
-use quorate_consensus::wire::{
+use quorate_engine::Written;
+use quorate_node::{Parts, StartError};
+use quorate_protocol::wire::{
     self, BallotState, GetCertificateRequest, ListRequest, RulesChain, RulesDocument, RulesLink,
     SignedStatement, StatusRequest, SubmitRequest, WatchRequest, board_event, submit_request,
 };
-use quorate_consensus::{Domain, Value, rules};
-use quorate_engine::Written;
-use quorate_node::{Parts, StartError};
+use quorate_protocol::{Domain, Value, rules};
 use tonic::Code;
 
 async fn revision(node: &quorate_node::NodeHandle) -> u64 {
@@ -162,7 +162,7 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
     let mismatch = client.submit(handed("other", good.clone())).await;
     refused(mismatch, Code::InvalidArgument, "FIELD_INVALID");
 
-    // A replay of what is on the board already is the same vote.
+    // A replay of what is in the log already is the same vote.
     let status = StatusRequest {
         tx_id: "open".into(),
     };
@@ -232,7 +232,7 @@ fn open_with_rules(cluster: &Cluster, chain: &RulesChain) -> Result<Parts, Start
         _ => chain.encode_to_vec(),
     };
     std::fs::write(&path, bytes).unwrap();
-    config.consensus.cluster_id = quorate_consensus::ClusterId(rules::digest_of(genesis).0);
+    config.consensus.cluster_id = quorate_protocol::ClusterId(rules::digest_of(genesis).0);
     config.consensus.rules_path = path;
     Parts::open(&config)
 }
@@ -270,7 +270,7 @@ fn unlawful_rules_stop_the_start() {
     assert!(reason.contains("lack their justification"), "{reason}");
     // Rules of another cluster than the pinned one.
     let mut config = cluster.config(0);
-    config.consensus.cluster_id = quorate_consensus::ClusterId([1; 32]);
+    config.consensus.cluster_id = quorate_protocol::ClusterId([1; 32]);
     let error = Parts::open(&config).err().unwrap().to_string();
     assert!(error.contains("is pinned"), "{error}");
 }

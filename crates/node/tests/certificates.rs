@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use crate::common::scrape::Samples;
 use crate::common::*;
-use quorate_consensus::NodeId;
-use quorate_consensus::wire::{self, BallotState};
-use quorate_node::exchange::RawSession;
+use quorate_node::peers::exchange::RawSession;
 use quorate_node::{Cause, NodeHandle, Parts};
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::{self, BallotState};
 use quorate_tls::pki::{
     self, InitCa, PersonFiles, Renew, Revoke, SignRequest, Validity, serial_issued_by,
 };

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use crate::common::*;
-use quorate_consensus::TxId;
-use quorate_consensus::wire::BallotState;
-use quorate_node::record::check_record;
+use quorate_node::record::audit::check_record;
 use quorate_node::{Faults, NodeHandle};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::Etcd;
 use tonic::Code;
 

@@ -3,13 +3,13 @@
 use crate::common::*;
 use prost::Message as _;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_consensus::proof::{Fact, verify};
-use quorate_consensus::wire::{
+use quorate_crypto::verify::Ed25519Verifier;
+use quorate_protocol::proof::{Fact, verify};
+use quorate_protocol::wire::{
     BallotState, GetCertificateRequest, GetRulesRequest, ListRequest, Standing, StatusRequest,
     SubmitRequest, WaitFor, WatchRequest, board_event, proof,
 };
-use quorate_consensus::{TxId, Value};
-use quorate_crypto::verify::Ed25519Verifier;
+use quorate_protocol::{TxId, Value};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]

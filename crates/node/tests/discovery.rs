@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use crate::common::scrape::Samples;
 use crate::common::*;
-use quorate_consensus::wire::{BallotState, frame};
-use quorate_consensus::words::goodbye_word;
-use quorate_consensus::{Address, NodeId};
 use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
 use quorate_node::config::PeerAddress;
 use quorate_node::{Node, NodeHandle, Parts};
+use quorate_protocol::wire::{BallotState, frame};
+use quorate_protocol::words::goodbye_word;
+use quorate_protocol::{Address, NodeId};
 use quorate_testkit::servers::{free_listener, listen_again};
 
 /// Within this time a member must be in service after its start.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::common::scrape::Samples;
 use crate::common::{Cluster, ballot_in, banned, connected, in_etcd, soon, vote_at};
-use quorate_consensus::wire::BallotState;
 use quorate_node::{NodeHandle, Parts, StartError};
+use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::etcd::EtcdOptions;
 use quorate_testkit::servers::{Certificates, Etcd};
 

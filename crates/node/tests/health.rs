@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use crate::common::scrape::{Samples, get};
 use crate::common::{Cluster, ballot_in, in_etcd, soon, vote_at};
-use quorate_consensus::wire::BallotState;
+use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
 use quorate_node::{Cause, Faults, Freezer, HealthLimits, Loop, NodeHandle, Parts};
-use quorate_proto::v1::vote_service_server::SERVICE_NAME;
+use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::{Durability, Etcd, Postgres};
 use quorate_tls::pki::{self, SignRequest, Validity};
 use tonic_health::pb::HealthCheckRequest;

@@ -10,14 +10,14 @@ use crate::common::calls::{Callers, DRAIN, METHODS, call};
 use crate::common::*;
 use bytes::Bytes;
 use prost::Message as _;
-use quorate_consensus::Value;
-use quorate_consensus::wire::{
+use quorate_node::Parts;
+use quorate_node::peers::exchange::{MAX_FRAME, RawSession};
+use quorate_protocol::Value;
+use quorate_protocol::wire::{
     self, BallotState, BanRequest, GetCertificateRequest, GiveUpRequest, ListRequest,
     ReputationRequest, SendRequest, SetLogLevelRequest, StatusRequest, UnbanRequest,
     ViolationsRequest, WatchRequest, frame,
 };
-use quorate_node::Parts;
-use quorate_node::exchange::{MAX_FRAME, RawSession};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tonic::{Code, Status};

@@ -2,9 +2,9 @@
 //! voting and from holding up the others, and it says why.
 
 use crate::common::*;
-use quorate_consensus::wire::BallotState;
 use quorate_node::Faults;
-use quorate_node::health::Cause;
+use quorate_node::watch::health::Cause;
+use quorate_protocol::wire::BallotState;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
@@ -110,6 +110,8 @@ async fn a_board_that_is_ahead_says_until_when() {
         "{detail}"
     );
     let config = cluster.config(1);
-    let look = quorate_node::record::look_at_board(config).await.unwrap();
+    let look = quorate_node::record::audit::look_at_board(config)
+        .await
+        .unwrap();
     assert!(look.ahead.is_some_and(|ahead| ahead.contains("until 20")));
 }

@@ -11,9 +11,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use crate::common::*;
-use quorate_consensus::wire::{BallotState, DrainRequest, StatusRequest, SubmitRequest, WaitFor};
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::{Config, Node, Parts};
-use quorate_proto::v1::operator_service_client::OperatorServiceClient;
+use quorate_protocol::wire::{BallotState, DrainRequest, StatusRequest, SubmitRequest, WaitFor};
 use tonic::Code;
 use tonic_types::StatusExt as _;
 

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::common::*;
-use quorate_consensus::wire::{ListRequest, StatusRequest};
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_node::Limits;
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::wire::{ListRequest, StatusRequest};
 use tokio::task::JoinSet;
 use tonic::Code;
 use tonic_types::StatusExt as _;

@@ -5,9 +5,9 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::common::*;
-use quorate_consensus::wire::BallotState;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_node::Limits;
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::wire::BallotState;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
@@ -29,7 +29,7 @@ async fn a_client_at_its_quota_is_told_what_to_do_and_hinders_nobody() {
     for _ in 0..5 {
         let bad = client.submit(number("no good", 1)).await;
         refused(bad, Code::InvalidArgument, "FIELD_INVALID");
-        let foreign = cluster.vote(1, "foreign", quorate_consensus::Value::Number(1), now_ms());
+        let foreign = cluster.vote(1, "foreign", quorate_protocol::Value::Number(1), now_ms());
         let foreign = client.submit(handed("", foreign)).await;
         refused(foreign, Code::PermissionDenied, "OTHER_TRUSTEE");
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::common::*;
 use bytes::Bytes;
 use http_body_util::StreamBody;
-use quorate_consensus::Value;
-use quorate_consensus::wire::{BallotState, SubmitRequest, WatchRequest, submit_request};
 use quorate_node::Limits;
+use quorate_protocol::Value;
+use quorate_protocol::wire::{BallotState, SubmitRequest, WatchRequest, submit_request};
 use tonic::Status;
 use tower::Service as _;
 
@@ -120,15 +120,15 @@ async fn a_peer_and_a_watcher_that_never_read_hold_up_nobody() {
     }
     // It is there yet, may speak, and what it says counts.
     let vote = cluster.vote(3, "spoken", Value::Number(1), now_ms());
-    let traced = quorate_consensus::wire::TracedVote {
+    let traced = quorate_protocol::wire::TracedVote {
         vote: Some(vote),
         traceparent: String::new(),
     };
-    let batch = quorate_consensus::wire::Batch {
+    let batch = quorate_protocol::wire::Batch {
         votes: vec![traced],
         ..Default::default()
     };
-    let body = quorate_consensus::wire::frame::Body::Batch(batch);
+    let body = quorate_protocol::wire::frame::Body::Batch(batch);
     deaf.send(body).await.unwrap();
     ballot_in(&nodes[1], "spoken", &[BallotState::Collecting]).await;
     drop(watching);

@@ -2,10 +2,10 @@
 //! stops signing and says so, and nothing is signed twice.
 
 use crate::common::*;
-use quorate_consensus::TxId;
-use quorate_consensus::wire::{BallotState, Standing};
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_node::{Cause, Node};
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{BallotState, Standing};
 use quorate_tls::{DialOptions, ExpectedPeer, connect};
 use tonic::Code;
 

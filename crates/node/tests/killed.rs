@@ -14,13 +14,11 @@ use crate::common::paying::{self, ETHER, payee, payment};
 use crate::common::*;
 use quorate_audit::rows::SubmissionState;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_consensus::TxId;
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::wire::{
-    BallotState, LogBatch, LogMessages, Segment, SubmitRequest, WaitFor,
-};
 use quorate_engine::{AuditAsk, ChainAsk, Effect, Record};
 use quorate_node::{Config, Faults, Node, Parts};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{BallotState, LogBatch, LogMessages, Segment, SubmitRequest, WaitFor};
 use quorate_testkit::servers::{Anvil, Misbehaving, Sending};
 use tokio::task::JoinSet;
 

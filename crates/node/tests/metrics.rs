@@ -4,8 +4,8 @@ use crate::common::scrape::{Samples, get};
 use crate::common::{
     Cluster, PATIENCE, ballot_in, banned, connected, number, refused, soon, vote_at,
 };
-use quorate_consensus::wire::BallotState;
 use quorate_node::NodeHandle;
+use quorate_protocol::wire::BallotState;
 use quorate_telemetry::metrics::LIST;
 use tonic::Code;
 

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use crate::common::*;
 use prost::Message as _;
-use quorate_consensus::wire::{
+use quorate_crypto::CachedVerifier;
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_node::Stopped;
+use quorate_protocol::wire::{
     AccusationKind, BallotState, BanRequest, DrainRequest, GetRulesRequest, GiveUpRequest,
     InfoRequest, InfoResponse, PeersRequest, ProposeRulesRequest, ReputationRequest, SendRequest,
     SetLogLevelRequest, UnbanRequest, UnbanResponse, ViolationType, ViolationsRequest,
     ViolationsResponse, WatchRequest,
 };
-use quorate_consensus::{ClusterId, proof};
-use quorate_crypto::CachedVerifier;
-use quorate_node::Stopped;
-use quorate_proto::v1::operator_service_client::OperatorServiceClient;
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::{ClusterId, proof};
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -29,7 +29,7 @@ async fn info(cluster: &Cluster, i: usize) -> InfoResponse {
     answer.unwrap().into_inner()
 }
 
-async fn ban(cluster: &Cluster, by: usize, whom: usize) -> quorate_consensus::wire::BanResponse {
+async fn ban(cluster: &Cluster, by: usize, whom: usize) -> quorate_protocol::wire::BanResponse {
     let node_id = cluster.ids[whom].to_string();
     let answer = operator(cluster, by).ban(BanRequest { node_id }).await;
     answer.unwrap().into_inner()

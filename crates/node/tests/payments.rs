@@ -8,15 +8,15 @@ use std::time::Duration;
 use crate::common::scrape::{Samples, get};
 use crate::common::*;
 use quorate_chain::{Block, Chain, ChainError, Report, Trouble, TroubleKind, Wallet};
-use quorate_consensus::evm::{Amount, Call, ChainAddress};
-use quorate_consensus::wire::{
+use quorate_crypto::EthereumKey;
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, SendOutcome, Sighting};
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_node::{Cause, NodeHandle};
+use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::wire::{
     self, BallotState, ChainOutcome, GiveUpRequest, GiveUpResponse, InfoRequest, StatusRequest,
     SubmitRequest, submit_request,
 };
-use quorate_crypto::EthereumKey;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, SendOutcome, Sighting};
-use quorate_node::{Cause, NodeHandle};
-use quorate_proto::v1::operator_service_client::OperatorServiceClient;
 use tonic::{Code, Status};
 
 /// What all nodes see of the chain.

@@ -7,10 +7,10 @@ use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;
 use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_consensus::TxId;
-use quorate_consensus::wire::BallotState;
-use quorate_node::record::check_record;
+use quorate_node::record::audit::check_record;
 use quorate_node::{NodeHandle, StartError};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::{Database, Durability, Postgres};
 
 /// A cluster of four, three of whom decide, on a database.

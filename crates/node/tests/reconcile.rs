@@ -7,11 +7,11 @@ use crate::common::*;
 use quorate_audit::AuditStore;
 use quorate_audit::rows::SubmissionState;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_consensus::TxId;
-use quorate_consensus::wire::BallotState;
-use quorate_node::reconcile::{Fate, Options, ReconcileError, Reconciliation, reconcile};
-use quorate_node::record::check_record;
+use quorate_node::record::audit::check_record;
+use quorate_node::record::reconcile::{Fate, Options, ReconcileError, Reconciliation, reconcile};
 use quorate_node::{NodeHandle, StartError};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::Postgres;
 use rusqlite::Connection;
 
@@ -44,7 +44,7 @@ async fn shut_down(nodes: Vec<NodeHandle>) {
     }
 }
 
-/// Waits until the last handle on the board, or on another file of SQLite, is closed:
+/// Waits until the last handle in the log, or on another file of SQLite, is closed:
 /// SQLite then removes its write-ahead log, and it is one file. Of two handles that close
 /// at once each may leave that to the other one; so the last handle is one of its own.
 async fn closed(cluster: &Cluster, file: &str) -> PathBuf {

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use crate::common::scrape::Samples;
 use crate::common::*;
-use quorate_consensus::TxId;
-use quorate_consensus::wire::{BallotState, StatusRequest, SubmitRequest, WaitFor};
 use quorate_engine::Effect;
-use quorate_node::journal::JournalError;
+use quorate_node::record::journal::JournalError;
 use quorate_node::{Faults, Hurt, Network, Node, StartError, Stopped};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{BallotState, StatusRequest, SubmitRequest, WaitFor};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,7 +43,7 @@ async fn the_sign_guard_outlives_the_process() {
     // It crashes after its choice is durable and before anybody hears of the vote.
     let faults = Faults::crash_before(|effect| {
         matches!(effect, Effect::Sign { key, .. }
-            if *key == quorate_consensus::statement::KeyRole::Vote)
+            if *key == quorate_protocol::statement::KeyRole::Vote)
     });
     let node = cluster.start_faulty(0, faults).await;
     connected(&node, 0).await;
@@ -144,7 +144,7 @@ async fn parts_that_do_not_belong_together_do_not_start() {
     let other = cluster.parts_on_any_port(1).tls;
     let identity = start(&|parts| parts.tls = other.clone()).await;
     assert!(identity.contains("use its own certificate"), "{identity}");
-    let stranger = quorate_consensus::NodeId::new("node9").unwrap();
+    let stranger = quorate_protocol::NodeId::new("node9").unwrap();
     let unknown = start(&|parts| parts.node_id = stranger.clone()).await;
     assert!(unknown.contains("not a member"), "{unknown}");
 }

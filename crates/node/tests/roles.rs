@@ -4,12 +4,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::common::*;
-use quorate_consensus::wire::{
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_node::Limits;
+use quorate_node::peers::exchange::RawSession;
+use quorate_protocol::wire::{
     BallotState, GetRulesRequest, Standing, StatusRequest, SubmitRequest, WaitFor,
 };
-use quorate_node::Limits;
-use quorate_node::exchange::RawSession;
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -60,7 +60,7 @@ async fn each_certificate_opens_its_own_doors_only() {
         "WRONG_ROLE",
     );
     // A client may vote, and not speak on streams.
-    let target = quorate_node::exchange::RawTarget {
+    let target = quorate_node::peers::exchange::RawTarget {
         tls: cluster.person(0, "client"),
         addr: cluster.addr(0),
     };
@@ -190,7 +190,7 @@ async fn a_node_is_not_serving_before_it_is_in_service() {
     let mut cluster = Cluster::new(1, 1);
     let parts = cluster.parts(0);
     // Its view of the log stands still: it cannot see its own boot.
-    let faulty = quorate_coordinator::testing::Faulty::new(parts.store.clone());
+    let faulty = quorate_log::testing::Faulty::new(parts.store.clone());
     faulty.set_away(true);
     let held = faulty.clone();
     let node = quorate_node::Node::start(quorate_node::Parts {

@@ -4,11 +4,11 @@
 use crate::common::scrape::Samples;
 use crate::common::*;
 use futures_util::StreamExt as _;
-use quorate_consensus::wire::{
+use quorate_node::record::audit::check_record;
+use quorate_node::record::backup::back_up;
+use quorate_protocol::wire::{
     Ballot, BallotState, GetCertificateRequest, ListRequest, SubmitRequest, WaitFor, WatchRequest,
 };
-use quorate_node::backup::back_up;
-use quorate_node::record::check_record;
 use tonic::Code;
 
 /// Enough for a snapshot.

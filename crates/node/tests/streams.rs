@@ -1,13 +1,13 @@
 //! What a liar can do on a stream, and what becomes of it.
 
 use crate::common::*;
-use quorate_consensus::statement::{self, VoteBody};
-use quorate_consensus::wire::{
+use quorate_node::NodeHandle;
+use quorate_node::peers::exchange::{MAX_FRAME, RawError, RawSession};
+use quorate_protocol::statement::{self, VoteBody};
+use quorate_protocol::wire::{
     self, AccusationKind, BallotState, GoodbyeReason, SignedStatement, frame,
 };
-use quorate_consensus::{Domain, NodeId, Value};
-use quorate_node::NodeHandle;
-use quorate_node::exchange::{MAX_FRAME, RawError, RawSession};
+use quorate_protocol::{Domain, NodeId, Value};
 
 /// The trustee that lies; its own node does not run.
 const LIAR: usize = 4;
@@ -295,7 +295,7 @@ async fn two_choices_of_one_trustee_are_evidence() {
     let bytes = prost::Message::encode_to_vec(&proof);
     let verifier = quorate_crypto::verify::Ed25519Verifier;
     let id = cluster.rules.cluster_id();
-    quorate_consensus::proof::verify(&bytes, &id, None, &verifier).unwrap();
+    quorate_protocol::proof::verify(&bytes, &id, None, &verifier).unwrap();
     let (header, _) =
         statement::parse::<VoteBody>(
             &match evidence[0].misbehaviour.clone().unwrap().kind.unwrap() {

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::common::*;
-use quorate_consensus::wire::{self, BallotState, SignedStatement, SubmitRequest, WaitFor, frame};
-use quorate_consensus::{TxId, Value};
 use quorate_node::NodeHandle;
 use quorate_node::config::TelemetrySection;
+use quorate_protocol::wire::{self, BallotState, SignedStatement, SubmitRequest, WaitFor, frame};
+use quorate_protocol::{TxId, Value};
 use quorate_telemetry::{Pace, TraceContext, TraceId, otlp};
 use quorate_testkit::servers::{Collector, Proxy, Received, Way};
 use tonic::Request;

@@ -1,8 +1,8 @@
 //! What ballots are about where calls are voted for: each pays a payee of its own, so what a
 //! payee has been paid says how often its ballot was.
 
-use quorate_consensus::evm::{Amount, Call, ChainAddress};
-use quorate_consensus::{Choice, Rules, TxId, Value};
+use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use crate::plan::Tx;
 

@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::wire::board_event::Event as Happened;
-use quorate_consensus::wire::{BoardEntry, BoardEvent, GoodbyeReason};
-use quorate_consensus::words::{accusation_word, violation_word};
-use quorate_consensus::{Choice, NodeId};
 use quorate_engine::{
     AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Effect, Event, Reject, SendOutcome, StreamId,
 };
+use quorate_protocol::wire::board_event::Event as Happened;
+use quorate_protocol::wire::{BoardEntry, BoardEvent, GoodbyeReason};
+use quorate_protocol::words::{accusation_word, violation_word};
+use quorate_protocol::{Choice, NodeId};
 
 use crate::invariants::Happening;
 use crate::liars::Lie;

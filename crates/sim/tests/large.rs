@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 
-use quorate_consensus::wire::{BallotState, frame};
 use quorate_engine::{Effect, Event};
+use quorate_protocol::wire::{BallotState, frame};
 use quorate_sim::hunt::Runner;
 use quorate_sim::invariants::{Happening, Invariant, Sort};
 use quorate_sim::plan::Plan;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::wire::BallotState;
-use quorate_consensus::wire::board_event::Event;
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::board_event::Event;
 use quorate_sim::hunt::Runner;
 use quorate_sim::invariants::{Happening, Invariant, Sort};
 use quorate_sim::plan::shrink::{shrink, shrink_while};

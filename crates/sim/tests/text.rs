@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
 use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, Step, Tx, Way, draw};
 use quorate_testkit::Cluster;

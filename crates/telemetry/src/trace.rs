@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use quorate_consensus::{ClusterId, TxId};
+use quorate_protocol::{ClusterId, TxId};
 
 /// The gRPC metadata key (and HTTP header) that a context travels in.
 pub const HEADER: &str = "traceparent";

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_consensus::board::{Archive, Archived, Board, Place, Snapshot, Whole};
-use quorate_consensus::wire::BallotState;
-use quorate_consensus::{Rules, TxId};
+use quorate_protocol::board::{Archive, Archived, Board, Place, Snapshot, Whole};
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::{Rules, TxId};
 
 use crate::FakeVerifier;
 

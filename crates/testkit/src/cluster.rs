@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_consensus::evm::ChainAddress;
-use quorate_consensus::rules::{self, RulesError};
-use quorate_consensus::statement::{
+use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::rules::{self, RulesError};
+use quorate_protocol::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, KeyRole, ObservationBody,
     OperatorActBody, VoteBody, bytes_to_sign,
 };
-use quorate_consensus::wire::{
+use quorate_protocol::wire::{
     self, AbortReason, AccusationKind, ChainKind, ChainOutcome, ChainTarget, DissentPolicy,
     OperatorActKind, PayloadEncoding, Reservation, SignatureScheme, SignedStatement, SilencePolicy,
 };
-use quorate_consensus::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
+use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
 
 use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
 
@@ -536,7 +536,7 @@ fn document(
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::statement::{Vote, open};
+    use quorate_protocol::statement::{Vote, open};
 
     use super::*;
 

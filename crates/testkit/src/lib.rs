@@ -1,6 +1,6 @@
 //! For tests only: clusters whose members sign with a fake scheme, fast, pure and
 //! the same on every run. [`Cluster`] makes rules and statements, [`ops`] wraps
-//! statements into operations on the board. With the feature `servers`, module
+//! statements into operations in the log. With the feature `servers`, module
 //! `servers` starts real servers that die with the test.
 //!
 //! Nothing here protects anything: who knows a public key can sign with it. Wrong

@@ -1,10 +1,10 @@
 //! Segments of the replicated log.
 
-use quorate_consensus::segment::{Head, compose, pack};
-use quorate_consensus::statement::{BatchBody, HeadBody};
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::wire::{LogBatch, LogMessage, SignedStatement, ban_proof, misbehaviour};
+use quorate_protocol::segment::{Head, compose, pack};
+use quorate_protocol::statement::{BatchBody, HeadBody};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{LogBatch, LogMessage, SignedStatement, ban_proof, misbehaviour};
 
 use crate::Cluster;
 

@@ -1,12 +1,12 @@
-//! Operations on the board, in one line each.
+//! Operations in the log, in one line each.
 
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
     Accusations, AccuseOp, AdvanceOp, BallotState, BanOp, BanProof, BoardOp, BootOp, CertifyOp,
     CollectOp, ConcludeOp, ExpireOp, GiveUpOp, LeaseOp, MarkSilentOp, Misbehaviour, ProveAbortOp,
     RecordVoteOp, ReleaseOp, Reservation, ReserveOp, SignedStatement, Silence, UnbanOp, ban_proof,
 };
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId};
 
 fn wrap(op: Op) -> BoardOp {
     BoardOp { op: Some(op) }
@@ -54,7 +54,7 @@ pub fn reserve_anew(
     }))
 }
 
-/// Put decisions on the board.
+/// Put decisions in the log.
 pub fn certify(tx_id: &TxId, decisions: Vec<SignedStatement>) -> BoardOp {
     wrap(Op::Certify(CertifyOp {
         tx_id: tx_id.to_string(),
@@ -70,7 +70,7 @@ pub fn conclude(tx_id: &TxId, observations: Vec<SignedStatement>) -> BoardOp {
     }))
 }
 
-/// Put abort statements on the board.
+/// Put abort statements in the log.
 pub fn prove_abort(tx_id: &TxId, aborts: Vec<SignedStatement>) -> BoardOp {
     wrap(Op::ProveAbort(ProveAbortOp {
         tx_id: tx_id.to_string(),
@@ -120,7 +120,7 @@ pub fn give_up(tx_id: &TxId, acts: Vec<SignedStatement>) -> BoardOp {
     }))
 }
 
-/// Put an accusation on the board.
+/// Put an accusation in the log.
 pub fn accuse(accusation: SignedStatement) -> BoardOp {
     wrap(Op::Accuse(AccuseOp {
         accusation: Some(accusation),
@@ -141,7 +141,7 @@ pub fn expire(tx_id: &TxId) -> BoardOp {
     }))
 }
 
-/// Put a boot generation on the board.
+/// Put a boot generation in the log.
 pub fn boot(boot: SignedStatement) -> BoardOp {
     wrap(Op::Boot(BootOp { boot: Some(boot) }))
 }

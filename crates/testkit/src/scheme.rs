@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 
-use quorate_consensus::evm::ChainAddress;
-use quorate_consensus::{Domain, PublicKey, Verifier};
+use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::{Domain, PublicKey, Verifier};
 
 /// How many signatures each thread remembers: every node of a cluster in one process
 /// verifies the same ones.

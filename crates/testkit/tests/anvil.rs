@@ -1,6 +1,6 @@
 //! That the Ethereum node for tests is what it says.
 
-use quorate_consensus::evm::{ChainAddress, contracts, keccak};
+use quorate_protocol::evm::{ChainAddress, contracts, keccak};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! That an endpoint misbehaves as it is told, and else is as strict as geth.
 
-use quorate_consensus::evm::ChainAddress;
+use quorate_protocol::evm::ChainAddress;
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, Misbehaving, Refusal, Sending, Wallet,
 };

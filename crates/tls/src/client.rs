@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{AlertDescription, ClientConfig};
 use tokio::io::AsyncReadExt;

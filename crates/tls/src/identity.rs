@@ -12,8 +12,8 @@
 
 use std::fmt;
 
-use quorate_consensus::NodeId;
-use quorate_consensus::ids::check_cluster_name;
+use quorate_protocol::NodeId;
+use quorate_protocol::ids::check_cluster_name;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 

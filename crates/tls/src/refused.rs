@@ -4,7 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use rustls::{AlertDescription, CertificateError, InvalidMessage, PeerIncompatible};
 
 use crate::identity::{Identity, IdentityError, Role};

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::TlsStream;
 use tokio_util::sync::CancellationToken;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use bytes::{Buf, BufMut, BytesMut};
-use quorate_consensus::Value;
+use quorate_protocol::Value;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, accepts, to_sql_checked};
 
 use crate::time;

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use deadpool_postgres::{Client, GenericClient};
-use quorate_consensus::TxId;
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::TxId;
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
-use quorate_consensus::TxId;
+use quorate_protocol::TxId;
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 
 use super::columns::{Utc, Wide};
 use super::write::{self, Done, begin, column, lock_all, run};
 use super::{away, link, query};
-use crate::aside::{Aside, Shown, looked_at, touched};
 use crate::fence::LostSubmission;
 use crate::parting::{
     ACCUSATIONS, BANS, Losses, LostPast, LostRow, Parting, VIOLATIONS, all_but_lost, submissions_of,
 };
+use crate::quarantine::{Aside, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
 use crate::seal::Head;
 use crate::store::AuditError;

@@ -11,9 +11,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use deadpool_postgres::Client;
-use quorate_consensus::wire::{BallotState, BoardEntry};
-use quorate_consensus::{NodeId, TxId};
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::{NodeId, TxId};
 use tokio_postgres::error::SqlState;
 
 use crate::archive::{Archived, Horizon};

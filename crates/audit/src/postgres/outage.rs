@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_consensus::Value;
-use quorate_consensus::wire::ChainOutcome;
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::Value;
+use quorate_protocol::wire::ChainOutcome;
 use quorate_testkit::servers::{Durability, Postgres};
 use quorate_testkit::tx;
 use tokio::sync::watch;
@@ -122,7 +122,7 @@ async fn after_stops_and_kills_everything_is_there_once() {
             .reserved(&tx_id, &value, &reservation, false);
         script.concluded(&tx_id, ChainOutcome::Confirmed, number);
         let lie = script.double_vote(4, &tx_id);
-        let kind = quorate_consensus::wire::ViolationType::DoubleVoting;
+        let kind = quorate_protocol::wire::ViolationType::DoubleVoting;
         script.violation(4, &tx_id, kind, Some(lie));
     }
     let script = Arc::new(script);

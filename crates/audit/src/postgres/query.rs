@@ -2,9 +2,9 @@
 
 use deadpool_postgres::GenericClient;
 use prost::Message;
-use quorate_consensus::wire::{BallotState, BanProof, BoardEntry, SignedStatement};
-use quorate_consensus::words::{accusation_of, violation_of};
-use quorate_consensus::{Choice, NodeId, PeerId, TxId};
+use quorate_protocol::wire::{BallotState, BanProof, BoardEntry, SignedStatement};
+use quorate_protocol::words::{accusation_of, violation_of};
+use quorate_protocol::{Choice, NodeId, PeerId, TxId};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, ToSql};
 

@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use quorate_consensus::{Rules, Value};
+use quorate_protocol::{Rules, Value};
 use quorate_testkit::servers::{Database, Postgres};
 use quorate_testkit::{Cluster, tx};
 
@@ -202,7 +202,7 @@ async fn who_could_use_the_tables_can_after_an_upgrade() {
     let cluster = Cluster::new(5, 4);
     let (tx_id, value) = (tx("a"), Value::Number(1));
     let ask = AuditAsk::Pending {
-        reservation: quorate_consensus::wire::Reservation {
+        reservation: quorate_protocol::wire::Reservation {
             account: "treasury".into(),
             nonce: 7,
             payload: cluster.rules().payload(&tx_id, &value),
@@ -226,7 +226,7 @@ async fn a_large_past_is_set_aside() {
     let store = open(&database.url(), rules()).await.expect("it opens");
     let mut was = Script::new();
     for i in 0..2_000 {
-        let kind = quorate_consensus::wire::ViolationType::SilentFailure;
+        let kind = quorate_protocol::wire::ViolationType::SilentFailure;
         was.violation(i % 5, &tx(&format!("kept{i}")), kind, None);
     }
     let parted = was.head();

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
 use prost::Message;
-use quorate_consensus::TxId;
-use quorate_consensus::words::{accusation_word, violation_word};
+use quorate_protocol::TxId;
+use quorate_protocol::words::{accusation_word, violation_word};
 use tokio_postgres::types::ToSql;
 
 use super::columns::{Utc, Wide, split};

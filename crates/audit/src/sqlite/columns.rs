@@ -1,6 +1,6 @@
 //! Rust types as columns hold them, and back.
 
-use quorate_consensus::{Choice, NodeId, PeerId, TxId, Value, words};
+use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value, words};
 use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
 use rusqlite::{Result, Row};
 
@@ -72,12 +72,12 @@ named!(
     "not a proof kind"
 );
 named!(
-    quorate_consensus::wire::ViolationType,
+    quorate_protocol::wire::ViolationType,
     words::violation_of,
     "not a violation type"
 );
 named!(
-    quorate_consensus::wire::AccusationKind,
+    quorate_protocol::wire::AccusationKind,
     words::accusation_of,
     "not an accusation kind"
 );

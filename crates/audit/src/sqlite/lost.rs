@@ -1,16 +1,16 @@
 //! Sets a lost past aside, and reads what was set aside.
 
-use quorate_consensus::TxId;
+use quorate_protocol::TxId;
 use rusqlite::{Connection, Row, Transaction, params};
 
 use super::columns::{Utc, Wide};
 use super::write::{Writer, immediate};
 use super::{away, query};
-use crate::aside::{Aside, Shown, looked_at, touched};
 use crate::fence::LostSubmission;
 use crate::parting::{
     ACCUSATIONS, BANS, Losses, LostPast, LostRow, Parting, VIOLATIONS, all_but_lost, submissions_of,
 };
+use crate::quarantine::{Aside, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
 use crate::store::AuditError;
 

@@ -9,9 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use quorate_consensus::wire::{BallotState, BoardEntry};
-use quorate_consensus::{NodeId, TxId};
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::{NodeId, TxId};
 use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior, params};
 use tokio::sync::Mutex;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
-use quorate_consensus::wire::{BallotState, BanProof, BoardEntry, SignedStatement};
-use quorate_consensus::{NodeId, PeerId, TxId};
 use quorate_engine::{AuditAsk, Prepared};
+use quorate_protocol::wire::{BallotState, BanProof, BoardEntry, SignedStatement};
+use quorate_protocol::{NodeId, PeerId, TxId};
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, OptionalExtension, Row, params};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use proptest::prelude::*;
-use quorate_consensus::wire::{BoardEntry, BoardEvent, VoteRecorded, board_event::Event};
-use quorate_consensus::{Rules, Value};
+use quorate_protocol::wire::{BoardEntry, BoardEvent, VoteRecorded, board_event::Event};
+use quorate_protocol::{Rules, Value};
 use quorate_testkit::{Cluster, NOW, number, tx};
 use tempfile::TempDir;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use prost::Message;
-use quorate_consensus::wire::BoardEntry;
-use quorate_consensus::words::{accusation_word, violation_word};
-use quorate_consensus::{NodeId, PeerId, TxId};
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::words::{accusation_word, violation_word};
+use quorate_protocol::{NodeId, PeerId, TxId};
 use rusqlite::{Connection, Params, Transaction, TransactionBehavior, params};
 
 use super::columns::{Utc, Wide, split};

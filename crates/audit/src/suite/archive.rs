@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::wire::{BallotState, ChainOutcome};
+use quorate_protocol::wire::{BallotState, ChainOutcome};
 use quorate_testkit::{number, tx};
 
 use super::projection::project;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::board::{Board, Outcome};
-use quorate_consensus::detector::proof_digest;
-use quorate_consensus::wire::{
+use quorate_protocol::board::{Board, Outcome};
+use quorate_protocol::detector::proof_digest;
+use quorate_protocol::wire::{
     AccusationKind, BallotState, BoardEntry, BoardOp, ChainOutcome, DissentPolicy, OperatorActKind,
     Reservation, SignedStatement,
 };
-use quorate_consensus::{Choice, NodeId, TxId};
+use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
 use super::{Builder, Place};

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::TxId;
-use quorate_consensus::wire::{ChainOutcome, ViolationType};
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{ChainOutcome, ViolationType};
 use quorate_testkit::{number, tx};
 
 use super::fences::{ask_pending, is_conflict};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::wire::{BallotState, ChainOutcome, Reservation};
-use quorate_consensus::{TxId, Value};
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::wire::{BallotState, ChainOutcome, Reservation};
+use quorate_protocol::{TxId, Value};
 use quorate_testkit::{number, tx};
 
 use super::projection::project;

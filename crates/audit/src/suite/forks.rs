@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::wire::{BallotState, ChainOutcome, Silence, ViolationType, ban_proof};
-use quorate_consensus::{TxId, Value};
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::wire::{BallotState, ChainOutcome, Silence, ViolationType, ban_proof};
+use quorate_protocol::{TxId, Value};
 use quorate_testkit::{number, tx};
 
 use super::fences::{ask_pending, is_conflict};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_consensus::Rules;
+use quorate_protocol::Rules;
 
 use crate::store::{AuditError, AuditStore};
 

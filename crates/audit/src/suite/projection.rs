@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_consensus::proof::{Fact, verify};
-use quorate_consensus::wire::{BallotState, BoardEntry, ChainOutcome};
-use quorate_consensus::{Choice, TxId, Value};
+use quorate_protocol::proof::{Fact, verify};
+use quorate_protocol::wire::{BallotState, BoardEntry, ChainOutcome};
+use quorate_protocol::{Choice, TxId, Value};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 
 use super::script::Script;
@@ -482,7 +482,7 @@ async fn two_projectors_do_no_harm(place: &dyn Place) {
             .reserved(&a, &value, &reservation, false);
         script.concluded(&a, ChainOutcome::Confirmed, ballot);
         let lie = script.double_vote(4, &a);
-        let kind = quorate_consensus::wire::ViolationType::DoubleVoting;
+        let kind = quorate_protocol::wire::ViolationType::DoubleVoting;
         script.violation(4, &a, kind, Some(lie));
     }
     let script = Arc::new(script);

@@ -2,15 +2,15 @@
 //! that the suite says what it expects of a store and not what a board does.
 
 use prost::Message;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
     self, AccusationKind, Accused, BallotState, BanProof, Banned, BoardEntry, BoardEvent, BoardOp,
     Booted, Certified, ChainOutcome, Concluded, DecisionProof, DoubleVote, Expired, Misbehaviour,
     ReleaseOp, ReputationChanged, Reservation, Reserved, SignedStatement, StateChanged, Unbanned,
     ViolationFound, ViolationType, VoteRecorded, ban_proof, misbehaviour,
 };
-use quorate_consensus::{Choice, TxId, Value};
+use quorate_protocol::{Choice, TxId, Value};
 use quorate_testkit::{Cluster, NOW};
 
 use crate::mark::{self, Mark};

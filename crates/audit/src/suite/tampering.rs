@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::wire::{BallotState, ChainOutcome, ViolationType};
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::wire::{BallotState, ChainOutcome, ViolationType};
 use quorate_testkit::{number, tx};
 
 use super::projection::project;

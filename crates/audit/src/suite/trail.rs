@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::proof::{Fact, verify};
-use quorate_consensus::wire::{AccusationKind, Accusations, Silence, ViolationType, ban_proof};
+use quorate_protocol::proof::{Fact, verify};
+use quorate_protocol::wire::{AccusationKind, Accusations, Silence, ViolationType, ban_proof};
 use quorate_testkit::{FakeVerifier, number, tx};
 
 use super::projection::project;

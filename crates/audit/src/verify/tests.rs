@@ -1,7 +1,7 @@
 //! What new seals do not hide: a violation is compared with the log, key and proof too.
 
-use quorate_consensus::PeerId;
-use quorate_consensus::wire::{Accusations, ViolationType, ban_proof};
+use quorate_protocol::PeerId;
+use quorate_protocol::wire::{Accusations, ViolationType, ban_proof};
 use quorate_testkit::{Cluster, Options, tx};
 
 use super::*;

@@ -12,9 +12,9 @@
 //! The account's own code needs no look: its address follows from it.
 
 use futures_util::future::try_join_all;
-use quorate_consensus::Rules;
-use quorate_consensus::evm::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE};
-use quorate_consensus::evm::{ChainAddress, Word, abi, keccak};
+use quorate_protocol::Rules;
+use quorate_protocol::evm::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE};
+use quorate_protocol::evm::{ChainAddress, Word, abi, keccak};
 use serde_json::{Value, json};
 
 use super::rpc::{Endpoints, RpcError};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_consensus::evm::contracts::{FACTORY, FALLBACK, MULTI_SEND, SAFE};
-use quorate_consensus::evm::{Amount, Safe};
+use quorate_protocol::evm::contracts::{FACTORY, FALLBACK, MULTI_SEND, SAFE};
+use quorate_protocol::evm::{Amount, Safe};
 use serde_json::json;
 
 use super::Options;

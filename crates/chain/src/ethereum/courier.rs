@@ -2,8 +2,8 @@
 //! is sent. 64 bytes are a mark, which it keeps for its caller once. More is a bundle of
 //! approvals, each of which it hands on to the account with gas of its own.
 
-use quorate_consensus::evm::ChainAddress;
 use quorate_engine::Delivery;
+use quorate_protocol::evm::ChainAddress;
 
 /// Makes contracts at addresses that follow from their code. It is on every chain: anybody
 /// can put it there (github.com/Arachnid/deterministic-deployment-proxy).
@@ -160,8 +160,8 @@ pub(super) fn least_gas(approval: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::evm::contracts::COURIER;
-    use quorate_consensus::evm::keccak;
+    use quorate_protocol::evm::contracts::COURIER;
+    use quorate_protocol::evm::keccak;
 
     use super::*;
 

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_consensus::Rules;
-use quorate_consensus::evm::contracts::{COURIER, FACTORY, FALLBACK, MULTI_SEND, SAFE};
-use quorate_consensus::evm::{Amount, ChainAddress, Word};
+use quorate_protocol::Rules;
+use quorate_protocol::evm::contracts::{COURIER, FACTORY, FALLBACK, MULTI_SEND, SAFE};
+use quorate_protocol::evm::{Amount, ChainAddress, Word};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -301,8 +301,8 @@ impl Maker {
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::evm::keccak;
     use quorate_crypto::EthereumKey;
+    use quorate_protocol::evm::keccak;
     use quorate_testkit::Cluster;
     use quorate_testkit::servers::{Anvil, AnvilOptions};
 

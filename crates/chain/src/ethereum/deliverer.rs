@@ -5,11 +5,11 @@
 mod books;
 mod queue;
 
-use quorate_consensus::NodeId;
-use quorate_consensus::evm::contracts::COURIER;
-use quorate_consensus::evm::{Amount, Safe};
-use quorate_consensus::wire::Reservation;
 use quorate_engine::Delivery;
+use quorate_protocol::NodeId;
+use quorate_protocol::evm::contracts::COURIER;
+use quorate_protocol::evm::{Amount, Safe};
+use quorate_protocol::wire::Reservation;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use quorate_consensus::evm::Word;
-use quorate_consensus::{Rules, evm::Safe};
 use quorate_crypto::file::{self, PUBLIC};
+use quorate_protocol::evm::Word;
+use quorate_protocol::{Rules, evm::Safe};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;

@@ -27,10 +27,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_consensus::evm::Safe;
-use quorate_consensus::wire::Reservation;
-use quorate_consensus::{NodeId, Rules};
 use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome, Sighting};
+use quorate_protocol::evm::Safe;
+use quorate_protocol::wire::Reservation;
+use quorate_protocol::{NodeId, Rules};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

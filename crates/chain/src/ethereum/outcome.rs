@@ -13,10 +13,10 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_consensus::evm::contracts::COURIER;
-use quorate_consensus::evm::{Mark, Safe, Word, keccak};
-use quorate_consensus::wire::{ChainOutcome, Reservation};
 use quorate_engine::Sighting;
+use quorate_protocol::evm::contracts::COURIER;
+use quorate_protocol::evm::{Mark, Safe, Word, keccak};
+use quorate_protocol::wire::{ChainOutcome, Reservation};
 use serde::Deserialize;
 use serde_json::json;
 

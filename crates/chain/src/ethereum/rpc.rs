@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use http::{StatusCode, Uri};
-use quorate_consensus::evm::{ChainAddress, Word};
+use quorate_protocol::evm::{ChainAddress, Word};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

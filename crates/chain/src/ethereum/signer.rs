@@ -4,9 +4,9 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use http::Uri;
-use quorate_consensus::evm::{ChainAddress, keccak};
 use quorate_crypto::EthereumKey;
 use quorate_crypto::verify::signer_of;
+use quorate_protocol::evm::{ChainAddress, keccak};
 use serde_json::json;
 use tokio::sync::OnceCell;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alloy_rlp::{Encodable, encode_list};
-use quorate_consensus::evm::{ChainAddress, Word, keccak};
+use quorate_protocol::evm::{ChainAddress, Word, keccak};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -16,8 +16,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use quorate_consensus::wire::{ChainTarget, Reservation};
 use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
+use quorate_protocol::wire::{ChainTarget, Reservation};
 use rusqlite::config::DbConfig;
 use rusqlite::{
     Connection, ErrorCode, OptionalExtension, Transaction as Sql, TransactionBehavior, params,

@@ -1,6 +1,6 @@
 //! Arguments as people type them, laid out as the ABI of Solidity wants them.
 
-use quorate_consensus::evm::{Word, abi};
+use quorate_protocol::evm::{Word, abi};
 
 use super::typed::payee;
 use crate::failure::{Failure, Outcome};

@@ -4,8 +4,8 @@ use std::io::{IsTerminal as _, stdin};
 
 use quorate_chain::ethereum::encoding::{Data, data, quantity};
 use quorate_chain::ethereum::{Endpoint, Endpoints, RpcError};
-use quorate_consensus::evm::{Call, Safe, abi};
-use quorate_consensus::{TxId, Value};
+use quorate_protocol::evm::{Call, Safe, abi};
+use quorate_protocol::{TxId, Value};
 use quorate_wire::v1::{Ballot, ListRequest};
 use serde_json::json;
 

@@ -14,11 +14,11 @@ mod typed;
 use std::sync::Arc;
 
 use prost::Message as _;
-use quorate_consensus::choice::MAX_DATA_LEN;
-use quorate_consensus::evm::{Amount, Call, Safe};
-use quorate_consensus::proof::{self, Fact, Verified};
-use quorate_consensus::{Rules, TxId, Value};
 use quorate_crypto::Ed25519Verifier;
+use quorate_protocol::choice::MAX_DATA_LEN;
+use quorate_protocol::evm::{Amount, Call, Safe};
+use quorate_protocol::proof::{self, Fact, Verified};
+use quorate_protocol::{Rules, TxId, Value};
 use quorate_wire::v1::{Ballot, BallotState, Choice, Proof};
 
 use crate::client::Client;

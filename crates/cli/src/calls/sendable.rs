@@ -1,8 +1,8 @@
 //! A certified payment as a transaction that anybody can send: the approvals are in it.
 
-use quorate_consensus::evm::ChainAddress;
-use quorate_consensus::proof::{Fact, Verified};
-use quorate_consensus::statement::{DecisionBody, approvals};
+use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::proof::{Fact, Verified};
+use quorate_protocol::statement::{DecisionBody, approvals};
 use quorate_wire::v1::{Ballot, BallotState, Proof, proof::Kind};
 use serde_json::{Value, json};
 

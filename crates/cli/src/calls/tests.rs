@@ -1,4 +1,4 @@
-use quorate_consensus::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_wire::v1::{Ballot, BallotState, Choice, Tally, choice::Kind};
 
 use super::*;

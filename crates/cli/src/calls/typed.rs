@@ -2,8 +2,8 @@
 
 use clap::Args;
 use quorate_chain::ethereum::Endpoint;
-use quorate_consensus::TxId;
-use quorate_consensus::evm::{Amount, ChainAddress, ChainAddressError};
+use quorate_protocol::TxId;
+use quorate_protocol::evm::{Amount, ChainAddress, ChainAddressError};
 
 use super::abi;
 use crate::commands::parse_tx_id;

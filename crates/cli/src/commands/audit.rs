@@ -9,7 +9,7 @@ use quorate_audit::postgres::{Options, PostgresAudit};
 use quorate_audit::verify::{Finding, Report, VerifyError};
 use quorate_node::Config;
 use quorate_node::StartError;
-use quorate_node::record::{ChainCheck, CheckError, Checked, check_record, last_seen};
+use quorate_node::record::audit::{ChainCheck, CheckError, Checked, check_record, last_seen};
 use serde_json::json;
 
 use super::reconcile;
@@ -58,7 +58,7 @@ enum Command {
     Migrate(MigrateArgs),
 }
 
-/// Compare the audit store with the board's log and the chain: was a row edited, removed or
+/// Compare the audit store with the log and the chain: was a row edited, removed or
 /// put in?
 #[derive(Debug, Args)]
 #[command(after_help = VERIFY_EXAMPLES)]

@@ -1,7 +1,7 @@
 //! `quorate ban`: a node's refusal and accusation of a trustee; t of them ban.
 
 use clap::Args;
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_wire::v1::{BanRequest, BanResponse};
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_tls::Role;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_chain::ethereum::check_chain;
-use quorate_consensus::Rules;
-use quorate_node::rules::configured_rules;
+use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
+use quorate_protocol::Rules;
 
 use crate::doctor::Findings;
 use crate::failure::{Failure, Outcome};

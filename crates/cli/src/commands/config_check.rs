@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_node::config::{Explained, Origin, Place, Setting};
-use quorate_node::rules::configured_rules;
+use quorate_node::run::rules::configured_rules;
 use serde_json::json;
 
 use super::run::parse_setting;

@@ -1,7 +1,7 @@
 //! `quorate info`: what a node is, how it is, and what waits in it.
 
 use clap::Args;
-use quorate_consensus::evm::Amount;
+use quorate_protocol::evm::Amount;
 use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse};
 use serde_json::json;
 

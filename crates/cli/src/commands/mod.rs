@@ -11,9 +11,6 @@ pub(crate) mod chain;
 pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod config_check;
-pub(crate) mod demo;
-pub(crate) mod dev;
-pub(crate) mod dev_act;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod gateway;
@@ -32,10 +29,8 @@ pub(crate) mod rules;
 pub(crate) mod run;
 pub(crate) mod safe;
 pub(crate) mod send;
-pub(crate) mod sim;
 pub(crate) mod status;
 pub(crate) mod surface;
-pub(crate) mod test_byzantine;
 pub(crate) mod trace;
 pub(crate) mod ui;
 pub(crate) mod unban;
@@ -46,7 +41,7 @@ pub(crate) mod vote;
 pub(crate) mod watch;
 
 use clap::Args;
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId};
 
 /// A transaction, by position or by flag.
 #[derive(Clone, Debug, Args)]

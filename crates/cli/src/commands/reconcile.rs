@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_consensus::ballot::state_name;
-use quorate_node::reconcile::{
+use quorate_node::record::audit::ChainCheck;
+use quorate_node::record::reconcile::{
     Fate, Lost, Options, ReconcileError, Reconciliation, Reserved, reconcile,
 };
-use quorate_node::record::ChainCheck;
 use quorate_node::{Config, StartError};
+use quorate_protocol::ballot::state_name;
 use serde_json::{Value, json};
 
 use super::audit;

@@ -1,8 +1,8 @@
 //! `quorate reputation`: what the board says of the trustees.
 
 use clap::Args;
-use quorate_consensus::NodeId;
-use quorate_consensus::words::violation_word;
+use quorate_protocol::NodeId;
+use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{ReputationRequest, TrusteeReputation};
 
 use super::parse_node_id;

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use quorate_consensus::evm::{ChainAddress, Safe};
-use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
-use quorate_consensus::{ClusterId, Rules};
 use quorate_crypto::genesis::read_rules;
+use quorate_protocol::evm::{ChainAddress, Safe};
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::{ClusterId, Rules};
 use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
@@ -245,7 +245,7 @@ pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
     let bad = |why: String| Failure::failed(format!("the node's rules do not hold: {why}"));
     let cluster_id = ClusterId::try_from(&*answer.cluster_id).map_err(|e| bad(e.to_string()))?;
     let chain = answer.rules.clone().unwrap_or_default();
-    let all = quorate_consensus::proof::verify_rules(
+    let all = quorate_protocol::proof::verify_rules(
         &chain,
         &cluster_id,
         &quorate_crypto::Ed25519Verifier,

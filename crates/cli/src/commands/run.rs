@@ -10,7 +10,6 @@ use quorate_telemetry::LogHandle;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
 
 use crate::failure::{Failure, Outcome};
-use crate::local::hurt_from_line;
 use crate::output::Out;
 use crate::signals;
 
@@ -172,8 +171,12 @@ async fn until_stdin_ends(mut lines: Lines<BufReader<Stdin>>, network: Option<Ne
     }
 }
 
+#[cfg(not(feature = "lab"))]
+fn take(_: &Network, _: Option<String>) {}
+
+#[cfg(feature = "lab")]
 fn take(network: &Network, line: Option<String>) {
-    if let Some(hurt) = line.as_deref().and_then(hurt_from_line) {
+    if let Some(hurt) = line.as_deref().and_then(crate::lab::hurt_from_line) {
         network.set(hurt);
     }
 }

@@ -4,7 +4,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use clap::Args;
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_wire::v1::SendRequest;
 use serde_json::json;
 

@@ -101,7 +101,7 @@ fn flags(command: &Command) -> Vec<Value> {
 }
 
 fn methods() -> Outcome<Vec<String>> {
-    let set = quorate_proto::FILE_DESCRIPTOR_SET;
+    let set = quorate_grpc::FILE_DESCRIPTOR_SET;
     let pool = prost_reflect::DescriptorPool::decode(set).map_err(Failure::failed)?;
     let ours: BTreeMap<_, _> = pool
         .services()

@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::Args;
 use quorate_audit::AuditStore;
 use quorate_audit::rows::Filter;
-use quorate_consensus::words::{accusation_word, violation_word};
-use quorate_consensus::{ClusterId, TxId};
 use quorate_crypto::genesis::read_genesis;
 use quorate_node::Config;
-use quorate_node::record::open_record;
+use quorate_node::record::audit::open_record;
+use quorate_protocol::words::{accusation_word, violation_word};
+use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceContext;
 use quorate_wire::v1::{Ballot, BoardEvent, Choice, PayloadEncoding, WatchRequest};
 use serde_json::{Value, json};
@@ -126,7 +126,7 @@ pub(crate) async fn run(args: TraceArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// The board's log as a node believes it, up to what the ballot shows now.
+/// The log as a node believes it, up to what the ballot shows now.
 async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     let client = Client::connect(target)?;
     let ballot = client.status(tx_id.as_str()).await?;

@@ -45,10 +45,10 @@ pub(crate) struct UiArgs {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct JaegerArg {
+pub(crate) struct JaegerArg {
     /// Where Jaeger's pages are: each ballot's page links to its trace then
     #[arg(long, value_name = "URL", env = "QUORATE_JAEGER_URL", value_parser = web_address)]
-    pub(super) jaeger_url: Option<String>,
+    pub(crate) jaeger_url: Option<String>,
 }
 
 fn web_address(text: &str) -> Result<String, &'static str> {
@@ -59,15 +59,15 @@ fn web_address(text: &str) -> Result<String, &'static str> {
 }
 
 /// Pages that are served until this is dropped.
-pub(super) struct Ui {
+pub(crate) struct Ui {
     url: String,
-    pub(super) link: String,
+    pub(crate) link: String,
     token: String,
     _server: JoinSet<std::convert::Infallible>,
 }
 
 impl Ui {
-    pub(super) async fn start(
+    pub(crate) async fn start(
         target: Target,
         port: u16,
         jaeger_url: Option<String>,
@@ -120,7 +120,7 @@ impl Ui {
         })
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         json!({ "url": self.url, "link": self.link, "token": self.token })
     }
 }

@@ -1,7 +1,7 @@
 //! `quorate unban`: a node's part of lifting a ban; t of them lift it.
 
 use clap::Args;
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_wire::v1::{SignedStatement, UnbanRequest, UnbanResponse};
 use serde_json::json;
 

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use prost::Message;
-use quorate_consensus::proof::{self, Fact, Verified};
-use quorate_consensus::words::{abort_word, violation_word};
-use quorate_consensus::{ClusterId, rules::digest_of};
 use quorate_crypto::Ed25519Verifier;
+use quorate_protocol::proof::{self, Fact, Verified};
+use quorate_protocol::words::{abort_word, violation_word};
+use quorate_protocol::{ClusterId, rules::digest_of};
 use quorate_wire::v1::{Proof, RulesChain, proof::Kind};
 use serde_json::{Value, json};
 
@@ -140,7 +140,7 @@ fn print(out: Out, verified: &Verified, pinned: bool, sendable: Option<&Sendable
 }
 
 fn tell(verified: &Verified) -> (&'static str, String, Value) {
-    let names = |nodes: &[quorate_consensus::NodeId]| -> Vec<String> {
+    let names = |nodes: &[quorate_protocol::NodeId]| -> Vec<String> {
         nodes.iter().map(ToString::to_string).collect()
     };
     match &verified.fact {
@@ -227,9 +227,9 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
     }
 }
 
-fn value_text(value: &quorate_consensus::Value) -> String {
+fn value_text(value: &quorate_protocol::Value) -> String {
     match value {
-        quorate_consensus::Value::Number(number) => number.to_string(),
-        quorate_consensus::Value::Data(data) => format!("0x{}", short_hex(data)),
+        quorate_protocol::Value::Number(number) => number.to_string(),
+        quorate_protocol::Value::Data(data) => format!("0x{}", short_hex(data)),
     }
 }

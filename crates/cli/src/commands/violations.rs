@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prost::Message as _;
-use quorate_consensus::NodeId;
-use quorate_consensus::words::{accusation_word, violation_word};
+use quorate_protocol::NodeId;
+use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_wire::v1::{Proof, ViolationsRequest, ViolationsResponse};
 
 use super::{OptionalTxArg, parse_node_id};

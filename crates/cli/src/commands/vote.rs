@@ -2,8 +2,8 @@
 
 use clap::{ArgGroup, Args, ValueEnum};
 use futures_util::future::join_all;
-use quorate_consensus::TxId;
-use quorate_consensus::choice::MAX_DATA_LEN;
+use quorate_protocol::TxId;
+use quorate_protocol::choice::MAX_DATA_LEN;
 use quorate_wire::v1::{self, SubmitRequest, SubmitResponse, WaitFor, submit_request::Vote};
 use serde_json::json;
 
@@ -227,7 +227,7 @@ fn print(out: Out, targets: &[Target], answers: &[Outcome<SubmitResponse>]) {
     }
 }
 
-/// What the vote on the board says: it may be an earlier one of the same trustee.
+/// What the vote in the log says: it may be an earlier one of the same trustee.
 fn own_choice(answer: &SubmitResponse) -> String {
     use prost::Message;
     let statement = answer

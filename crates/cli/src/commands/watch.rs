@@ -1,4 +1,4 @@
-//! `quorate watch`: what happens on the board, as it happens.
+//! `quorate watch`: what happens in the log, as it happens.
 
 use clap::Args;
 use quorate_wire::v1::board_event::Event;
@@ -25,7 +25,7 @@ is named; with --json each is an object with the one field \"message\".
 Runs until Ctrl-C, whatever --timeout says, and waits for a transaction that nobody has voted on
 yet.";
 
-/// Watch what happens on the board
+/// Watch what happens in the log
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct WatchArgs {

@@ -6,12 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use quorate_consensus::Rules;
 use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::{CoordinatorKind, PeerAddress};
-use quorate_node::record::{look_at_board, open_record};
-use quorate_node::rules::configured_rules;
+use quorate_node::record::audit::{look_at_board, open_record};
+use quorate_node::run::rules::configured_rules;
+use quorate_protocol::Rules;
 use quorate_tls::pki::{self, CertFacts, Verify};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
 use tokio::net::TcpStream;

@@ -1,6 +1,6 @@
 //! One event of the board in one line.
 
-use quorate_consensus::words::{accusation_word, outcome_word, violation_word};
+use quorate_protocol::words::{accusation_word, outcome_word, violation_word};
 use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{BallotState, BoardEvent, ChainOutcome, MessageReceived, PayloadEncoding};
 

@@ -17,7 +17,7 @@ use serde_json::{Map, Value as Json, json};
 use super::words::call_text;
 
 static POOL: LazyLock<Option<DescriptorPool>> =
-    LazyLock::new(|| DescriptorPool::decode(quorate_proto::FILE_DESCRIPTOR_SET).ok());
+    LazyLock::new(|| DescriptorPool::decode(quorate_grpc::FILE_DESCRIPTOR_SET).ok());
 
 /// A message of package `quorate.v1` by its name.
 pub(crate) fn message_json(name: &str, message: &impl Message) -> Json {
@@ -190,9 +190,9 @@ mod tests {
 
     #[test]
     fn a_value_that_pays_says_so_where_values_are_calls() {
-        let call = quorate_consensus::evm::Call {
-            to: quorate_consensus::evm::ChainAddress([7; 20]),
-            amount: quorate_consensus::evm::Amount(17),
+        let call = quorate_protocol::evm::Call {
+            to: quorate_protocol::evm::ChainAddress([7; 20]),
+            amount: quorate_protocol::evm::Amount(17),
             data: Vec::new(),
             again: None,
         };

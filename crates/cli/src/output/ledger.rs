@@ -1,6 +1,6 @@
 //! The vote ledger of one transaction, for people.
 
-use quorate_consensus::words::violation_word;
+use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{Ballot, BallotState, DissentPolicy, Submission, Violation};
 
 use super::{

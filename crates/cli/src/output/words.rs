@@ -2,9 +2,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_consensus::Value;
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::evm::Call;
+use quorate_protocol::Value;
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::evm::Call;
 use quorate_wire::v1::{self, Ballot, BallotState, PayloadEncoding, Standing, choice::Kind};
 
 use super::Tone;

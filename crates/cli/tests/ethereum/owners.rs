@@ -6,9 +6,9 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
 use crate::common::{Home, Run};
-use quorate_consensus::evm::contracts::FACTORY;
 use quorate_crypto::EthereumKey;
 use quorate_crypto::member::read_member;
+use quorate_protocol::evm::contracts::FACTORY;
 use quorate_testkit::servers::{Anvil, AnvilOptions};
 use serde_json::{Value, json};
 

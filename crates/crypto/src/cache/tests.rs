@@ -96,7 +96,7 @@ fn no_part_can_pass_for_another() {
         ..base.clone()
     };
     let mut other_scheme = base.clone();
-    other_scheme.key.scheme = quorate_consensus::wire::SignatureScheme::Unspecified;
+    other_scheme.key.scheme = quorate_protocol::wire::SignatureScheme::Unspecified;
     let other_key = VerifyItem {
         key: item(2, b"").key,
         ..base

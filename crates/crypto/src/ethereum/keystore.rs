@@ -4,7 +4,7 @@
 
 use aes::Aes128;
 use ctr::cipher::{KeyIvInit, StreamCipher};
-use quorate_consensus::evm::{ChainAddress, Word, keccak};
+use quorate_protocol::evm::{ChainAddress, Word, keccak};
 use serde_json::{Value, json};
 use sha2::Sha256;
 use zeroize::Zeroizing;

@@ -1,4 +1,4 @@
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 
 use super::*;
 use crate::{SigningKey, make_member_record, write_member};

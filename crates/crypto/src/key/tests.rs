@@ -1,7 +1,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use quorate_consensus::Verifier;
+use quorate_protocol::Verifier;
 
 use super::*;
 use crate::Ed25519Verifier;

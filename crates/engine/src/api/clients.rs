@@ -1,10 +1,10 @@
 //! What clients hand in and what they are told.
 
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::board::Refusal;
-use quorate_consensus::statement::StatementError;
-use quorate_consensus::wire::{self, BallotState};
-use quorate_consensus::{Choice, NodeId, TxId};
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::board::Refusal;
+use quorate_protocol::statement::StatementError;
+use quorate_protocol::wire::{self, BallotState};
+use quorate_protocol::{Choice, NodeId, TxId};
 
 /// How far a client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

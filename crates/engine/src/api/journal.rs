@@ -1,7 +1,7 @@
 //! What a node remembers by itself.
 
-use quorate_consensus::wire::{BallotState, SignedStatement};
-use quorate_consensus::{Choice, Domain, NodeId, TxId};
+use quorate_protocol::wire::{BallotState, SignedStatement};
+use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 /// A journal entry. Each kind has one slot per key; a later one replaces the
 /// earlier.

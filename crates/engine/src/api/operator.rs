@@ -1,7 +1,7 @@
 //! What an operator does through its own node.
 
-use quorate_consensus::wire::SignedStatement;
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::wire::SignedStatement;
+use quorate_protocol::{NodeId, TxId};
 
 /// The most bytes that a direct message may have.
 pub const MAX_MESSAGE: usize = 64 * 1024;

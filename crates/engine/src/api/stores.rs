@@ -1,6 +1,6 @@
 //! What the log's store, the chain and the audit store are asked, and what they answer.
 
-use quorate_consensus::{TxId, wire};
+use quorate_protocol::{TxId, wire};
 
 /// What became of a batch for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +134,7 @@ pub enum ChainAnswer {
 }
 
 /// A question to the audit store about a submission. The rest of the audit record is
-/// a projection of the board's log and not the engine's business.
+/// a projection of the log and not the engine's business.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AuditAsk {
     /// Write the PENDING row of a reservation; one that is there already with the
@@ -143,7 +143,7 @@ pub enum AuditAsk {
         /// The transaction.
         tx_id: TxId,
         /// The value decided.
-        value: quorate_consensus::Value,
+        value: quorate_protocol::Value,
         /// What was reserved.
         reservation: wire::Reservation,
     },

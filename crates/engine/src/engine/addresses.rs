@@ -16,9 +16,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_consensus::statement::{self, AddressBody, SignedAddress};
-use quorate_consensus::wire::{self, AccusationKind, SignedStatement, frame};
-use quorate_consensus::{Address, NodeId, Rules};
+use quorate_protocol::statement::{self, AddressBody, SignedAddress};
+use quorate_protocol::wire::{self, AccusationKind, SignedStatement, frame};
+use quorate_protocol::{Address, NodeId, Rules};
 
 use super::intake::Offence;
 use super::start::Phase;

@@ -1,12 +1,12 @@
 //! Votes that clients hand in, the sign guard, and who waits for what.
 
-use quorate_consensus::ballot::{Ballot, is_final};
-use quorate_consensus::board::Refusal;
-use quorate_consensus::statement::{self, KeyRole, StatementError, Vote, VoteBody};
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::wire::{self, BallotState, VoteRecorded};
-use quorate_consensus::words::violation_word;
-use quorate_consensus::{Choice, Domain, NodeId, TxId};
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::board::Refusal;
+use quorate_protocol::statement::{self, KeyRole, StatementError, Vote, VoteBody};
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{self, BallotState, VoteRecorded};
+use quorate_protocol::words::violation_word;
+use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 use super::local::{Journal, Local};
 use super::{Engine, Pending, Signing, Timer, Waiting};
@@ -87,7 +87,7 @@ impl Engine {
             Some(_) => {}
             None => self.may_start(now, &tx_id, vote.as_ref())?,
         }
-        // A guard alone is no vote on the board: it expired, or never came there.
+        // A guard alone is no vote in the log: it expired, or never came there.
         let repeated = self.own_recorded(&tx_id).is_some();
         let waiting = Waiting {
             tx_id: tx_id.clone(),
@@ -161,7 +161,7 @@ impl Engine {
         recorded.or(guard.map(|(choice, _)| choice)).cloned()
     }
 
-    /// This trustee's vote on the board.
+    /// This trustee's vote in the log.
     pub(super) fn own_recorded(&self, tx_id: &TxId) -> Option<&Vote> {
         let ballot = self
             .board
@@ -382,7 +382,7 @@ impl Engine {
         }
     }
 
-    /// Why this trustee's vote would have no effect on the board as it is.
+    /// Why this trustee's vote would have no effect in the log as it is.
     fn refusal_of(&self, now: Now, tx_id: &TxId, vote: &wire::SignedStatement) -> Option<Refusal> {
         if tx_id.is_rules()
             && let Err(refusal) = self.board.check_proposed(tx_id, &Choice::Abstention)

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::evm::{Safe, SafeTx};
-use quorate_consensus::statement::{self, Body, DecisionBody, OperatorActBody, Signed};
-use quorate_consensus::wire::{BallotState, OperatorActKind, Reservation, SignedStatement};
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::evm::{Safe, SafeTx};
+use quorate_protocol::statement::{self, Body, DecisionBody, OperatorActBody, Signed};
+use quorate_protocol::wire::{BallotState, OperatorActKind, Reservation, SignedStatement};
+use quorate_protocol::{NodeId, TxId};
 
 use super::mesh::Worth;
 use super::{Engine, Pending};
@@ -158,7 +158,7 @@ impl Engine {
         else {
             return invalid(format!(
                 "{tx_id} is {}: only what is SUBMITTED can be given up",
-                quorate_consensus::ballot::state_name(ballot.state)
+                quorate_protocol::ballot::state_name(ballot.state)
             ));
         };
         let body = OperatorActBody {

@@ -1,10 +1,10 @@
 //! Changes of the rules: this operator's proposal, and how the engine goes on in a new epoch.
 //! Streams end with their epoch, so both ends of one always stand under the same rules.
 
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::statement::OperatorActBody;
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::wire::{GoodbyeReason, OperatorActKind, SignedProposal, SignedStatement};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::statement::OperatorActBody;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{GoodbyeReason, OperatorActKind, SignedProposal, SignedStatement};
 
 use super::mesh::mesh_for;
 use super::{Engine, Pending, Signing};

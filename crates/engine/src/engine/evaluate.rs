@@ -2,11 +2,11 @@
 //! writer, and what it does for its payment. All of that is derived anew each time from the
 //! board and the statements in hand, so that a lost reply needs no special path.
 
-use quorate_consensus::TxId;
-use quorate_consensus::ballot::{Ballot, is_aborted};
-use quorate_consensus::statement::ObservationBody;
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::wire::{self, BallotState, SignedStatement};
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::{Ballot, is_aborted};
+use quorate_protocol::statement::ObservationBody;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{self, BallotState, SignedStatement};
 
 use super::local::Journal;
 use super::{Engine, Signing, Timer};

@@ -2,13 +2,13 @@
 //! and taken in. Votes that the board does not show are held until it is this node's
 //! turn to record them.
 
-use quorate_consensus::batch::Said;
-use quorate_consensus::statement::{
+use quorate_protocol::batch::Said;
+use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, Body, DecisionBody, HeadBody, ObservationBody,
     OperatorActBody, Signed, StatementError, Vote, VoteBody,
 };
-use quorate_consensus::wire::{self, AccusationKind};
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::wire::{self, AccusationKind};
+use quorate_protocol::{NodeId, TxId};
 
 use super::Engine;
 use super::mesh::{Heard, Worth};
@@ -166,7 +166,7 @@ impl Engine {
         Ok(Heard::new(Said::Vote(traced), Some((author, worth))))
     }
 
-    /// This very statement is on the board, and not for long: others may read another
+    /// This very statement is in the log, and not for long: others may read another
     /// board, and hear of it only so.
     fn is_recorded(&self, now: Now, vote: &Vote) -> bool {
         let body = &vote.body;

@@ -1,6 +1,6 @@
 //! How much an engine holds: what a driver shows to operators, and what a test bounds.
 
-use quorate_gossip::{Counts, Mesh};
+use crate::gossip::{Counts, Mesh};
 
 use super::Engine;
 

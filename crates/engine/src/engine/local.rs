@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use litemap::LiteMap;
 
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::statement::{Abort, Decision, Observation, ObservationBody};
-use quorate_consensus::{Choice, Domain, NodeId, wire};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::statement::{Abort, Decision, Observation, ObservationBody};
+use quorate_protocol::{Choice, Domain, NodeId, wire};
 
 use super::delivery::Handover;
 use super::evaluate::Proof;

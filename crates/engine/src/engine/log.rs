@@ -1,9 +1,9 @@
-//! What happened on the board, as this engine reads it in the log.
+//! What happened in the log, as this engine reads it in the log.
 
-use quorate_consensus::ballot::is_final;
-use quorate_consensus::wire::board_event::Event as Happened;
-use quorate_consensus::wire::{self, BoardEntry, BoardEvent};
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::wire::board_event::Event as Happened;
+use quorate_protocol::wire::{self, BoardEntry, BoardEvent};
+use quorate_protocol::{NodeId, TxId};
 
 use super::start::Phase;
 use super::{Engine, Timer};

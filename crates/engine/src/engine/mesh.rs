@@ -18,10 +18,10 @@
 //! What this node holds for an open question is announced again as long as the question
 //! is open (`duties`), so a node that has lost its memory finds it at its neighbours.
 
-use quorate_consensus::batch::Said;
-use quorate_consensus::wire::{self, AccusationKind, Frame, frame};
-use quorate_consensus::{NodeId, Rules, TxId};
-use quorate_gossip::{FULL_MESH, Mesh, MessageId, Output, Params};
+use crate::gossip::{FULL_MESH, Mesh, MessageId, Output, Params};
+use quorate_protocol::batch::Said;
+use quorate_protocol::wire::{self, AccusationKind, Frame, frame};
+use quorate_protocol::{NodeId, Rules, TxId};
 
 use super::intake::Offence;
 use super::verdicts::digest_of;

@@ -36,11 +36,11 @@ mod writer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorate_consensus::ballot::{Ballot, is_final};
-use quorate_consensus::board::{Board, Snapshot};
-use quorate_consensus::segment::Head;
-use quorate_consensus::statement::{self, Body, KeyRole, OperatorActBody, Signed};
-use quorate_consensus::{Choice, NodeId, Rules, TxId, Verifier, wire};
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::board::{Board, Snapshot};
+use quorate_protocol::segment::Head;
+use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
+use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier, wire};
 
 use crate::api::{
     Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, StreamId, Ticket,
@@ -534,7 +534,7 @@ impl Engine {
         &mut self,
         now: Now,
         pending: Pending,
-        (key, domain): (KeyRole, quorate_consensus::Domain),
+        (key, domain): (KeyRole, quorate_protocol::Domain),
         statement: Vec<u8>,
         approves: Option<Vec<u8>>,
     ) {

@@ -1,9 +1,9 @@
 //! This node's own eyes on the chain: what it looks at, and what it says of it.
 
-use quorate_consensus::TxId;
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::statement::ObservationBody;
-use quorate_consensus::wire::{BallotState, ChainOutcome};
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::statement::ObservationBody;
+use quorate_protocol::wire::{BallotState, ChainOutcome};
 
 use super::submission::{ANSWER_MS, LOOK_MS, look};
 use super::{Engine, Pending, Signing};

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::NodeId;
-use quorate_consensus::detector::proof_digest;
-use quorate_consensus::statement::{self, AccusationBody, OperatorActBody, Signed};
-use quorate_consensus::wire::{
+use quorate_protocol::NodeId;
+use quorate_protocol::detector::proof_digest;
+use quorate_protocol::statement::{self, AccusationBody, OperatorActBody, Signed};
+use quorate_protocol::wire::{
     self, AccusationKind, GoodbyeReason, OperatorActKind, SignedStatement, frame,
 };
 
@@ -102,7 +102,7 @@ impl Engine {
         })
     }
 
-    /// What this node would put on the board now, it can.
+    /// What this node would put in the log now, it can.
     pub(super) fn check_live(&self) -> Result<(), Reject> {
         let why = match &self.signing {
             Signing::Stopped(why) => ("SIGNING_STOPPED", why.clone()),

@@ -19,10 +19,10 @@
 //! The sender answers for every signature it sends, its own or relayed: honest nodes
 //! verify first, all by one predicate. Only an unknown rules digest is excused.
 
-use quorate_consensus::NodeId;
-use quorate_consensus::ballot::is_final;
-use quorate_consensus::statement::{self, AccusationBody, HelloBody, StatementError};
-use quorate_consensus::wire::{self, AccusationKind, Frame, GoodbyeReason, frame};
+use quorate_protocol::NodeId;
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::statement::{self, AccusationBody, HelloBody, StatementError};
+use quorate_protocol::wire::{self, AccusationKind, Frame, GoodbyeReason, frame};
 
 use super::intake::Offence;
 use super::{Engine, Pending, Timer};

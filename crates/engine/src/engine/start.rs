@@ -7,10 +7,10 @@
 //! | the log's generation > the journal's | journal lost or restored | quarantine: signs nothing for vote timeout + 4 × skew, then adopts |
 //! | else | a plain restart | no wait |
 
-use quorate_consensus::ballot::{Ballot, is_final};
-use quorate_consensus::statement::BootBody;
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::{Domain, TxId, wire};
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::statement::BootBody;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::{Domain, TxId, wire};
 
 use super::local::Journal;
 use super::{Engine, Pending, Signing, Timer, WATCHED_AFTERWARDS};
@@ -297,7 +297,7 @@ impl Engine {
         self.touch(&tx_id);
     }
 
-    /// A vote of this trustee that is on the board and not in the guard was signed by
+    /// A vote of this trustee that is in the log and not in the guard was signed by
     /// somebody else, or by this node before its journal was put back to a backup: what
     /// else the guard lacks, nobody knows.
     fn doubt_the_guard(&mut self, now: Now, tx_id: &TxId, guarded: bool) {

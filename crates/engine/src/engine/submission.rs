@@ -15,11 +15,11 @@
 //!
 //! A crash after any step starts again at Lease: each step is safe to repeat, for
 //! the reservation fixes account, nonce and payload. The step is entered only with
-//! the certificate on the board: without t decisions nothing is signed or sent.
+//! the certificate in the log: without t decisions nothing is signed or sent.
 
-use quorate_consensus::TxId;
-use quorate_consensus::ballot::{Ballot, Lease};
-use quorate_consensus::wire::{BallotState, Reservation};
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::{Ballot, Lease};
+use quorate_protocol::wire::{BallotState, Reservation};
 
 use super::{Engine, Pending};
 use crate::api::{

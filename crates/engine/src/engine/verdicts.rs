@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::ballot::{Ballot, abort_reason, is_aborted, is_final};
-use quorate_consensus::statement::{
+use quorate_protocol::ballot::{Ballot, abort_reason, is_aborted, is_final};
+use quorate_protocol::statement::{
     self, Abort, AbortBody, Accusation, AccusationBody, Body, Decision, DecisionBody, Observation,
     ObservationBody,
 };
-use quorate_consensus::wire::{self, SignedStatement};
-use quorate_consensus::{Domain, NodeId, TxId};
+use quorate_protocol::wire::{self, SignedStatement};
+use quorate_protocol::{Domain, NodeId, TxId};
 
 use super::local::{Journal, Local, OwnObservation};
 use super::mesh::Worth;
@@ -618,7 +618,7 @@ impl Engine {
     }
 }
 
-/// The verdict that a ballot's state on the board justifies, and what is approved beside it.
+/// The verdict that a ballot's state in the log justifies, and what is approved beside it.
 fn verdict_for(ballot: &Ballot, node_id: &NodeId) -> Option<(Domain, Vec<u8>, Option<Vec<u8>>)> {
     let tx_id = ballot.tx_id.clone();
     if let Some(reason) = abort_reason(ballot.state) {

@@ -1,8 +1,8 @@
 //! Which protocol version two nodes speak: the greatest that both have named in their
 //! hellos.
 
-use quorate_consensus::NodeId;
-use quorate_consensus::statement::HelloBody;
+use quorate_protocol::NodeId;
+use quorate_protocol::statement::HelloBody;
 
 use super::Engine;
 use crate::api::Alert;

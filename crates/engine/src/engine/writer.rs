@@ -9,15 +9,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::board::Board;
-use quorate_consensus::log::{first, next};
-use quorate_consensus::segment::{Head, MAX_BATCH_LEN, MAX_MESSAGES, Void, pack};
-use quorate_consensus::statement::{self, BatchBody, HeadBody, SignedHead, Vote, VoteBody};
-use quorate_consensus::wire::log_message::Said;
-use quorate_consensus::wire::{
+use quorate_protocol::board::Board;
+use quorate_protocol::log::{first, next};
+use quorate_protocol::segment::{Head, MAX_BATCH_LEN, MAX_MESSAGES, Void, pack};
+use quorate_protocol::statement::{self, BatchBody, HeadBody, SignedHead, Vote, VoteBody};
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{
     self, BallotState, BoardEntry, LogBatch, LogMessage, SignedStatement,
 };
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId};
 
 use super::evaluate::earlier;
 use super::mesh::Worth;
@@ -759,6 +759,6 @@ impl Engine {
 
     /// The next entry of a state that is signed for.
     pub(super) fn is_signed_for(state: BallotState) -> bool {
-        state == BallotState::Submitted || quorate_consensus::ballot::is_aborted(state)
+        state == BallotState::Submitted || quorate_protocol::ballot::is_aborted(state)
     }
 }

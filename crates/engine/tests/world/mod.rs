@@ -6,17 +6,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use quorate_consensus::board::Board;
-use quorate_consensus::segment::compose;
-use quorate_consensus::wire::{
-    self, BallotState, BoardEntry, ChainOutcome, Frame, SignedStatement,
-};
-use quorate_consensus::{Address, Choice, Domain, NodeId, TxId};
 use quorate_engine::{
     Alert, Answer, AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Config, Delivery, Durable, Effect,
     Engine, Event, Handed, JournalEntry, Now, OperatorAct, PROTOCOL_MIN, PROTOCOL_VERSION,
     Prepared, Record, Reject, RequestId, SendOutcome, Sighting, StreamId, Submit, Wait, Written,
 };
+use quorate_protocol::board::Board;
+use quorate_protocol::segment::compose;
+use quorate_protocol::wire::{self, BallotState, BoardEntry, ChainOutcome, Frame, SignedStatement};
+use quorate_protocol::{Address, Choice, Domain, NodeId, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, messages_of, tx};
 
 /// How long every answer and every frame takes, in milliseconds.
@@ -416,7 +414,7 @@ impl World {
 
     /// The hello that answers node `i`'s challenge on a tapped stream.
     pub(crate) fn hello(&self, i: usize, peer: usize, stream: StreamId) -> wire::Hello {
-        let body = quorate_consensus::statement::HelloBody {
+        let body = quorate_protocol::statement::HelloBody {
             generation: 1,
             protocol_min: self.tap_speaks.0,
             protocol_max: self.tap_speaks.1,

@@ -5,14 +5,14 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::evm::Call;
-use quorate_consensus::wire::submit_request::Vote;
-use quorate_consensus::wire::{
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::evm::Call;
+use quorate_protocol::wire::submit_request::Vote;
+use quorate_protocol::wire::{
     self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
     GiveUpResponse, PayloadEncoding, SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse,
 };
-use quorate_consensus::{Choice, NodeId, Value};
+use quorate_protocol::{Choice, NodeId, Value};
 use serde::Deserialize;
 
 use super::words::{ballot_url, choice};

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use axum::extract::{Query, State};
 use maud::{Markup, html};
-use quorate_consensus::ballot::{is_aborted, state_name};
-use quorate_consensus::statement::{VoteBody, parse};
-use quorate_consensus::wire::misbehaviour::Kind;
-use quorate_consensus::wire::{
+use quorate_protocol::ballot::{is_aborted, state_name};
+use quorate_protocol::statement::{VoteBody, parse};
+use quorate_protocol::wire::misbehaviour::Kind;
+use quorate_protocol::wire::{
     Ballot, BallotState, Evidence, GetCertificateRequest, GetCertificateResponse, PayloadEncoding,
     Standing, TrusteeStanding,
 };
-use quorate_consensus::words::violation_word;
-use quorate_consensus::{ClusterId, TxId};
+use quorate_protocol::words::violation_word;
+use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceId;
 use serde::Deserialize;
 

@@ -1,8 +1,8 @@
 //! What is wrong now: alerts, the node, its stores, and the account on the chain.
 
 use maud::{Markup, html};
-use quorate_consensus::evm::Amount;
-use quorate_consensus::wire::{
+use quorate_protocol::evm::Amount;
+use quorate_protocol::wire::{
     Ballot, BallotState, ChainStatus, FiringAlert, InfoResponse, ListRequest, ListResponse,
 };
 

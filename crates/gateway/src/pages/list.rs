@@ -2,8 +2,8 @@
 
 use axum::extract::Query;
 use maud::{Markup, html};
-use quorate_consensus::ballot::{STATES, is_final, state_name};
-use quorate_consensus::wire::{Ballot, ListRequest, ListResponse};
+use quorate_protocol::ballot::{STATES, is_final, state_name};
+use quorate_protocol::wire::{Ballot, ListRequest, ListResponse};
 use serde::Deserialize;
 
 use super::words::{ballot_url, choice, moment, state, table};

@@ -19,7 +19,7 @@ use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::get;
 use maud::{DOCTYPE, Markup, html};
 use prost::Message;
-use quorate_consensus::wire::{
+use quorate_protocol::wire::{
     Ballot, GetRulesRequest, GetRulesResponse, InfoRequest, InfoResponse, RulesSummary,
     StatusRequest, StatusResponse,
 };

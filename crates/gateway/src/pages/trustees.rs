@@ -1,12 +1,12 @@
 //! The trustees: how each stands, and how its node is seen from here.
 
 use maud::{Markup, html};
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::wire::{
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::wire::{
     BallotState, InfoResponse, PeerNode, PeersRequest, PeersResponse, ReputationRequest,
     ReputationResponse, TrusteeReputation, ViolationRecord, ViolationsRequest, ViolationsResponse,
 };
-use quorate_consensus::words::violation_word;
+use quorate_protocol::words::violation_word;
 
 use super::words::{badge, ballot_url, for_operators, moment, span, table};
 use super::{Page, View};

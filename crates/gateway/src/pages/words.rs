@@ -1,10 +1,10 @@
 //! Times, states, values and tables, as all pages show them.
 
 use maud::{Markup, html};
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::evm::Call;
-use quorate_consensus::wire::{self, BallotState, PayloadEncoding};
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::evm::Call;
+use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
+use quorate_protocol::{Choice, Value};
 use time::OffsetDateTime;
 
 /// Where a ballot's page is. A tx_id that a node has taken needs no escaping in a query.

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use quorate_chain::ethereum::Endpoint;
-use quorate_consensus::Rules;
-use quorate_consensus::evm::ChainAddress;
+use quorate_protocol::Rules;
+use quorate_protocol::evm::ChainAddress;
 
 use super::reader::{Reader, text_of};
 use super::source::Raw;

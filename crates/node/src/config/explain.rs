@@ -7,7 +7,7 @@ use quorate_chain::ethereum::Endpoint;
 use super::reader::{Reader, settings, surroundings};
 use super::source::{KEYS, Key, Raw, Settings, is_secret, long_name};
 use super::{Config, ConfigError, CoordinatorKind, Place};
-use crate::parts::default_address;
+use crate::run::parts::default_address;
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]

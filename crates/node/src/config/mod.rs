@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use quorate_chain::ethereum::Endpoint;
-use quorate_consensus::{Address, ClusterId, NodeId, PeerId, Rules};
+use quorate_protocol::{Address, ClusterId, NodeId, PeerId, Rules};
 use quorate_telemetry::LogSettings;
 
 pub use chain::ChainSection;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use quorate_consensus::{Address, NodeId};
+use quorate_protocol::{Address, NodeId};
 
 /// Where a peer is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! `[telemetry]`: where traces go, and how many of them, and where alerts go.
 
-use quorate_consensus::{NodeId, Rules};
+use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::{Exporter, Pace, Resource};
 use tonic::transport::Endpoint;
 
-use crate::alerts::Webhook;
-use crate::traces::Settings;
+use crate::watch::alerts::Webhook;
+use crate::watch::traces::Settings;
 
 /// `[telemetry]`: where traces go, and how many of them.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use prost_reflect::DescriptorPool;
-use quorate_node::exchange::RawCodec;
+use quorate_node::peers::exchange::RawCodec;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
@@ -13,7 +13,7 @@ use super::Cluster;
 /// Every method of the API that is asked once and is no stream of frames, as
 /// `/package.Service/Method`. From the descriptors, so that no new one is forgotten.
 pub static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(quorate_proto::FILE_DESCRIPTOR_SET).unwrap();
+    let pool = DescriptorPool::decode(quorate_grpc::FILE_DESCRIPTOR_SET).unwrap();
     let mut methods = Vec::new();
     for service in pool.services() {
         let asked = service.methods().filter(|m| !m.is_client_streaming());

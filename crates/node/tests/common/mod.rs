@@ -15,16 +15,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_audit::AuditStore;
-use quorate_consensus::statement::{Body, VoteBody, bytes_to_sign};
-use quorate_consensus::wire::{self, Ballot, BallotState, SignedStatement, SubmitRequest};
-use quorate_consensus::{Choice, NodeId, Rules, TxId};
 use quorate_crypto::{EthereumKey, GenesisParams, SigningKey, init_rules, make_member_record};
 use quorate_node::config::PeerAddress;
-use quorate_node::exchange::{RawError, RawSession, RawTarget, raw_session};
+use quorate_node::peers::exchange::{RawError, RawSession, RawTarget, raw_session};
+use quorate_protocol::statement::{Body, VoteBody, bytes_to_sign};
+use quorate_protocol::wire::{self, Ballot, BallotState, SignedStatement, SubmitRequest};
+use quorate_protocol::{Choice, NodeId, Rules, TxId};
 
-use quorate_node::stores::open_audit;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_node::run::stores::open_audit;
 use quorate_node::{Config, Faults, Node, NodeHandle, Parts};
-use quorate_proto::v1::vote_service_client::VoteServiceClient;
 use quorate_testkit::servers::{
     Etcd, Postgres, free_listener, free_port, listen_again, stop_listening,
 };

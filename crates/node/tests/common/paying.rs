@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_consensus::evm::contracts::FACTORY;
-use quorate_consensus::evm::{Amount, Call, ChainAddress, keccak};
-use quorate_consensus::wire::{SubmitRequest, WaitFor, submit_request};
 use quorate_crypto::EthereumKey;
+use quorate_protocol::evm::contracts::FACTORY;
+use quorate_protocol::evm::{Amount, Call, ChainAddress, keccak};
+use quorate_protocol::wire::{SubmitRequest, WaitFor, submit_request};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving};
 
 use super::Cluster;

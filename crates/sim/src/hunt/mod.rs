@@ -7,8 +7,8 @@ mod tally;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_consensus::rules::RulesError;
-use quorate_consensus::wire::{self, ChainTarget, PayloadEncoding};
+use quorate_protocol::rules::RulesError;
+use quorate_protocol::wire::{self, ChainTarget, PayloadEncoding};
 use quorate_testkit::{Cluster, Options};
 
 use crate::invariants::{self, Invariant};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::wire::board_event::Event;
+use quorate_protocol::wire::board_event::Event;
 
 use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;

@@ -11,12 +11,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::statement::{AbortBody, DecisionBody, Header, StatementError};
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{BoardEntry, SignedStatement, frame};
-use quorate_consensus::{Domain, NodeId, TxId};
 use quorate_engine::Effect;
+use quorate_protocol::statement::{AbortBody, DecisionBody, Header, StatementError};
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{BoardEntry, SignedStatement, frame};
+use quorate_protocol::{Domain, NodeId, TxId};
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, honest_store, is_binding, verified};

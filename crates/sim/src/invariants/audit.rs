@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::wire::Reservation;
-use quorate_consensus::wire::board_event::Event;
+use quorate_protocol::wire::Reservation;
+use quorate_protocol::wire::board_event::Event;
 
 use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::wire::frame;
 use quorate_engine::{Effect, Event, StreamId};
+use quorate_protocol::wire::frame;
 
 use super::liveness::is_asked;
 use super::{Happening, Invariant, Sort, honest_store};

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::wire::{BallotState, DissentPolicy};
-use quorate_consensus::{Choice, NodeId, Value};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::wire::{BallotState, DissentPolicy};
+use quorate_protocol::{Choice, NodeId, Value};
 
 use super::{Happening, Invariant, Sort, banned_by, honest_store};
 use crate::world::World;

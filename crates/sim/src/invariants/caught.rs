@@ -2,18 +2,18 @@
 //! (section 5, row 2); "proven by signed statements: DOUBLE_VOTING (two), MINORITY_VOTE (t
 //! votes for v, and the other one) … The board accepts the ban with the evidence in it".
 //!
-//! Judged are two choices of which one is on the board while an honest engine was given
+//! Judged are two choices of which one is in the log while an honest engine was given
 //! the other, by whomever, and lived to the end: in time, or when it knew the first; dissent that is on the
 //! board; and that whoever is convicted is banned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::detector::{bans, contradict};
-use quorate_consensus::statement::VoteBody;
-use quorate_consensus::wire::board_event::Event as Happened;
-use quorate_consensus::wire::{Batch, ViolationType, frame, misbehaviour};
-use quorate_consensus::{Choice, NodeId, TxId};
 use quorate_engine::{Effect, Event, StreamId};
+use quorate_protocol::detector::{bans, contradict};
+use quorate_protocol::statement::VoteBody;
+use quorate_protocol::wire::board_event::Event as Happened;
+use quorate_protocol::wire::{Batch, ViolationType, frame, misbehaviour};
+use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_testkit::NOW;
 
 use super::liveness::is_asked;
@@ -21,7 +21,7 @@ use super::{Happening, Invariant, Sort, verified};
 use crate::plan::Act;
 use crate::world::World;
 
-/// After the faults are over it takes so long at most until evidence is on the board.
+/// After the faults are over it takes so long at most until evidence is in the log.
 const MARGIN_MS: u64 = 4_000;
 
 /// A ban takes so long at most.
@@ -241,7 +241,7 @@ impl Caught {
                 };
                 let against = ballot.votes.values().find(|other| {
                     let value = other.vote.body.choice.value();
-                    let same = |vote: &&quorate_consensus::ballot::RecordedVote| {
+                    let same = |vote: &&quorate_protocol::ballot::RecordedVote| {
                         vote.vote.body.choice.value() == value
                     };
                     value.is_some_and(|value| value != own)

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::Domain;
-use quorate_consensus::ballot::is_aborted;
-use quorate_consensus::statement::{AbortBody, DecisionBody};
-use quorate_consensus::wire::board_event::Event;
 use quorate_engine::Effect;
+use quorate_protocol::Domain;
+use quorate_protocol::ballot::is_aborted;
+use quorate_protocol::statement::{AbortBody, DecisionBody};
+use quorate_protocol::wire::board_event::Event;
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, honest_store};

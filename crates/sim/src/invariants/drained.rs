@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::wire::frame;
 use quorate_engine::{Effect, Event, StreamId};
+use quorate_protocol::wire::frame;
 
 use super::{Happening, Invariant, Sort};
 use crate::world::World;

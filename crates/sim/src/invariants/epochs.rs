@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::proof::verify_rules;
-use quorate_consensus::statement::{AbortBody, Body, DecisionBody, ObservationBody, VoteBody};
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{BallotState, BoardEvent, SignedStatement};
+use quorate_protocol::proof::verify_rules;
+use quorate_protocol::statement::{AbortBody, Body, DecisionBody, ObservationBody, VoteBody};
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{BallotState, BoardEvent, SignedStatement};
 use quorate_testkit::FakeVerifier;
 
 use super::{Happening, Invariant, Sort, verified};

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::Domain;
-use quorate_consensus::statement::ObservationBody;
-use quorate_consensus::wire::ChainOutcome;
 use quorate_engine::{ChainAnswer, ChainAsk, Effect, Event, Sighting, Ticket};
+use quorate_protocol::Domain;
+use quorate_protocol::statement::ObservationBody;
+use quorate_protocol::wire::ChainOutcome;
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort};

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::ballot::{is_aborted, is_final};
-use quorate_consensus::statement::VoteBody;
-use quorate_consensus::wire::BallotState;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::{Domain, TxId};
 use quorate_engine::Effect;
+use quorate_protocol::ballot::{is_aborted, is_final};
+use quorate_protocol::statement::VoteBody;
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort};
@@ -107,7 +107,7 @@ impl Finished {
     }
 }
 
-/// No engine signs a vote on what it knows to be over: its end is on the board and its
+/// No engine signs a vote on what it knows to be over: its end is in the log and its
 /// roll was called. Before that a slow trustee's vote is recorded as late (row 14).
 fn signs(world: &World, place: usize, statement: &[u8]) -> Result<(), String> {
     let parsed = parse::<VoteBody>(statement);

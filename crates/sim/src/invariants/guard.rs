@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_consensus::statement::VoteBody;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{RecordVoteOp, SignedStatement, frame};
-use quorate_consensus::{Choice, Domain, NodeId, Rules, TxId};
 use quorate_engine::Effect;
+use quorate_protocol::statement::VoteBody;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{RecordVoteOp, SignedStatement, frame};
+use quorate_protocol::{Choice, Domain, NodeId, Rules, TxId};
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, honest_store};

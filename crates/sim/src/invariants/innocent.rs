@@ -10,10 +10,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::{SilencePolicy, ViolationType};
-use quorate_consensus::{NodeId, TxId, Value};
 use quorate_engine::{Alert, Effect};
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{SilencePolicy, ViolationType};
+use quorate_protocol::{NodeId, TxId, Value};
 
 use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;
@@ -105,7 +105,7 @@ fn judge(world: &World, kind: ViolationType, banned: bool) -> Result<(), &'stati
 }
 
 /// An honest minority: its clients asked for another value than those of others, and its
-/// vote stands on the board against t others. A vote of an earlier life of the ballot,
+/// vote stands in the log against t others. A vote of an earlier life of the ballot,
 /// which the board has forgotten, stands against nobody.
 fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result<(), &'static str> {
     let Ok(tx_id) = TxId::new(tx_id) else {

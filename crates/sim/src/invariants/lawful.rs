@@ -2,8 +2,8 @@
 //! t, raise N or swap a key" (section 3).
 
 use prost::Message;
-use quorate_consensus::proof::{self};
-use quorate_consensus::wire::{RulesDocument, RulesLink};
+use quorate_protocol::proof::{self};
+use quorate_protocol::wire::{RulesDocument, RulesLink};
 use quorate_testkit::FakeVerifier;
 
 use super::{Happening, Invariant, Sort};

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::statement::VoteBody;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::{
+use quorate_protocol::statement::VoteBody;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{
     BallotState, BoardEntry, BoardEvent, DissentPolicy, ViolationType, VoteRecorded,
 };
-use quorate_consensus::{Choice, Rules, Value};
+use quorate_protocol::{Choice, Rules, Value};
 
 use super::parsed::parse;
 use crate::world::World;

@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::ballot::{Ballot, is_final};
-use quorate_consensus::evm::Call;
-use quorate_consensus::wire::{BallotState, ChainOutcome, DissentPolicy, Reservation};
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::evm::Call;
+use quorate_protocol::wire::{BallotState, ChainOutcome, DissentPolicy, Reservation};
 
 use super::{Happening, Invariant, Sort, clocks, honest_store};
 use crate::plan::{Act, Tx};

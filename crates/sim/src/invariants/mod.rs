@@ -2,10 +2,10 @@
 //! it. An invariant sees everything that happens in a world, and judges; it knows more
 //! than any member could, and tells nobody.
 
-use quorate_consensus::statement::{Body, KeyRole};
-use quorate_consensus::wire::{self, BoardEntry, SignedStatement};
-use quorate_consensus::{NodeId, Verifier};
 use quorate_engine::{Answer, Effect, Event, Now, Reject};
+use quorate_protocol::statement::{Body, KeyRole};
+use quorate_protocol::wire::{self, BoardEntry, SignedStatement};
+use quorate_protocol::{NodeId, Verifier};
 
 use quorate_testkit::FakeVerifier;
 

@@ -12,11 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::TxId;
-use quorate_consensus::board::Board;
-use quorate_consensus::wire::BallotState;
-use quorate_consensus::wire::board_event::Event;
 use quorate_engine::{ChainAsk, Delivery, Effect, Prepared};
+use quorate_protocol::TxId;
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::board_event::Event;
 
 use super::{Happening, Invariant, Sort, honest_store, is_binding};
 use crate::world::World;

@@ -12,10 +12,10 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::board::Board;
-use quorate_consensus::wire::misbehaviour::Kind;
-use quorate_consensus::wire::{BallotState, SignedStatement, ViolationType};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::misbehaviour::Kind;
+use quorate_protocol::wire::{BallotState, SignedStatement, ViolationType};
 use quorate_testkit::{FakeVerifier, ops};
 
 use super::{Happening, Invariant, Sort, banned_by, honest_store};

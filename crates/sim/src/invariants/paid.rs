@@ -8,11 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::statement::DecisionBody;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::{BallotState, StateChanged};
-use quorate_consensus::{Domain, TxId};
 use quorate_engine::Effect;
+use quorate_protocol::statement::DecisionBody;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{BallotState, StateChanged};
+use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, honest_store, is_binding};

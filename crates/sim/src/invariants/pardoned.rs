@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::statement::VoteBody;
-use quorate_consensus::wire::ban_proof::Kind;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::{BanProof, misbehaviour};
+use quorate_protocol::statement::VoteBody;
+use quorate_protocol::wire::ban_proof::Kind;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{BanProof, misbehaviour};
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, honest_store};

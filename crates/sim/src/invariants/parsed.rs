@@ -5,8 +5,8 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use quorate_consensus::Domain;
-use quorate_consensus::statement::{Body, Header, StatementError};
+use quorate_protocol::Domain;
+use quorate_protocol::statement::{Body, Header, StatementError};
 
 /// How many statements each thread remembers.
 const REMEMBERED: usize = 512;
@@ -27,7 +27,7 @@ struct Known {
     parsed: Rc<dyn Any>,
 }
 
-/// What [`quorate_consensus::statement::parse`] gives, which is the same each time.
+/// What [`quorate_protocol::statement::parse`] gives, which is the same each time.
 pub(super) fn parse<B: Body + Clone + 'static>(
     statement: &[u8],
 ) -> Result<(Header, B), StatementError> {
@@ -40,7 +40,7 @@ pub(super) fn parse<B: Body + Clone + 'static>(
     if let Some(known) = known {
         return Ok(known);
     }
-    let parsed = quorate_consensus::statement::parse::<B>(statement)?;
+    let parsed = quorate_protocol::statement::parse::<B>(statement)?;
     KNOWN.with_borrow_mut(|all| {
         if all.is_empty() {
             all.resize_with(REMEMBERED, || None);
@@ -72,8 +72,8 @@ fn place(statement: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use quorate_consensus::Choice;
-    use quorate_consensus::statement::{self, DecisionBody, VoteBody};
+    use quorate_protocol::Choice;
+    use quorate_protocol::statement::{self, DecisionBody, VoteBody};
     use quorate_testkit::{Cluster, number, tx};
 
     use super::*;

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::NodeId;
-use quorate_consensus::detector::{accused_vote, convict};
-use quorate_consensus::statement::{AccusationBody, OperatorActBody, VoteBody};
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{
+use quorate_protocol::NodeId;
+use quorate_protocol::detector::{accused_vote, convict};
+use quorate_protocol::statement::{AccusationBody, OperatorActBody, VoteBody};
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
     Banned, BoardEntry, OperatorActKind, SilencePolicy, ViolationType, ban_proof::Kind,
 };
 use quorate_testkit::FakeVerifier;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::wire::board_event::Event;
+use quorate_protocol::wire::board_event::Event;
 
 use super::ledger::Ledgers;
 use super::{Happening, Invariant, Sort};

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::statement::ObservationBody;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::board_op::Op;
+use quorate_protocol::statement::ObservationBody;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::board_op::Op;
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, honest_store};

@@ -1,8 +1,8 @@
 //! "Deadline passed: members without a vote: SILENT_FAILURE, unless more than N − t are
 //! absent: that is an outage, and nobody's fault" (section 5, row 15).
 
-use quorate_consensus::wire::ViolationType;
-use quorate_consensus::wire::board_event::Event;
+use quorate_protocol::wire::ViolationType;
+use quorate_protocol::wire::board_event::Event;
 
 use super::ledger::Ledgers;
 use super::{Happening, Invariant, Sort};

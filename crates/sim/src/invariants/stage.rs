@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::Domain;
-use quorate_consensus::statement::{AbortBody, DecisionBody, VoteBody};
-use quorate_consensus::wire::board_event::Event as Happened;
 use quorate_engine::Effect;
+use quorate_protocol::Domain;
+use quorate_protocol::statement::{AbortBody, DecisionBody, VoteBody};
+use quorate_protocol::wire::board_event::Event as Happened;
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort};

@@ -2,14 +2,14 @@
 //! ballots it touches" (section 5): states move only along the table, each move has the
 //! row that gives it, and every reader's mirror of the board is the store's own.
 
-use quorate_consensus::statement::{ObservationBody, VoteBody};
-use quorate_consensus::wire::ban_proof::Kind;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{
+use quorate_protocol::statement::{ObservationBody, VoteBody};
+use quorate_protocol::wire::ban_proof::Kind;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
     BallotState, Banned, BoardEntry, BoardEvent, DissentPolicy, StateChanged, misbehaviour,
 };
-use quorate_consensus::{Choice, Rules, TxId, Value};
+use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use super::ledger::{Counted, Ledger, Ledgers};
 use super::parsed::parse;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_consensus::wire::{self, AbortReason, DissentPolicy, Reservation, SilencePolicy};
-use quorate_consensus::{Choice, Domain, Value};
 use quorate_engine::{Effect, StreamId, Ticket};
+use quorate_protocol::wire::{self, AbortReason, DissentPolicy, Reservation, SilencePolicy};
+use quorate_protocol::{Choice, Domain, Value};
 use quorate_testkit::{Cluster, NOW, number, tx};
 
 use super::{Happening, Invariant, SOURCES, Sort, agreement, all, guard};
@@ -42,7 +42,7 @@ fn sign(domain: Domain, statement: Vec<u8>) -> Effect {
     let (generation, number) = (1, 1);
     Effect::Sign {
         ticket: Ticket { generation, number },
-        key: quorate_consensus::statement::KeyRole::Node,
+        key: quorate_protocol::statement::KeyRole::Node,
         domain,
         statement,
         approves: None,

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use quorate_consensus::proof::{self, Fact};
-use quorate_consensus::statement::{Body, DecisionBody, VoteBody};
-use quorate_consensus::wire::SignedStatement;
-use quorate_consensus::wire::board_event::Event;
-use quorate_consensus::{Choice, Domain, NodeId, TxId};
 use quorate_engine::Effect;
+use quorate_protocol::proof::{self, Fact};
+use quorate_protocol::statement::{Body, DecisionBody, VoteBody};
+use quorate_protocol::wire::SignedStatement;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::{Choice, Domain, NodeId, TxId};
 use quorate_testkit::FakeVerifier;
 
 use super::parsed::parse;

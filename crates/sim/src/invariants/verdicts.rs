@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::ballot::{Ballot, is_aborted, is_final};
-use quorate_consensus::statement::{AbortBody, DecisionBody};
-use quorate_consensus::wire::{AbortReason, BallotState};
-use quorate_consensus::{Domain, TxId};
 use quorate_engine::Effect;
+use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
+use quorate_protocol::statement::{AbortBody, DecisionBody};
+use quorate_protocol::wire::{AbortReason, BallotState};
+use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
 use super::{Happening, Invariant, Sort, clocks, honest_store};

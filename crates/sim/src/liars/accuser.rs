@@ -1,13 +1,13 @@
-//! Accuses honest trustees of what they did not do, to peers and on the board, and asks
+//! Accuses honest trustees of what they did not do, to peers and in the log, and asks
 //! for bans with its own accusations alone. All accusers of a cluster begin with the
 //! same victim, so that they are in company.
 //!
-//! What must come of it: each accusation is on the board and counts as one. Fewer than t
+//! What must come of it: each accusation is in the log and counts as one. Fewer than t
 //! accusers ban nobody, however often they repeat themselves, and cost no reputation.
 
-use quorate_consensus::statement::AccusationBody;
-use quorate_consensus::wire::{self, AccusationKind, SignedStatement};
-use quorate_consensus::{NodeId, TxId};
+use quorate_protocol::statement::AccusationBody;
+use quorate_protocol::wire::{self, AccusationKind, SignedStatement};
+use quorate_protocol::{NodeId, TxId};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, batch};

@@ -10,9 +10,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::TxId;
-use quorate_consensus::board::Board;
-use quorate_consensus::wire::{BallotState, BoardOp};
+use quorate_protocol::TxId;
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::{BallotState, BoardOp};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, told, votes};

@@ -1,11 +1,11 @@
 //! Signs two values for one transaction and tells each half of the members another
 //! one: DOUBLE_VOTING, row 2.
 //!
-//! What must come of it: whoever holds both votes puts the second on the board, the
+//! What must come of it: whoever holds both votes puts the second in the log, the
 //! ballot aborts (under `outvote` its votes are struck), both votes are kept as
 //! evidence, and the liar is banned by them.
 
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 
 use super::{Cue, Liar, Lie, Stage, another, votes};
 

@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::TxId;
-use quorate_consensus::statement::ObservationBody;
-use quorate_consensus::wire::{self, ChainOutcome, Reservation, SignedStatement};
-use quorate_consensus::wire::{BallotState, board_event::Event};
+use quorate_protocol::TxId;
+use quorate_protocol::statement::ObservationBody;
+use quorate_protocol::wire::{self, ChainOutcome, Reservation, SignedStatement};
+use quorate_protocol::wire::{BallotState, board_event::Event};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, batch, told};

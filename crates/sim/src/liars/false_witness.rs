@@ -12,11 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::statement::{VoteBody, parse};
-use quorate_consensus::wire::{
+use quorate_protocol::statement::{VoteBody, parse};
+use quorate_protocol::wire::{
     self, Misbehaviour, SignedStatement, board_event::Event, frame, misbehaviour::Kind,
 };
-use quorate_consensus::{Choice, NodeId, TxId, Value};
+use quorate_protocol::{Choice, NodeId, TxId, Value};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, another, batch, told};

@@ -6,8 +6,8 @@
 //! ballots go on, and memory and timers shrink again when the flood is over. A resync is
 //! answered once a second at most.
 
-use quorate_consensus::wire::{self, frame};
-use quorate_consensus::{Choice, TxId, Value};
+use quorate_protocol::wire::{self, frame};
+use quorate_protocol::{Choice, TxId, Value};
 
 use super::{Cue, Liar, Lie, Stage, votes};
 

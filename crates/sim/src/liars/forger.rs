@@ -4,8 +4,8 @@
 //! that hears it closes the stream, refuses the liar and accuses it, and t accusations
 //! ban. The board refuses the vote.
 
-use quorate_consensus::statement::{Body, KeyRole, VoteBody};
-use quorate_consensus::{Choice, Domain, TxId};
+use quorate_protocol::statement::{Body, KeyRole, VoteBody};
+use quorate_protocol::{Choice, Domain, TxId};
 use quorate_testkit::ops;
 
 use super::{Cue, Liar, Lie, Stage, votes};
@@ -30,7 +30,7 @@ fn forged(
     stage: &Stage<'_>,
     tx_id: &TxId,
     choice: &Choice,
-) -> quorate_consensus::wire::SignedStatement {
+) -> quorate_protocol::wire::SignedStatement {
     let mut vote = stage.vote(tx_id, choice.clone());
     match stage.pick(5, 1) {
         // One bit is wrong.

@@ -9,7 +9,7 @@
 //! payload at the reserved nonce, sent early, confirms only with the certificate on the
 //! board, and is not sent twice.
 
-use quorate_consensus::wire::board_event::Event;
+use quorate_protocol::wire::board_event::Event;
 
 use super::{Budget, Cue, Liar, Lie, Stage, told};
 

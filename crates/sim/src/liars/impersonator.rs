@@ -5,9 +5,9 @@
 //! What must come of it: nothing of it counts, and whoever is impersonated is neither
 //! accused nor marked; the liar, on whose stream it came, is accused and banned.
 
-use quorate_consensus::NodeId;
-use quorate_consensus::statement::{AbortBody, AccusationBody, VoteBody};
-use quorate_consensus::wire::{self, AbortReason, AccusationKind};
+use quorate_protocol::NodeId;
+use quorate_protocol::statement::{AbortBody, AccusationBody, VoteBody};
+use quorate_protocol::wire::{self, AbortReason, AccusationKind};
 use quorate_testkit::ops;
 
 use super::{Cue, Liar, Lie, Stage, batch, votes};

@@ -4,9 +4,9 @@
 //! accuses it, and t accusations ban. No byte of it is taken in, nor of what comes in
 //! one frame after it.
 
-use quorate_consensus::statement::{KeyRole, MAX_STATEMENT_LEN};
-use quorate_consensus::wire::{self, SignedStatement, TracedVote};
-use quorate_consensus::{Choice, Domain, TxId};
+use quorate_protocol::statement::{KeyRole, MAX_STATEMENT_LEN};
+use quorate_protocol::wire::{self, SignedStatement, TracedVote};
+use quorate_protocol::{Choice, Domain, TxId};
 
 use super::{Cue, Liar, Lie, Stage, batch, votes};
 
@@ -23,7 +23,7 @@ impl Liar for Malformed {
             return Vec::new();
         };
         let Some(body) = nonsense(stage, tx_id, choice) else {
-            let garble = |to: &quorate_consensus::NodeId| Lie::Garble {
+            let garble = |to: &quorate_protocol::NodeId| Lie::Garble {
                 to: to.clone(),
                 bytes: NO_FRAME.to_vec(),
             };

@@ -6,7 +6,7 @@
 //! and changes nothing. If 2t > N the liar is banned by its vote and the t others,
 //! whenever it came; else it is marked.
 
-use quorate_consensus::{Choice, TxId};
+use quorate_protocol::{Choice, TxId};
 
 use super::{Cue, Liar, Lie, Stage, another, votes};
 

@@ -4,12 +4,12 @@
 //! `quorate test-byzantine` drive the same liars.
 
 use prost::Message as _;
-use quorate_consensus::board::Board;
-use quorate_consensus::statement::{Body, Header, KeyRole, VoteBody, bytes_to_sign};
-use quorate_consensus::wire::{
+use quorate_protocol::board::Board;
+use quorate_protocol::statement::{Body, Header, KeyRole, VoteBody, bytes_to_sign};
+use quorate_protocol::wire::{
     self, BoardEntry, BoardOp, SignedStatement, TracedVote, board_event, frame,
 };
-use quorate_consensus::{Choice, Domain, NodeId, Rules, RulesDigest, TxId, Value};
+use quorate_protocol::{Choice, Domain, NodeId, Rules, RulesDigest, TxId, Value};
 
 use crate::calls;
 
@@ -40,7 +40,7 @@ pub enum Cue<'a> {
         /// What.
         body: &'a frame::Body,
     },
-    /// The board's log goes on so.
+    /// The log goes on so.
     Entries(&'a [BoardEntry]),
 }
 
@@ -336,7 +336,7 @@ liars! {
     Greedy "greedy" greedy Beside::Engine,
     /// One trustee's keys on two machines.
     Twin "twin" twin Beside::Twins,
-    /// Accuses honest trustees, to peers and on the board.
+    /// Accuses honest trustees, to peers and in the log.
     Accuser "accuser" accuser Beside::Engine,
     /// Votes on transactions that can be guessed, before anybody asks.
     Squatter "squatter" squatter Beside::Nothing,

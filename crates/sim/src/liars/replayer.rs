@@ -10,8 +10,8 @@
 use std::collections::BTreeSet;
 
 use prost::Message as _;
-use quorate_consensus::batch::Said;
-use quorate_consensus::wire::{self, BoardOp, frame};
+use quorate_protocol::batch::Said;
+use quorate_protocol::wire::{self, BoardOp, frame};
 
 use super::{Cue, Liar, Lie, Stage, batch};
 

@@ -7,10 +7,10 @@
 //! vote of t, and is removed when nobody joins it.
 
 use prost::Message as _;
-use quorate_consensus::rules::digest_of;
-use quorate_consensus::statement::{DecisionBody, VoteBody};
-use quorate_consensus::wire::{self, Reservation, RulesDocument};
-use quorate_consensus::{Rules, RulesDigest, TxId, Value};
+use quorate_protocol::rules::digest_of;
+use quorate_protocol::statement::{DecisionBody, VoteBody};
+use quorate_protocol::wire::{self, Reservation, RulesDocument};
+use quorate_protocol::{Rules, RulesDigest, TxId, Value};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, batch};

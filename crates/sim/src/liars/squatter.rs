@@ -6,8 +6,8 @@
 //! again. Who votes on one meanwhile finds an open ballot, in which the squatter's vote
 //! is one vote like any other.
 
-use quorate_consensus::wire::SignedStatement;
-use quorate_consensus::{Choice, TxId, Value};
+use quorate_protocol::wire::SignedStatement;
+use quorate_protocol::{Choice, TxId, Value};
 use quorate_testkit::ops;
 
 use super::{Cue, Liar, Lie, Stage, votes};

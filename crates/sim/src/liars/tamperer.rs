@@ -6,18 +6,18 @@
 //! the leases, which anybody may take and give back in anybody's name: they are advice,
 //! and nothing is sent twice or never for want of one.
 
-use quorate_consensus::TxId;
-use quorate_consensus::ballot::STATES;
-use quorate_consensus::board::Board;
-use quorate_consensus::detector::proof_digest;
-use quorate_consensus::statement::{
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::STATES;
+use quorate_protocol::board::Board;
+use quorate_protocol::detector::proof_digest;
+use quorate_protocol::statement::{
     AbortBody, AccusationBody, BootBody, DecisionBody, ObservationBody, OperatorActBody, VoteBody,
 };
-use quorate_consensus::wire::{
+use quorate_protocol::wire::{
     AbortReason, AccusationKind, BoardOp, ChainOutcome, Misbehaviour, OperatorActKind, Reservation,
     SignedStatement, ban_proof::Kind,
 };
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::{Choice, Value};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, told};

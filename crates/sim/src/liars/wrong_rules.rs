@@ -5,9 +5,9 @@
 //! it may have moved to an epoch that they have not seen, and the board refuses it. With
 //! enough votes missing, SILENT_FAILURE.
 
-use quorate_consensus::RulesDigest;
-use quorate_consensus::statement::{DecisionBody, VoteBody};
-use quorate_consensus::wire::{self, board_event::Event};
+use quorate_protocol::RulesDigest;
+use quorate_protocol::statement::{DecisionBody, VoteBody};
+use quorate_protocol::wire::{self, board_event::Event};
 use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, batch, told, votes};

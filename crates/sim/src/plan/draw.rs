@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
-use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::{Choice, Value};
 
 use super::{Act, ChainKind, Handed, Noise, Plan, Shape, Step, Tx};
 use crate::liars::LiarKind;

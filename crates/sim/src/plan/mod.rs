@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
-use quorate_consensus::{Choice, TxId};
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::{Choice, TxId};
 
 use crate::liars::LiarKind;
 

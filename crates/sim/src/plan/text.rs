@@ -37,8 +37,8 @@
 
 use std::fmt;
 
-use quorate_consensus::Choice;
-use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::Choice;
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 
 use super::{Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, Shape, Step, Tx, Way};
 use crate::calls;

@@ -1,15 +1,15 @@
 //! Statements, operations and alerts in words.
 
 use prost::Message as _;
-use quorate_consensus::ballot::state_name;
-use quorate_consensus::statement::KeyRole;
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{
+use quorate_engine::Alert;
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
     self, BallotState, BoardOp, SignedStatement, ban_proof, frame, misbehaviour,
 };
-use quorate_consensus::words::{abort_word, accusation_word, outcome_word, violation_word};
-use quorate_consensus::{Choice, Domain, NodeId};
-use quorate_engine::Alert;
+use quorate_protocol::words::{abort_word, accusation_word, outcome_word, violation_word};
+use quorate_protocol::{Choice, Domain, NodeId};
 use quorate_testkit::{NOW, fake_signature};
 
 use super::seconds;

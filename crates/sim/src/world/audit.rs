@@ -1,12 +1,12 @@
 //! The audit store: rows with two fences, the signed variants, and the projection of
-//! the board's log.
+//! the log.
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::TxId;
-use quorate_consensus::wire::board_event::Event as Happened;
-use quorate_consensus::wire::{BoardEntry, Reservation};
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::board_event::Event as Happened;
+use quorate_protocol::wire::{BoardEntry, Reservation};
 
 /// The audit store.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::evm::ChainAddress;
 use quorate_engine::{ChainAnswer, ChainAsk, Prepared, SendOutcome, Sighting};
+use quorate_protocol::evm::ChainAddress;
 
 use super::blocks::{BLOCK_MS, Blocks};
 

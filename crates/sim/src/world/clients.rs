@@ -1,10 +1,10 @@
 //! Clients: each wants one vote recorded, and repeats itself until it has an answer
 //! that repeating does not change. And operators, who act together.
 
-use quorate_consensus::wire::board_op::Op;
-use quorate_consensus::wire::{self, OperatorActKind, SignedStatement};
-use quorate_consensus::{Choice, NodeId, TxId, Value};
 use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{self, OperatorActKind, SignedStatement};
+use quorate_protocol::{Choice, NodeId, TxId, Value};
 
 use super::{Due, World};
 use crate::calls;
@@ -228,7 +228,7 @@ impl World {
         let Some(ban) = member.and_then(|member| member.ban.clone()) else {
             return;
         };
-        let pardoned = [quorate_consensus::detector::proof_digest(&ban.proof)];
+        let pardoned = [quorate_protocol::detector::proof_digest(&ban.proof)];
         let acts = self.acts(OperatorActKind::Unban, node_id.as_str(), &pardoned);
         let op = wire::UnbanOp {
             node_id: node_id.to_string(),
@@ -268,7 +268,7 @@ impl World {
             .collect()
     }
 
-    /// An operator's own hand on the board.
+    /// An operator's own hand in the log.
     pub(super) fn operate(&mut self, op: Op) {
         let op = wire::BoardOp { op: Some(op) };
         let writer = (0..self.cluster.n()).find(|i| self.is_member(*i));

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_consensus::ballot::{Ballot, is_aborted, is_final};
-use quorate_consensus::proof::rules_value;
-use quorate_consensus::wire::board_event::Event as Happened;
-use quorate_consensus::wire::{BallotState, BoardEntry};
-use quorate_consensus::{Choice, NodeId, Rules};
 use quorate_engine::{Engine, Event, OperatorAct, RequestId};
+use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
+use quorate_protocol::proof::rules_value;
+use quorate_protocol::wire::board_event::Event as Happened;
+use quorate_protocol::wire::{BallotState, BoardEntry};
+use quorate_protocol::{Choice, NodeId, Rules};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::{Due, World};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::TxId;
+use quorate_protocol::TxId;
 use quorate_testkit::ops;
 
 use super::place::Doom;

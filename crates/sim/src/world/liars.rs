@@ -1,8 +1,8 @@
 //! Liars on the stage: they are cued, and what they say is carried out.
 
-use quorate_consensus::statement::KeyRole;
-use quorate_consensus::wire::{BoardEntry, frame};
-use quorate_consensus::{Choice, Domain, TxId};
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::{BoardEntry, frame};
+use quorate_protocol::{Choice, Domain, TxId};
 use quorate_testkit::Cluster;
 
 use super::{Due, World};

@@ -2,9 +2,9 @@
 //! every reader finds for itself. What the log is in truth is shown as the store's board;
 //! a store that was put back to an earlier snapshot gets the rest from its readers.
 
-use quorate_consensus::segment::{Head, compose};
-use quorate_consensus::wire::{BoardEntry, BoardOp, LogBatch};
 use quorate_engine::{Event, Ticket, Written};
+use quorate_protocol::segment::{Head, compose};
+use quorate_protocol::wire::{BoardEntry, BoardOp, LogBatch};
 
 use super::effects::REPLY_MS;
 use super::{Due, World, mix};

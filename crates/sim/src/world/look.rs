@@ -1,7 +1,7 @@
 //! What invariants and stories may ask a world.
 
-use quorate_consensus::{NodeId, Rules};
 use quorate_engine::Now;
+use quorate_protocol::{NodeId, Rules};
 use quorate_testkit::{Cluster, NOW};
 
 use super::audit::Audit;

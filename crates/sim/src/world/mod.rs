@@ -28,8 +28,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use fastrand::Rng;
-use quorate_consensus::NodeId;
 use quorate_engine::{Effect, Engine, Event};
+use quorate_protocol::NodeId;
 use quorate_testkit::Cluster;
 
 use crate::hunt::panics::{self, PANIC};
@@ -373,9 +373,7 @@ impl World {
             && self.store.views.iter().all(|view| {
                 view.board().ballots().all(|ballot| {
                     let called = ballot.roll_called || ballot.deadline_ms().is_none();
-                    quorate_consensus::ballot::is_final(ballot.state)
-                        && called
-                        && ballot.is_proven()
+                    quorate_protocol::ballot::is_final(ballot.state) && called && ballot.is_proven()
                 })
             })
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::wire::{self, Frame, frame};
-use quorate_consensus::{NodeId, Value};
 use quorate_engine::{Event, StreamId};
+use quorate_protocol::wire::{self, Frame, frame};
+use quorate_protocol::{NodeId, Value};
 
 use super::{Due, World};
 use crate::liars::votes;
@@ -266,7 +266,7 @@ impl World {
     }
 
     fn liars_hello(&self, place: usize, other: usize, nonce: &[u8]) -> wire::Hello {
-        let body = quorate_consensus::statement::HelloBody {
+        let body = quorate_protocol::statement::HelloBody {
             generation: 1,
             protocol_min: quorate_engine::PROTOCOL_MIN,
             protocol_max: quorate_engine::PROTOCOL_VERSION,
@@ -303,7 +303,7 @@ impl World {
         self.net.number += 1;
         let stream = StreamId(self.net.number);
         let challenge = challenge(stream.0);
-        let hello = quorate_consensus::statement::HelloBody {
+        let hello = quorate_protocol::statement::HelloBody {
             generation: 1,
             protocol_min: quorate_engine::PROTOCOL_MIN,
             protocol_max: quorate_engine::PROTOCOL_VERSION,

@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    /// t operators give a submission up. Of a ledger they do so on the board, and one of them
+    /// t operators give a submission up. Of a ledger they do so in the log, and one of them
     /// cancels it; of a Safe each does at its own node.
     pub(super) fn give_up(&mut self, tx: Tx) {
         match self.safe {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::wire::SignedStatement;
-use quorate_consensus::{Domain, NodeId, TxId};
 use quorate_engine::{Alert, Durable, Engine, JournalEntry, Record};
+use quorate_protocol::wire::SignedStatement;
+use quorate_protocol::{Domain, NodeId, TxId};
 
 use super::Due;
 use crate::liars::Liar;

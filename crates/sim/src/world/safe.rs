@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use quorate_consensus::ballot::Ballot;
-use quorate_consensus::evm::{ChainAddress, SafeTx};
-use quorate_consensus::statement::{DecisionBody, OperatorActBody, parse};
-use quorate_consensus::{Domain, Rules, TxId};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Event, OperatorAct, RequestId, SendOutcome};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::evm::{ChainAddress, SafeTx};
+use quorate_protocol::statement::{DecisionBody, OperatorActBody, parse};
+use quorate_protocol::{Domain, Rules, TxId};
 use quorate_testkit::Cluster;
 
 use super::blocks::{BLOCK_MS, Blocks};

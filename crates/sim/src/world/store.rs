@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::Rules;
-use quorate_consensus::board::Board;
-use quorate_consensus::wire::BoardEntry;
+use quorate_protocol::Rules;
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::BoardEntry;
 use quorate_testkit::FakeVerifier;
 
 /// One log of the store, and what it means.

@@ -1,9 +1,9 @@
 //! A liar on a stage of its own.
 
-use quorate_consensus::board::{Board, Outcome};
-use quorate_consensus::statement::KeyRole;
-use quorate_consensus::wire::{BoardEntry, BoardOp, SignedStatement, frame};
-use quorate_consensus::{Choice, Domain, NodeId, TxId};
+use quorate_protocol::board::{Board, Outcome};
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::{BoardEntry, BoardOp, SignedStatement, frame};
+use quorate_protocol::{Choice, Domain, NodeId, TxId};
 use quorate_sim::liars::{Cue, Keys, Liar, LiarKind, Lie, Stage};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, number, ops};
 
@@ -94,7 +94,7 @@ impl Actor {
             let vote = self.cluster.vote(i, tx_id, number(value), NOW);
             lies.extend(self.reads(&ops::record_vote(vote), NOW));
         }
-        let to = quorate_consensus::wire::BallotState::ThresholdReached;
+        let to = quorate_protocol::wire::BallotState::ThresholdReached;
         lies.extend(self.reads(&ops::advance(tx_id, to), NOW));
         let ballot = self.board.ballot(tx_id).expect("a ballot");
         let reservation = self.board.next_reservation(ballot).expect("a reservation");
@@ -128,7 +128,7 @@ pub(crate) fn proposed(lies: &[Lie]) -> impl Iterator<Item = (&BoardOp, u64)> {
 }
 
 /// The batches among what was said.
-pub(crate) fn batches(lies: &[Lie]) -> impl Iterator<Item = &quorate_consensus::wire::Batch> {
+pub(crate) fn batches(lies: &[Lie]) -> impl Iterator<Item = &quorate_protocol::wire::Batch> {
     said(lies).filter_map(|(_, body)| match body {
         frame::Body::Batch(batch) => Some(batch),
         _ => None,

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::detector::{contradict, convict};
-use quorate_consensus::statement::{
+use quorate_protocol::detector::{contradict, convict};
+use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, ObservationBody, StatementError, VoteBody, open,
 };
-use quorate_consensus::wire::{
+use quorate_protocol::wire::{
     self, BallotState, ChainOutcome, ViolationType, frame, misbehaviour::Kind,
 };
-use quorate_consensus::{Choice, TxId};
+use quorate_protocol::{Choice, TxId};
 use quorate_sim::liars::{Cue, LiarKind, Lie};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
@@ -293,7 +293,7 @@ fn a_false_witness_convicts_nobody() {
                     assert_eq!(conviction.node_id, cluster.node_id(3));
                     early += 1;
                 }
-                Err(quorate_consensus::detector::DetectorError::Statement(e)) => {
+                Err(quorate_protocol::detector::DetectorError::Statement(e)) => {
                     assert!(matches!(e, StatementError::BadSignature(_)), "{e}");
                     forged += 1;
                 }
@@ -465,7 +465,7 @@ fn a_self_made_ruler_stands_under_a_document_that_nobody_decided() {
     };
     let bytes = prost::Message::encode_to_vec(&proof);
     let id = rules.cluster_id();
-    assert!(quorate_consensus::proof::verify(&bytes, &id, None, &FakeVerifier).is_err());
+    assert!(quorate_protocol::proof::verify(&bytes, &id, None, &FakeVerifier).is_err());
     // The board takes its one vote for a change of rules, and nothing else.
     let mut taken = Vec::new();
     for (op, now_ms) in proposed(&lies) {

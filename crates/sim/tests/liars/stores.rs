@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_consensus::statement::{VoteBody, parse};
-use quorate_consensus::wire::{AccusationKind, BallotState, board_op::Op};
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::statement::{VoteBody, parse};
+use quorate_protocol::wire::{AccusationKind, BallotState, board_op::Op};
+use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::{LiarKind, Lie};
 use quorate_testkit::{FakeVerifier, NOW, number, ops, tx};
 
@@ -55,7 +55,7 @@ fn a_tamperer_changes_nothing_but_leases() {
                 (_, Ok(answer)) => {
                     assert_eq!(
                         answer,
-                        quorate_consensus::board::Outcome::Unchanged,
+                        quorate_protocol::board::Outcome::Unchanged,
                         "{op:?}"
                     );
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_sim::liars::{Beside, Cue, LiarKind, Lie};
 use quorate_testkit::{Cluster, number, ops, tx};
 

@@ -1,4 +1,4 @@
-use quorate_consensus::{ClusterId, TxId};
+use quorate_protocol::{ClusterId, TxId};
 use quorate_testkit::servers::{Collector, Proxy, Way};
 
 use super::*;

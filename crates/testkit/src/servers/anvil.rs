@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use quorate_consensus::evm::{ChainAddress, Word};
+use quorate_protocol::evm::{ChainAddress, Word};
 use serde_json::{Value, json};
 
 use super::ground::{Ground, find_installed, find_tool};

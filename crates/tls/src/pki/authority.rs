@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_consensus::NodeId;
-use quorate_consensus::ids::check_cluster_name;
 use quorate_crypto::{MemberError, file, pem};
+use quorate_protocol::NodeId;
+use quorate_protocol::ids::check_cluster_name;
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType, IsCa, Issuer,

@@ -4,9 +4,9 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use quorate_consensus::NodeId;
-use quorate_consensus::wire::SignedMemberRecord;
 use quorate_crypto::{SigningKey, file, make_member_record, write_member};
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::SignedMemberRecord;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use quorate_consensus::NodeId;
 use quorate_crypto::{FileError, KeyError, MemberError};
+use quorate_protocol::NodeId;
 
 use crate::identity::{Identity, IdentityError};
 

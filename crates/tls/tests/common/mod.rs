@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{
     self, InitCa, Issue, MakeCrl, NodeFiles, PersonFiles, Request, SignRequest, Validity,

@@ -1,7 +1,7 @@
 //! Tells a node's own transactions from others that left its wallet. Two nodes with one
 //! wallet replace each other's: nothing is paid twice, but each waits for the other.
 
-use quorate_consensus::evm::{ChainAddress, Word};
+use quorate_protocol::evm::{ChainAddress, Word};
 
 use super::queue::UnderWay;
 use crate::ethereum::Head;

@@ -17,8 +17,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::evm::Word;
 use quorate_engine::Delivery;
+use quorate_protocol::evm::Word;
 
 use crate::ethereum::Head;
 use crate::ethereum::fees::Fees;

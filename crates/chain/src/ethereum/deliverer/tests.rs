@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_consensus::evm::contracts::FACTORY;
-use quorate_consensus::evm::{Call as Payment, ChainAddress, Creation, SafeTx};
-use quorate_consensus::{TxId, Value};
 use quorate_crypto::EthereumKey;
+use quorate_protocol::evm::contracts::FACTORY;
+use quorate_protocol::evm::{Call as Payment, ChainAddress, Creation, SafeTx};
+use quorate_protocol::{TxId, Value};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Sending};
 use serde_json::json;
 

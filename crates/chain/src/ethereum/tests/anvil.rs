@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::evm::contracts::{COURIER, FACTORY, MULTI_SEND};
-use quorate_consensus::evm::{Amount, Call, ChainAddress, Safe, SafeTx, Word, abi, keccak};
-use quorate_consensus::wire::{ChainKind, ChainOutcome, ChainTarget, PayloadEncoding, Reservation};
-use quorate_consensus::{NodeId, Rules};
 use quorate_crypto::{
     Ed25519Verifier, EthereumKey, GenesisParams, SigningKey, make_genesis, make_member_record,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, SendOutcome, Sighting};
+use quorate_protocol::evm::contracts::{COURIER, FACTORY, MULTI_SEND};
+use quorate_protocol::evm::{Amount, Call, ChainAddress, Safe, SafeTx, Word, abi, keccak};
+use quorate_protocol::wire::{ChainKind, ChainOutcome, ChainTarget, PayloadEncoding, Reservation};
+use quorate_protocol::{NodeId, Rules};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving};
 use quorate_testkit::{data, tx};
 use tempfile::TempDir;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_consensus::evm::contracts::COURIER;
-use quorate_consensus::evm::{Amount, Call, ChainAddress, Mark, Safe, Word, abi, keccak};
-use quorate_consensus::wire::{ChainOutcome, Reservation};
 use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
+use quorate_protocol::evm::contracts::COURIER;
+use quorate_protocol::evm::{Amount, Call, ChainAddress, Mark, Safe, Word, abi, keccak};
+use quorate_protocol::wire::{ChainOutcome, Reservation};
 use quorate_testkit::{Cluster, Options as RulesOptions, data, tx};
 use tempfile::TempDir;
 use tokio::time::timeout;

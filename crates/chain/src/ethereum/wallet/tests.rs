@@ -1,5 +1,5 @@
-use quorate_consensus::evm::contracts::COURIER;
 use quorate_crypto::EthereumKey;
+use quorate_protocol::evm::contracts::COURIER;
 
 use super::*;
 

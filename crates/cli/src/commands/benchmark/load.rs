@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::StreamExt as _;
 use futures_util::future::{join_all, try_join_all};
 use indicatif::ProgressBar;
-use quorate_consensus::ballot::state_name;
+use quorate_protocol::ballot::state_name;
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{BallotState, PayloadEncoding, SubmitRequest, WaitFor};
 use serde_json::json;

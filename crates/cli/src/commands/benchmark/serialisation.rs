@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use prost::Message as _;
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::{Choice, Value};
 use quorate_wire::v1::{SignedStatement, VoteStatement};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

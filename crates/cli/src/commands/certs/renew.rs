@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_tls::Role;
 use quorate_tls::pki::{self, LEAF_DAYS, NodeFiles, Renew, RequestAgain, Validity};
 use serde_json::json;

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use quorate_chain::ethereum::{BadEndpoint, Signer, Web3Signer};
-use quorate_consensus::NodeId;
-use quorate_consensus::evm::ChainAddress;
 use quorate_crypto::member::{begin_member_record, chain_message};
 use quorate_crypto::{EthereumKey, EthereumKeyError, FileError, SigningKey, file};
+use quorate_protocol::NodeId;
+use quorate_protocol::evm::ChainAddress;
 use quorate_tls::pki::{self, Request, Requested, Validity};
 use serde_json::json;
 

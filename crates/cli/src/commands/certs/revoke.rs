@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::Args;
-use quorate_consensus::NodeId;
+use quorate_protocol::NodeId;
 use quorate_tls::pki::{self, CRL_DAYS, CrlFacts, PkiError, Revoke, Validity};
 use quorate_tls::{Role, Serial};
 use serde_json::{Value, json};

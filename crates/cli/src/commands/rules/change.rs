@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
-use quorate_consensus::{NodeId, Rules, TxId};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
+use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{Abstention, ProposeRulesRequest, SubmitRequest, WaitFor};
 use serde_json::json;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use clap::Args;
 use prost::Message as _;
-use quorate_consensus::Rules;
-use quorate_consensus::statement::{VoteBody, parse};
+use quorate_protocol::Rules;
+use quorate_protocol::statement::{VoteBody, parse};
 use serde_json::json;
 
 use super::current;

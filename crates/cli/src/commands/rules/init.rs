@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use quorate_chain::ChainError;
 use quorate_chain::ethereum::{Endpoint, chain_for_accounts};
-use quorate_consensus::wire::{
-    ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SilencePolicy,
-};
 use quorate_crypto::genesis::{GenesisParams, init_rules};
 use quorate_crypto::member::{member_files, read_member};
+use quorate_protocol::wire::{
+    ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SilencePolicy,
+};
 
 use super::print_rules;
 use crate::calls::payee;

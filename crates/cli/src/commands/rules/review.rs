@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use quorate_consensus::Rules;
-use quorate_consensus::ballot::state_name;
 use quorate_crypto::Ed25519Verifier;
+use quorate_protocol::Rules;
+use quorate_protocol::ballot::state_name;
 use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_consensus::Value;
+use quorate_protocol::Value;
 
 use super::{Draw, Family, LEAST};
 use crate::liars::LiarKind;
 use crate::plan::{Act, Disk, Forgery, Handed, Shape, Step, Tx};
 
 /// A day on which a ballot may be collected: milliseconds.
-const RETENTION_MS: u64 = quorate_consensus::board::RETENTION_MS;
+const RETENTION_MS: u64 = quorate_protocol::board::RETENTION_MS;
 
 /// The ballot that a trustee forgets; no other has its number.
 const FORGOTTEN: Tx = Tx(20);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::{Choice, Value};
 
 use super::{Family, LEAST};
 use crate::calls;

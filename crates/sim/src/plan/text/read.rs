@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::{FromStr, SplitWhitespace};
 
-use quorate_consensus::wire::{DissentPolicy, SilencePolicy};
-use quorate_consensus::{Choice, Value};
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::{Choice, Value};
 
 use super::{
     Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, PlanTextError, Problem, Shape, Step, Tx,

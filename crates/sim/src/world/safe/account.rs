@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::Rules;
-use quorate_consensus::evm::contracts::{COURIER, MULTI_SEND};
-use quorate_consensus::evm::{ChainAddress, Safe, SafeTx, Word, keccak};
+use quorate_protocol::Rules;
+use quorate_protocol::evm::contracts::{COURIER, MULTI_SEND};
+use quorate_protocol::evm::{ChainAddress, Safe, SafeTx, Word, keccak};
 use quorate_testkit::fake_approval;
 
 use crate::world::chain::Mined;

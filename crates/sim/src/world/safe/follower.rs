@@ -1,9 +1,9 @@
 //! What a node reads of the account, through its own endpoint: the last final block, the nonce
 //! there, and the marks; events only where a mark is missing.
 
-use quorate_consensus::evm::{Mark, keccak};
-use quorate_consensus::wire::{ChainOutcome, Reservation};
 use quorate_engine::{ChainAnswer, Sighting};
+use quorate_protocol::evm::{Mark, keccak};
+use quorate_protocol::wire::{ChainOutcome, Reservation};
 
 use super::{SafeChain, final_at};
 

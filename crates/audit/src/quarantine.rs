@@ -1,0 +1,505 @@
+//! What of a store's rows is of a lost past, and how the rows were before. Pure, and
+//! the same for every backend: a backend reads the rows, and writes what changed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use prost::Message;
+use quorate_protocol::wire::{Reservation, SignedStatement};
+use quorate_protocol::{Choice, TxId, Value};
+use serde_json::{Value as Json, json};
+
+use crate::page::{KeyRow, Page};
+use crate::parting::{
+    ACCUSATIONS, BANS, Contradicted, DECISIONS, KEYS, LostPast, LostRow, MEMBERS, Parting,
+    SUBMISSIONS, VIOLATIONS, VOTES,
+};
+use crate::rows::{
+    AccusationRow, BanRow, DecisionRow, ReputationRow, SubmissionRow, SubmissionState,
+    ViolationRow, VoteRow,
+};
+use crate::seal::{Head, canonical};
+use crate::time;
+
+/// The rows that a lost past can have touched. Violations, bans and accusations are all
+/// that are not set aside yet, by their numbers.
+pub(crate) struct Shown {
+    /// The transactions that it is about.
+    pub(crate) tx_ids: BTreeSet<TxId>,
+    /// Of those everything, and how they ended.
+    pub(crate) page: Page,
+    pub(crate) violations: Vec<ViolationRow>,
+    pub(crate) bans: Vec<(u64, BanRow)>,
+    pub(crate) accusations: Vec<(u64, AccusationRow)>,
+}
+
+/// The state of the submissions that [`touched`] wants to see; none for all.
+pub(crate) fn looked_at(parting: &Parting) -> Option<SubmissionState> {
+    let lost = parting.contradicted.is_none();
+    lost.then_some(SubmissionState::Pending)
+}
+
+/// The transactions that a lost past can have touched: those of its entries, parted by
+/// spaces as `projected_entries` has them, and those that engines wrote before the
+/// projection came to them. Where only rows contradict the log: those of the entries
+/// that they refuse, and those whose submission is not as the log says, for it may have
+/// the account and nonce of another.
+pub(crate) fn touched(
+    parting: &Parting,
+    entries: &[String],
+    submissions: Vec<SubmissionRow>,
+) -> BTreeSet<TxId> {
+    if let Some(Contradicted { tx_ids, .. }) = &parting.contradicted {
+        let expected = &parting.page.submissions;
+        let is_right = |row: &SubmissionRow| {
+            let expected = expected.row(&row.tx_id);
+            expected.is_some_and(|expected| says_the_same(row, expected))
+        };
+        let wrong = submissions.into_iter().filter(|row| !is_right(row));
+        let wrong = wrong.map(|row| row.tx_id);
+        return wrong.chain(tx_ids.iter().cloned()).collect();
+    }
+    let named = entries
+        .iter()
+        .flat_map(|tx_ids| tx_ids.split_ascii_whitespace());
+    let named = named.filter_map(|text| TxId::new(text).ok());
+    named
+        .chain(submissions.into_iter().map(|row| row.tx_id))
+        .collect()
+}
+
+/// What is set aside, beside what changes on the page.
+#[derive(Default)]
+pub(crate) struct Aside {
+    pub(crate) rows: Vec<LostRow>,
+    /// Bans by their number, and when they were lifted as far as the log says.
+    pub(crate) lifted: Vec<(u64, Option<u64>)>,
+}
+
+impl Shown {
+    /// Brings the page back to what the store showed where the pasts part, and gives
+    /// what is not of that, but of the lost `past`.
+    pub(crate) fn set_aside(&mut self, parting: &Parting, past: &LostPast) -> Aside {
+        let mut aside = Aside::default();
+        self.submissions(parting, &mut aside);
+        self.keys(parting, &mut aside);
+        self.votes(&parting.page, &mut aside);
+        self.decisions(&parting.page, &mut aside);
+        self.members(&parting.page, &mut aside);
+        match parting.contradicted {
+            None => self.in_their_tables(&parting.page, &mut aside),
+            Some(_) => self.in_the_way(&mut aside),
+        }
+        aside.rows.iter_mut().for_each(|row| row.past = past.id);
+        aside
+    }
+
+    /// A row stays that the log gives, before or after the parting. An engine's own
+    /// columns (attempts, and the hash of what it signed) stay with the reservation.
+    fn submissions(&mut self, parting: &Parting, aside: &mut Aside) {
+        let page = &mut self.page;
+        let live = page.submissions.rows().map(|row| (row.clone(), true));
+        let archived = page.archive.rows().map(|row| (row.clone(), false));
+        let found: Vec<_> = live.chain(archived).collect();
+        for (found, live) in found {
+            let tx_id = found.tx_id.clone();
+            let ahead = parting.ahead.get(&tx_id);
+            let expected = parting.page.submissions.row(&tx_id);
+            let is_right = |row: &SubmissionRow| expected.is_some_and(|it| says_the_same(row, it));
+            // One is enough.
+            let doubled = live && page.archive.row(&tx_id).is_some_and(is_right);
+            if is_right(&found) && !doubled {
+                continue;
+            }
+            let reserved_ahead = ahead.is_some_and(|ahead| is_at(&found, ahead));
+            let pending = found.state == SubmissionState::Pending;
+            if expected.is_none() && reserved_ahead && pending {
+                continue;
+            }
+            let same_place =
+                expected.is_some_and(|e| (&e.account, e.nonce, &e.payload) == place_of(&found));
+            let lost = found.account.clone().zip(found.nonce);
+            let counts = parting
+                .contradicted
+                .as_ref()
+                .is_none_or(|it| it.counts(&found));
+            aside.rows.push(LostRow {
+                state: Some(found.state).filter(|_| counts),
+                place: lost.filter(|_| counts && !same_place && !reserved_ahead),
+                ..of_tx(SUBMISSIONS, &tx_id, submission_json(&found))
+            });
+            if !live {
+                page.archive.remove(tx_id.clone());
+            }
+            match expected.filter(|_| !doubled) {
+                // The other one is looked at by itself.
+                Some(_) if !live && page.submissions.row(&tx_id).is_some() => {}
+                Some(expected) => {
+                    let mut row = expected.clone();
+                    row.attempts = found.attempts;
+                    if same_place && row.tx_hash.is_none() {
+                        row.tx_hash = found.tx_hash;
+                    }
+                    page.submissions.put(tx_id, row);
+                }
+                None if live => {
+                    page.submissions.remove(tx_id);
+                }
+                None => {}
+            }
+        }
+        // Somebody took it away.
+        for tx_id in &self.tx_ids {
+            let there = page.submissions.row(tx_id).or(page.archive.row(tx_id));
+            if let (None, Some(expected)) = (there, parting.page.submissions.row(tx_id)) {
+                page.submissions.put(tx_id.clone(), expected.clone());
+            }
+        }
+    }
+
+    /// What has ended once is never forgotten: its row stays. Only where the log says
+    /// of it something else, it says that.
+    fn keys(&mut self, parting: &Parting, aside: &mut Aside) {
+        let expected = &parting.page;
+        let found: Vec<_> = self.page.keys.rows().cloned().collect();
+        for found in found {
+            let expected = expected.keys.row(&found.tx_id);
+            if expected.is_some_and(|expected| expected.final_state == found.final_state) {
+                continue;
+            }
+            // No past that was lost explains it: it stays, and is found wrong.
+            if expected.is_none() && parting.contradicted.is_some() {
+                continue;
+            }
+            aside.rows.push(LostRow {
+                state: Some(found.final_state),
+                ..of_tx(KEYS, &found.tx_id, key_json(&found))
+            });
+            if let Some(expected) = expected {
+                self.page.keys.put(found.tx_id, expected.clone());
+            }
+        }
+        // An end that the lost past undid.
+        for tx_id in &self.tx_ids {
+            if let (None, Some(expected)) = (self.page.keys.row(tx_id), expected.keys.row(tx_id)) {
+                self.page.keys.put(tx_id.clone(), expected.clone());
+            }
+        }
+    }
+
+    fn votes(&mut self, expected: &Page, aside: &mut Aside) {
+        for (tx_id, votes) in &mut self.page.votes {
+            let found: Vec<_> = votes.rows().cloned().collect();
+            for found in found {
+                let node_id = found.node_id.clone();
+                let expected = expected.votes.get(tx_id).and_then(|all| all.row(&node_id));
+                if expected.is_some_and(|expected| is_same_vote(&found, expected)) {
+                    continue;
+                }
+                aside.rows.push(LostRow {
+                    key: format!("{tx_id} {node_id}"),
+                    ..of_tx(VOTES, tx_id, vote_json(&found))
+                });
+                match expected {
+                    Some(expected) => votes.put(node_id, expected.clone()),
+                    None => {
+                        votes.remove(node_id);
+                    }
+                }
+            }
+        }
+    }
+
+    fn decisions(&mut self, expected: &Page, aside: &mut Aside) {
+        for tx_id in &self.tx_ids {
+            let expected = expected.decisions.row(tx_id);
+            let found = self.page.decisions.row(tx_id).cloned();
+            if found.as_ref() == expected {
+                continue;
+            }
+            if let Some(found) = &found {
+                let row = of_tx(DECISIONS, tx_id, decision_json(found));
+                aside.rows.push(row);
+            }
+            match expected {
+                Some(expected) => self.page.decisions.put(tx_id.clone(), expected.clone()),
+                None => {
+                    self.page.decisions.remove(tx_id.clone());
+                }
+            }
+        }
+    }
+
+    fn members(&mut self, expected: &Page, aside: &mut Aside) {
+        let found: Vec<_> = self.page.members.rows().cloned().collect();
+        for found in found {
+            let Some(expected) = expected.members.row(&found.peer_id) else {
+                continue;
+            };
+            if *expected != found {
+                aside.rows.push(LostRow {
+                    key: found.peer_id.to_string(),
+                    ..lost(MEMBERS, Some(member_json(&found)))
+                });
+                self.page.members.put(found.peer_id, expected.clone());
+            }
+        }
+    }
+
+    /// Violations that stand where the next ones belong: nobody may delete them, so the
+    /// next ones come behind them.
+    fn in_the_way(&mut self, aside: &mut Aside) {
+        let head = &mut self.page.head;
+        for found in &self.violations {
+            if head.id.checked_add(1) == Some(found.id) {
+                *head = Head {
+                    id: found.id,
+                    hash: found.hash,
+                };
+                aside.rows.push(LostRow {
+                    key: found.id.to_string(),
+                    tx_id: found.tx_id.clone(),
+                    ..lost(VIOLATIONS, None)
+                });
+            }
+        }
+    }
+
+    /// What no node may delete stays in its table, and is said to be lost.
+    fn in_their_tables(&self, expected: &Page, aside: &mut Aside) {
+        let mut wanted = Wanted::of(expected.violations.iter().map(|row| (said(row), ())));
+        for found in &self.violations {
+            if wanted.take(&said(found)).is_none() {
+                aside.rows.push(LostRow {
+                    key: found.id.to_string(),
+                    tx_id: found.tx_id.clone(),
+                    ..lost(VIOLATIONS, None)
+                });
+            }
+        }
+        let bans = expected.bans.iter();
+        let mut wanted = Wanted::of(bans.map(|row| (said_of_ban(row), row.lifted_at_ms)));
+        for (id, found) in &self.bans {
+            match wanted.take(&said_of_ban(found)) {
+                Some(lifted) if lifted != found.lifted_at_ms => aside.lifted.push((*id, lifted)),
+                Some(_) => {}
+                None => aside.rows.push(LostRow {
+                    key: id.to_string(),
+                    ..lost(BANS, None)
+                }),
+            }
+        }
+        let accusations = expected.accusations.iter();
+        let mut wanted = Wanted::of(accusations.map(|row| (said_of_accusation(row), ())));
+        for (id, found) in &self.accusations {
+            if wanted.take(&said_of_accusation(found)).is_none() {
+                aside.rows.push(LostRow {
+                    key: id.to_string(),
+                    tx_id: found.tx_id.clone(),
+                    ..lost(ACCUSATIONS, None)
+                });
+            }
+        }
+    }
+}
+
+/// What the log gives, to be found one by one: there may be a hundred thousand.
+struct Wanted<K, V>(BTreeMap<K, VecDeque<V>>);
+
+impl<K: Ord, V> Wanted<K, V> {
+    fn of(rows: impl Iterator<Item = (K, V)>) -> Self {
+        let mut all: BTreeMap<_, VecDeque<_>> = BTreeMap::new();
+        for (key, row) in rows {
+            all.entry(key).or_default().push_back(row);
+        }
+        Self(all)
+    }
+
+    fn take(&mut self, key: &K) -> Option<V> {
+        self.0.get_mut(key)?.pop_front()
+    }
+}
+
+impl Contradicted {
+    /// Whether something may have been sent as a row says that contradicts the log, so
+    /// that it counts at the fences. An engine writes PENDING, and a hash before it sends.
+    fn counts(&self, row: &SubmissionRow) -> bool {
+        match row.state {
+            SubmissionState::Pending => row.tx_hash.is_some(),
+            _ => !self.knows_all,
+        }
+    }
+}
+
+fn lost(table: &str, row: Option<Json>) -> LostRow {
+    LostRow {
+        past: 0,
+        table: table.to_owned(),
+        key: String::new(),
+        tx_id: None,
+        state: None,
+        place: None,
+        row,
+    }
+}
+
+fn of_tx(table: &str, tx_id: &TxId, row: Json) -> LostRow {
+    LostRow {
+        key: tx_id.to_string(),
+        tx_id: Some(tx_id.clone()),
+        ..lost(table, Some(row))
+    }
+}
+
+type Place<'a> = (&'a Option<String>, Option<u64>, &'a Option<Vec<u8>>);
+
+fn place_of(row: &SubmissionRow) -> Place<'_> {
+    (&row.account, row.nonce, &row.payload)
+}
+
+fn is_at(row: &SubmissionRow, reservation: &Reservation) -> bool {
+    row.account.as_ref() == Some(&reservation.account)
+        && row.nonce == Some(reservation.nonce)
+        && row.payload.as_ref() == Some(&reservation.payload)
+}
+
+/// Whether a row says of its submission what the log does: not by what an engine
+/// writes beside the log (attempts, and the hash of what was signed, before the chain
+/// has it).
+pub(crate) fn says_the_same(found: &SubmissionRow, expected: &SubmissionRow) -> bool {
+    let pending = expected.state == SubmissionState::Pending;
+    let told = SubmissionRow {
+        attempts: expected.attempts,
+        tx_hash: match pending {
+            true => expected.tx_hash.clone(),
+            false => found.tx_hash.clone(),
+        },
+        ..found.clone()
+    };
+    told == *expected
+}
+
+/// What the log says of a violation. Not key and proof: which rules documents the store
+/// knew when it wrote the row is not in the log.
+pub(crate) fn said(row: &ViolationRow) -> impl Ord + use<> {
+    let mut evidence = String::new();
+    match row.evidence.as_object() {
+        Some(fields) => {
+            let fields = fields.iter().filter(|(name, _)| *name != "proof");
+            let fields = fields.map(|(name, value)| (name.clone(), value.clone()));
+            canonical(&Json::Object(fields.collect()), &mut evidence);
+        }
+        None => canonical(&row.evidence, &mut evidence),
+    }
+    let what = (row.violation_type, row.proof_kind, row.detected_at_ms);
+    (row.node_id.clone(), row.tx_id.clone(), what, evidence)
+}
+
+/// By all but the key, as [`said`], and when it was lifted.
+fn said_of_ban(row: &BanRow) -> impl Ord + use<> {
+    let what = (row.violation_type, row.proof_kind, row.banned_at_ms);
+    (row.node_id.clone(), what, row.proof.encode_to_vec())
+}
+
+fn said_of_accusation(row: &AccusationRow) -> impl Ord + use<'_> {
+    let SignedStatement {
+        statement,
+        signature,
+        ..
+    } = &row.accusation;
+    (statement, signature, row.at_ms)
+}
+
+/// By all but the key, as [`said`].
+fn is_same_vote(found: &VoteRow, expected: &VoteRow) -> bool {
+    let told = VoteRow {
+        peer_id: expected.peer_id,
+        public_key: expected.public_key.clone(),
+        ..found.clone()
+    };
+    told == *expected
+}
+
+fn at(ms: u64) -> Json {
+    time::to_text(ms).into()
+}
+
+fn bytes(bytes: Option<&Vec<u8>>) -> Json {
+    bytes.map(hex::encode).into()
+}
+
+fn value_json(value: Option<&Value>) -> Json {
+    match value {
+        None => Json::Null,
+        Some(Value::Number(number)) => json!({ "value": number }),
+        Some(Value::Data(data)) => json!({ "data": hex::encode(data) }),
+    }
+}
+
+fn submission_json(row: &SubmissionRow) -> Json {
+    json!({
+        "tx_id": row.tx_id.as_str(),
+        "state": row.state.as_str(),
+        "value": value_json(row.value.as_ref()),
+        "account": row.account,
+        "nonce": row.nonce,
+        "payload": bytes(row.payload.as_ref()),
+        "tx_hash": bytes(row.tx_hash.as_ref()),
+        "block_number": row.block_number,
+        "attempts": row.attempts,
+        "submitted_at": at(row.submitted_at_ms),
+        "confirmed_at": row.confirmed_at_ms.map(at),
+    })
+}
+
+fn key_json(row: &KeyRow) -> Json {
+    json!({
+        "tx_id": row.tx_id.as_str(),
+        "final_state": row.final_state.as_str(),
+        "at": at(row.at_ms),
+    })
+}
+
+fn signed_json(signed: &SignedStatement) -> Json {
+    json!({
+        "statement": hex::encode(&signed.statement),
+        "signature": hex::encode(&signed.signature),
+    })
+}
+
+fn vote_json(row: &VoteRow) -> Json {
+    json!({
+        "tx_id": row.tx_id.as_str(),
+        "node_id": row.node_id.as_str(),
+        "peer_id": row.peer_id.map(|peer_id| peer_id.to_string()),
+        "public_key": bytes(row.public_key.as_ref()),
+        "choice": value_json(row.choice.value()),
+        "abstained": row.choice == Choice::Abstention,
+        "late": row.late,
+        "expired": row.expired,
+        "vote": signed_json(&row.vote),
+        "received_at": at(row.received_at_ms),
+    })
+}
+
+fn decision_json(row: &DecisionRow) -> Json {
+    let nodes = row.participating_nodes.iter().map(|id| id.as_str());
+    json!({
+        "tx_id": row.tx_id.as_str(),
+        "value": value_json(row.value.as_ref()),
+        "participating_nodes": nodes.collect::<Vec<_>>(),
+        "total_votes": row.total_votes,
+        "threshold_reached": row.threshold_reached,
+        "certificate": bytes(row.certificate.as_ref()),
+    })
+}
+
+fn member_json(row: &ReputationRow) -> Json {
+    json!({
+        "node_id": row.node_id.as_str(),
+        "thousandths": row.thousandths,
+        "total_votes": row.total_votes,
+        "violations_count": row.violations_count,
+        "banned": row.banned,
+        "last_seen": row.last_seen_ms.map(at),
+    })
+}

@@ -1,0 +1,81 @@
+//! What a local cluster that pays on Ethereum has beside others: a chain key and a gas
+//! wallet for each trustee, and its account on the chain.
+
+use std::sync::Arc;
+
+use quorate_chain::ethereum::{Options, create_account};
+use quorate_crypto::EthereumKey;
+use quorate_protocol::Rules;
+use quorate_protocol::evm::Amount;
+use quorate_wire::v1::{ChainKind, ChainTarget, PayloadEncoding};
+
+use super::anvil::{CHAIN_ID, Wishes};
+use super::layout::{Layout, NodeLayout};
+use crate::failure::{Failure, Outcome};
+
+const ETHER: u128 = 10_u128.pow(18);
+
+/// What the account has at each start, at least.
+const MONEY: Amount = Amount(1_000 * ETHER);
+
+/// The same for a gas wallet.
+const GAS_MONEY: Amount = Amount(10 * ETHER);
+
+/// Where such a cluster pays; the account follows from the rest of the genesis.
+pub(super) fn target() -> ChainTarget {
+    ChainTarget {
+        kind: ChainKind::Ethereum.into(),
+        chain_id: CHAIN_ID.to_string(),
+        encoding: PayloadEncoding::EvmCall.into(),
+        call_gas: 1_000_000,
+        ..ChainTarget::default()
+    }
+}
+
+/// Writes a trustee's two keys; gives the one that approves.
+///
+/// # Errors
+/// When a file cannot be written.
+pub(super) fn write_keys(
+    node: &NodeLayout,
+    key: impl Fn(&str) -> Outcome<EthereumKey>,
+) -> Outcome<EthereumKey> {
+    let approver = key("chain")?;
+    let written = approver.write_new(&node.chain_key(), None);
+    written.map_err(Failure::failed)?;
+    let wallet = key("wallet")?.write_new(&node.wallet_key(), None);
+    wallet.map_err(Failure::failed)?;
+    Ok(approver)
+}
+
+/// Puts money where it is needed, and the account on the chain. Again is harmless.
+///
+/// # Errors
+/// When the chain does not do it.
+pub(super) async fn open_account(url: &str, rules: &Arc<Rules>, layout: &Layout) -> Outcome {
+    let wishes = Wishes::at(url)?;
+    let mut first = None;
+    for member in rules.members() {
+        let node = layout.node(&member.node_id);
+        let wallet = EthereumKey::read(&node.wallet_key(), None).map_err(Failure::failed)?;
+        wishes.fund(&wallet.address(), GAS_MONEY).await?;
+        first.get_or_insert((member.node_id.clone(), wallet));
+    }
+    let (Some(safe), Some((node_id, wallet))) = (rules.safe(), first) else {
+        return Ok(());
+    };
+    wishes.fund(&safe.account, MONEY).await?;
+    let options = Options {
+        rules: rules.clone(),
+        node_id,
+        endpoints: vec![url.parse().map_err(Failure::failed)?],
+        ca_path: None,
+        data_dir: None,
+        approver: None,
+        wallet: Some(Arc::new(wallet)),
+        max_fee_gwei: 100,
+    };
+    let made = create_account(&options).await.map_err(Failure::failed)?;
+    tracing::info!(account = %safe.account, ?made, "account.made");
+    Ok(())
+}

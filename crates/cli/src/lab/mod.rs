@@ -1,0 +1,35 @@
+//! All that plays or lies on purpose. `quorate-node`, which trustees run, is built without it,
+//! and so without the simulator's fake signatures.
+
+mod byzantine;
+mod commands;
+mod demo;
+mod local;
+mod playground;
+mod simulator;
+
+use clap::Subcommand;
+
+use self::commands::{dev, sim, test_byzantine};
+pub(crate) use self::local::hurt_from_line;
+use crate::failure::Outcome;
+use crate::output::Out;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    Demo(commands::demo::DemoArgs),
+    Dev(dev::DevArgs),
+    Sim(sim::SimArgs),
+    TestByzantine(test_byzantine::TestByzantineArgs),
+}
+
+impl Command {
+    pub(crate) async fn run(self, out: Out) -> Outcome {
+        match self {
+            Self::Demo(args) => commands::demo::run(args, out).await,
+            Self::Dev(args) => dev::run(args, out).await,
+            Self::Sim(args) => sim::run(args, out).await,
+            Self::TestByzantine(args) => test_byzantine::run(args, out).await,
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The log on one SQLite file, shared by the nodes and processes of one machine.
+//!
+//! ```sql
+//! meta(key, value)                             -- cluster_id, schema_version
+//! segments(number, segment)                    -- the log
+//! board_log(revision, time_ms, op, events)     -- what versions before segments kept
+//! ```
+//!
+//! A handle has one thread, which does what is asked in order and looks in between whether
+//! other processes have written. A segment is on the disk before it is answered (write-ahead
+//! log, `synchronous = FULL`).
+
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_engine::Written;
+use quorate_protocol::ClusterId;
+use quorate_protocol::wire::BoardEntry;
+use tokio::sync::{oneshot, watch};
+
+use crate::api::{Derived, LogStore, StoreError};
+
+mod file;
+#[cfg(test)]
+mod tests;
+
+use file::LogFile;
+
+/// How often to look whether other processes have written something.
+const POLL: Duration = Duration::from_millis(5);
+
+/// How a handle works; the defaults fit a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// How long to wait while another process holds the file.
+    pub busy_wait: Duration,
+    /// Only look: a file of an earlier version stays as it is.
+    pub only_looks: bool,
+}
+
+impl Default for Options {
+    /// 5 s; it may write.
+    fn default() -> Self {
+        Self {
+            busy_wait: Duration::from_secs(5),
+            only_looks: false,
+        }
+    }
+}
+
+type Job = Box<dyn FnOnce(&LogFile) + Send>;
+
+/// A handle on the embedded log. Several may be open on one file, in one process or in
+/// several. Its thread ends with it, once what was asked is done.
+#[derive(Debug)]
+pub struct Embedded {
+    jobs: Sender<Job>,
+    last: watch::Receiver<u64>,
+    path: PathBuf,
+}
+
+impl Embedded {
+    /// Opens the log at `path`, and makes it if there is none. Blocks on the disk: in async
+    /// code, call it where blocking is allowed.
+    ///
+    /// # Errors
+    /// [`StoreError`]: another cluster's file, a newer program's, a damaged one, or one that
+    /// cannot be opened now.
+    pub fn open(
+        path: impl AsRef<Path>,
+        cluster_id: &ClusterId,
+        options: Options,
+    ) -> Result<Self, StoreError> {
+        let path = path.as_ref();
+        let file = LogFile::open(path, cluster_id, options);
+        let file = file.map_err(|error| error.in_file(path))?;
+        let (jobs, waiting) = mpsc::channel();
+        let (notice, last) = watch::channel(0);
+        let run = move || serve(&file, &waiting, &notice);
+        let thread = thread::Builder::new().name("log-store".into()).spawn(run);
+        thread.map_err(|e| StoreError::Unavailable(format!("no thread for the log: {e}")))?;
+        Ok(Self {
+            jobs,
+            last,
+            path: path.to_owned(),
+        })
+    }
+
+    /// Where the log lies.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    async fn ask<T: Send + 'static>(
+        &self,
+        question: impl FnOnce(&LogFile) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let (reply, answer) = oneshot::channel();
+        let job: Job = Box::new(move |file| {
+            // Whoever asked may have gone.
+            let _ = reply.send(question(file));
+        });
+        self.jobs.send(job).map_err(|_| StoreError::Closed)?;
+        answer.await.map_err(|_| StoreError::Closed)?
+    }
+}
+
+/// Does what is asked until nobody can ask any more.
+fn serve(file: &LogFile, jobs: &Receiver<Job>, notice: &watch::Sender<u64>) {
+    let mut seen = None;
+    loop {
+        match file.changes().and_then(|at| Ok((at, file.greatest()?))) {
+            Ok((at, last)) if seen != Some((at, last)) => {
+                seen = Some((at, last));
+                notice.send_replace(last);
+            }
+            Ok(_) => {}
+            // The next look tries again, and whoever asks hears of it.
+            Err(error) => tracing::debug!(%error, "log_store.not_read"),
+        }
+        match jobs.recv_timeout(POLL) {
+            Ok(job) => job(file),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+#[async_trait]
+impl LogStore for Embedded {
+    async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
+        self.ask(move |file| file.append(number, &segment)).await
+    }
+
+    async fn put_back(&self, from: u64, segments: Vec<Vec<u8>>) -> Result<(), StoreError> {
+        self.ask(move |file| file.put_back(from, &segments)).await
+    }
+
+    async fn compact(&self, first: u64) -> Result<(), StoreError> {
+        self.ask(move |file| file.compact(first)).await
+    }
+
+    async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        self.ask(move |file| file.read(from)).await
+    }
+
+    async fn last(&self) -> Result<u64, StoreError> {
+        self.ask(LogFile::last).await
+    }
+
+    fn watch(&self) -> watch::Receiver<u64> {
+        self.last.clone()
+    }
+
+    async fn earlier(&self, derived: Derived<'_>) -> Result<Vec<BoardEntry>, StoreError> {
+        let after = derived.board.revision();
+        self.ask(move |file| file.earlier(after)).await
+    }
+
+    fn backend(&self) -> &'static str {
+        "embedded"
+    }
+}

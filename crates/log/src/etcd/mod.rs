@@ -1,0 +1,428 @@
+//! The log in etcd: production.
+//!
+//! | key, behind the prefix | |
+//! |---|---|
+//! | `segments/00000000000000000001`, … | the log |
+//! | `rules/<epoch>` | whose it is |
+//! | `transaction_status/`, `banned/`, `config/` | for people; nobody reads them back |
+//! | `votes/`, `log/`, `checkpoint` | the log of versions before segments |
+//!
+//! A segment is put by a transaction that holds only if none has its number and the one
+//! before it is there. Whoever follows hears of it by a watch, which brings the segment along.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use quorate_engine::Written;
+use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::{Rules, rules};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::api::{Derived, LogStore, MemberStatus, StoreError};
+
+mod client;
+mod connection;
+mod earlier;
+mod follower;
+mod members;
+
+/// etcd's API, as far as it is spoken here.
+#[allow(clippy::all, clippy::pedantic, missing_docs, unreachable_pub)]
+mod wire {
+    tonic::include_proto!("etcdserverpb");
+}
+
+use client::Client;
+use connection::Connection;
+pub use connection::{Dial, Plain, User};
+use follower::Recent;
+use wire::compare::{CompareResult, CompareTarget, TargetUnion};
+use wire::request_op::Request;
+use wire::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+
+/// The log.
+const SEGMENTS: &str = "segments/";
+
+/// How many segments one answer holds, before the larger ones are left out.
+const PAGE: i64 = 64;
+
+/// Writes for people in one transaction; etcd takes 128.
+const SHOWN: usize = 64;
+
+/// How a handle works; the defaults fit a node.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Where etcd's members are: `http://host:port` or `https://host:port`. They are
+    /// tried in this order; the next one when one does not answer.
+    pub endpoints: Vec<String>,
+    /// What all keys begin with, with a slash at the end.
+    pub prefix: String,
+    /// Who we are to etcd, if it asks.
+    pub user: Option<User>,
+    /// How long one request may take.
+    pub request_timeout: Duration,
+    /// How long opening may take.
+    pub patience: Duration,
+    /// Only look: nothing is written by opening it.
+    pub only_looks: bool,
+}
+
+impl Options {
+    /// The defaults for these endpoints and the cluster of this name: 2 s a request, 10 s to
+    /// open.
+    pub fn new(endpoints: Vec<String>, cluster_name: &str) -> Self {
+        Self {
+            endpoints,
+            prefix: format!("/quorate/{cluster_name}/"),
+            user: None,
+            request_timeout: Duration::from_secs(2),
+            patience: Duration::from_secs(10),
+            only_looks: false,
+        }
+    }
+}
+
+/// A handle on the log in etcd. Dropping it ends its task.
+#[derive(Debug)]
+pub struct Etcd {
+    connection: Arc<Connection>,
+    recent: Arc<Recent>,
+    follower: JoinHandle<()>,
+}
+
+impl Etcd {
+    /// Connects, and sees whose log it is. `genesis` is what the log starts from; `dial`
+    /// opens connections ([`Plain`] without TLS).
+    ///
+    /// # Errors
+    /// [`StoreError::OtherCluster`] when another cluster of the same name lies under the
+    /// prefix; [`StoreError::Unavailable`] when no member answers.
+    pub async fn open(
+        options: Options,
+        genesis: &Rules,
+        dial: Arc<dyn Dial>,
+    ) -> Result<Self, StoreError> {
+        let connection = Arc::new(Connection::new(&options, dial)?);
+        let (begun, mut pause) = (Instant::now(), follower::PAUSE.0);
+        loop {
+            match check_owner(&connection, genesis, options.only_looks).await {
+                Ok(()) => break,
+                // Every member gets its chance.
+                Err(error) if error.is_passing() && begun.elapsed() < options.patience => {
+                    tokio::time::sleep(pause).await;
+                }
+                Err(error) => return Err(error),
+            }
+            pause = (pause * 2).min(follower::PAUSE.1);
+        }
+        let recent = Arc::new(Recent::default());
+        let follower = tokio::spawn(follower::follow(connection.clone(), recent.clone()));
+        Ok(Self {
+            connection,
+            recent,
+            follower,
+        })
+    }
+
+    /// The version of the etcd member that answers.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`].
+    pub async fn server_version(&self) -> Result<String, StoreError> {
+        self.connection.version().await
+    }
+
+    async fn last(&self) -> Result<u64, StoreError> {
+        let known = self.recent.whole();
+        let (last, _) = last(&self.connection, known.up_to).await?;
+        self.recent.is_whole(known, last);
+        self.recent.expect(last);
+        Ok(last)
+    }
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        self.follower.abort();
+    }
+}
+
+/// The first key after all keys with a prefix.
+fn end_of(prefix: &str) -> Vec<u8> {
+    let mut end = prefix.as_bytes().to_vec();
+    while let Some(last) = end.pop() {
+        if last < u8::MAX {
+            end.push(last + 1);
+            return end;
+        }
+    }
+    // A prefix of nothing: all keys.
+    vec![0]
+}
+
+fn signed(revision: u64) -> i64 {
+    i64::try_from(revision).unwrap_or(i64::MAX)
+}
+
+fn unsigned(revision: i64) -> u64 {
+    u64::try_from(revision).unwrap_or(0)
+}
+
+impl Connection {
+    fn segment(&self, number: u64) -> String {
+        self.full(&format!("{SEGMENTS}{number:020}"))
+    }
+
+    /// The keys of these segments. They come in order; asked to sort, etcd would read all
+    /// of them, whatever the limit.
+    fn segments(&self, numbers: Range<u64>) -> RangeRequest {
+        RangeRequest {
+            key: self.segment(numbers.start).into(),
+            range_end: self.segment(numbers.end).into(),
+            ..RangeRequest::default()
+        }
+    }
+}
+
+/// The number in a segment's key.
+fn number_of(key: &[u8]) -> Option<u64> {
+    let digits = key.rsplit(|byte| *byte == b'/').next()?;
+    std::str::from_utf8(digits).ok()?.parse().ok()
+}
+
+/// The segments from some number on.
+struct Stretch {
+    /// 0 when there is none.
+    first: u64,
+    count: u64,
+    /// The store's revision at which it was so.
+    at: u64,
+}
+
+async fn stretch(connection: &Connection, from: u64) -> Result<Stretch, StoreError> {
+    let range = RangeRequest {
+        limit: 1,
+        keys_only: true,
+        ..connection.segments(from..u64::MAX)
+    };
+    let answer = connection.run(range, Client::range).await?;
+    let first = answer.kvs.first().map(|kv| {
+        let key = String::from_utf8_lossy(&kv.key);
+        let stray = || StoreError::Corrupt(format!("{key:?} is no segment's key: delete it"));
+        number_of(&kv.key).ok_or_else(stray)
+    });
+    Ok(Stretch {
+        first: first.transpose()?.unwrap_or(0),
+        count: unsigned(answer.count),
+        at: answer.header.map_or(0, |header| unsigned(header.revision)),
+    })
+}
+
+/// See [`LogStore::last`]; and the store's revision at which it was so. Up to `known` none is
+/// missing: counting costs etcd a step for each key.
+async fn last(connection: &Connection, known: u64) -> Result<(u64, u64), StoreError> {
+    let mut there = stretch(connection, known.max(1)).await?;
+    if known > 1 && there.first != known {
+        there = stretch(connection, 1).await?;
+    }
+    // Up to `whole` none is missing, and up to `lacks` one is.
+    let (mut whole, mut lacks) = (there.first, there.first.saturating_add(there.count));
+    let mut tried = lacks.saturating_sub(1);
+    while whole + 1 < lacks {
+        let range = RangeRequest {
+            count_only: true,
+            revision: signed(there.at),
+            ..connection.segments(there.first..tried + 1)
+        };
+        let answer = connection.run(range, Client::range).await?;
+        match unsigned(answer.count) <= tried - there.first {
+            true => lacks = tried,
+            false => whole = tried,
+        }
+        tried = whole + (lacks - whole) / 2;
+    }
+    Ok((whole, there.at))
+}
+
+/// Another cluster of the same name has rules of its own under the prefix. They are written
+/// by whoever comes first.
+async fn check_owner(
+    connection: &Connection,
+    genesis: &Rules,
+    only_looks: bool,
+) -> Result<(), StoreError> {
+    let key = connection.full(&format!("rules/{}", genesis.epoch()));
+    if !only_looks {
+        let first = TxnRequest {
+            compare: vec![created(&key, CompareResult::Equal)],
+            success: vec![put(key.clone(), genesis.document().to_vec())],
+        };
+        connection.run(first, Client::txn).await?;
+    }
+    let range = RangeRequest {
+        key: key.into(),
+        ..RangeRequest::default()
+    };
+    let answer = connection.run(range, Client::range).await?;
+    match answer.kvs.first().map(|kv| rules::digest_of(&kv.value)) {
+        Some(found) if found != genesis.digest() => Err(StoreError::OtherCluster {
+            found: quorate_protocol::ClusterId(found.0),
+            expected: genesis.cluster_id(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// That a key was never created (equal to 0), or is there (greater).
+fn created(key: &str, result: CompareResult) -> Compare {
+    Compare {
+        result: result.into(),
+        target: CompareTarget::Create.into(),
+        key: key.into(),
+        range_end: Vec::new(),
+        target_union: Some(TargetUnion::CreateRevision(0)),
+    }
+}
+
+fn put(key: String, value: Vec<u8>) -> RequestOp {
+    let put = PutRequest {
+        key: key.into(),
+        value,
+    };
+    RequestOp {
+        request: Some(Request::RequestPut(put)),
+    }
+}
+
+fn delete(key: String) -> RequestOp {
+    let delete = DeleteRangeRequest {
+        key: key.into(),
+        ..DeleteRangeRequest::default()
+    };
+    RequestOp {
+        request: Some(Request::RequestDeleteRange(delete)),
+    }
+}
+
+#[async_trait]
+impl LogStore for Etcd {
+    async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
+        let own = self.connection.segment(number);
+        let follows = match number {
+            // Nobody begins anew before a log that was compacted.
+            0 | 1 => Compare {
+                range_end: self.connection.segment(u64::MAX).into(),
+                ..created(&own, CompareResult::Equal)
+            },
+            _ => created(&self.connection.segment(number - 1), CompareResult::Greater),
+        };
+        let compare = vec![created(&own, CompareResult::Equal), follows];
+        let txn = TxnRequest {
+            compare,
+            success: vec![put(own, segment)],
+        };
+        if self.connection.run(txn, Client::txn).await?.succeeded {
+            self.recent.expect(number);
+            return Ok(Written::Here);
+        }
+        let last = self.last().await?;
+        Ok(match last < number {
+            true => Written::Short { last },
+            false => Written::Taken,
+        })
+    }
+
+    async fn put_back(&self, from: u64, segments: Vec<Vec<u8>>) -> Result<(), StoreError> {
+        // One at a time: a transaction may hold no more than 1.5 MiB.
+        for (number, segment) in (from..).zip(segments) {
+            let txn = TxnRequest {
+                compare: Vec::new(),
+                success: vec![put(self.connection.segment(number), segment)],
+            };
+            self.connection.run(txn, Client::txn).await?;
+        }
+        Ok(())
+    }
+
+    async fn compact(&self, first: u64) -> Result<(), StoreError> {
+        let older = DeleteRangeRequest {
+            key: self.connection.segment(0).into(),
+            range_end: self.connection.segment(first).into(),
+        };
+        let txn = TxnRequest {
+            compare: vec![created(
+                &self.connection.segment(first),
+                CompareResult::Greater,
+            )],
+            success: vec![RequestOp {
+                request: Some(Request::RequestDeleteRange(older)),
+            }],
+        };
+        self.connection.run(txn, Client::txn).await?;
+        Ok(())
+    }
+
+    async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        let recent = self.recent.read(from);
+        if !recent.is_empty() {
+            return Ok(recent);
+        }
+        let range = self.connection.segments(from..u64::MAX);
+        let answer = self.connection.pages(range, PAGE).await?;
+        if answer.kvs.first().and_then(|kv| number_of(&kv.key)) > Some(from) {
+            let Stretch { first, .. } = stretch(&self.connection, 1).await?;
+            if from < first {
+                return Err(StoreError::Compacted { first });
+            }
+        }
+        let there = (from..).zip(answer.kvs);
+        let next = there.take_while(|(number, kv)| number_of(&kv.key) == Some(*number));
+        Ok(next.map(|(_, kv)| kv.value).collect())
+    }
+
+    async fn last(&self) -> Result<u64, StoreError> {
+        let last = self.last().await?;
+        // Somebody has written over a segment.
+        Ok(match self.recent.take_doubt() {
+            Some(doubted) => last.min(doubted.saturating_sub(1)),
+            None => last,
+        })
+    }
+
+    fn watch(&self) -> watch::Receiver<u64> {
+        self.recent.last()
+    }
+
+    async fn earlier(&self, derived: Derived<'_>) -> Result<Vec<BoardEntry>, StoreError> {
+        earlier::read(&self.connection, derived).await
+    }
+
+    async fn show(&self, keys: Vec<(String, Option<String>)>) -> Result<(), StoreError> {
+        for some in keys.chunks(SHOWN) {
+            let writes = some.iter().map(|(key, value)| {
+                let key = self.connection.full(key);
+                match value {
+                    Some(value) => put(key, value.clone().into()),
+                    None => delete(key),
+                }
+            });
+            let txn = TxnRequest {
+                compare: Vec::new(),
+                success: writes.collect(),
+            };
+            self.connection.run(txn, Client::txn).await?;
+        }
+        Ok(())
+    }
+
+    fn backend(&self) -> &'static str {
+        "etcd"
+    }
+
+    async fn members(&self) -> Vec<MemberStatus> {
+        self.connection.members().await
+    }
+}

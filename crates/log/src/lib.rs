@@ -1,0 +1,16 @@
+//! What keeps the replicated log: the [`LogStore`] trait, and SQLite and etcd behind it.
+//!
+//! A store does one thing, it keeps numbered segments in one order that everybody sees
+//! alike. What a segment means is the pure board's business
+//! ([`quorate_protocol::board`]), and no reader has to believe a store.
+
+mod api;
+pub mod embedded;
+pub mod etcd;
+#[cfg(feature = "suite")]
+pub mod suite;
+pub mod testing;
+
+pub use api::{Derived, LogStore, MemberStatus, StoreError};
+pub use embedded::Embedded;
+pub use etcd::Etcd;

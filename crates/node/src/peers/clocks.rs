@@ -1,0 +1,390 @@
+//! Holds this node's clock against its peers'. A node whose clock is far off would sign
+//! times that nobody believes; so it takes no votes until its clock is set, and says so.
+//!
+//! One peer's clock proves nothing: the node's own is off when more than half of the
+//! clocks that it could read say so, and it could read two of them, or that of everybody
+//! else in a cluster of two.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_protocol::NodeId;
+use quorate_tls::{ClientTls, DialOptions, Dialled, ExpectedPeer, Registry, dial};
+use tokio_util::sync::CancellationToken;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+use crate::config::PeerAddress;
+use crate::peers::exchange::Roster;
+use crate::run::clock::Clock;
+use crate::run::rules::InForce;
+
+/// Every answer of a node carries its wall clock under this name: milliseconds since the
+/// Unix epoch, in decimal.
+pub(crate) const HEADER: &str = "quorate-time-ms";
+
+/// And the version of its program under this one.
+pub(crate) const VERSION_HEADER: &str = "quorate-version";
+
+/// How often each peer's clock is read.
+const EVERY: Duration = Duration::from_secs(60);
+
+/// How soon a clock that could not be read is tried again when somebody has moved.
+const SOON: Duration = Duration::from_millis(200);
+
+/// How long one reading may take.
+const READING: Duration = Duration::from_secs(5);
+
+/// This node's clock is too far from its peers'.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClockOff {
+    /// Ahead of the peers' in the middle, in milliseconds; negative when behind.
+    ahead_ms: i64,
+    /// Whose clocks say so.
+    peers: Vec<NodeId>,
+    allowed_ms: u64,
+}
+
+impl fmt::Display for ClockOff {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let tenths = self.ahead_ms.unsigned_abs() / 100;
+        let side = match self.ahead_ms < 0 {
+            true => "behind",
+            false => "ahead of",
+        };
+        let peers: Vec<&str> = self.peers.iter().map(NodeId::as_str).collect();
+        write!(
+            f,
+            "this node's clock is {}.{} s {side} {}'s, and {} s are allowed: set it (NTP, chrony)",
+            tenths / 10,
+            tenths % 10,
+            peers.join("'s and "),
+            self.allowed_ms / 1000
+        )
+    }
+}
+
+/// Where the peers are.
+#[derive(Clone)]
+pub(crate) struct Whereabouts {
+    pub(crate) own: NodeId,
+    pub(crate) rules: InForce,
+    /// As configured.
+    pub(crate) bootstrap: Vec<PeerAddress>,
+    /// As learned.
+    pub(crate) roster: Arc<Roster>,
+}
+
+impl Whereabouts {
+    /// Every address that may lead to a peer.
+    pub(crate) fn all(&self) -> Vec<PeerAddress> {
+        let rules = self.rules.get();
+        let learned = |member| Some(PeerAddress::at(member, &self.roster.learned(member)?));
+        let learned = rules
+            .members()
+            .map(|member| &member.node_id)
+            .filter_map(learned);
+        learned.chain(self.bootstrap.iter().cloned()).collect()
+    }
+}
+
+/// What was read from the peers.
+#[derive(Debug)]
+pub(crate) struct PeerClocks {
+    clock: Clock,
+    allowed_ms: u64,
+    own: NodeId,
+    rules: InForce,
+    readings: Mutex<BTreeMap<NodeId, Reading>>,
+}
+
+#[derive(Clone, Debug)]
+struct Reading {
+    version: String,
+    /// This clock less the peer's, in milliseconds.
+    ahead_ms: i64,
+    /// This wall clock less this monotonic one, when that was read: so it shows when
+    /// this clock is set.
+    base_ms: i64,
+}
+
+impl Reading {
+    /// How far this clock is ahead of the peer's by now, when its base is this.
+    fn now_ms(&self, base_ms: i64) -> i64 {
+        self.ahead_ms + (base_ms - self.base_ms)
+    }
+}
+
+impl PeerClocks {
+    /// Begins to read the clocks of these peers.
+    pub(crate) fn start(
+        clock: Clock,
+        allowed_ms: u64,
+        tls: &Arc<ClientTls>,
+        peers: Whereabouts,
+        stopping: &CancellationToken,
+    ) -> Arc<Self> {
+        let Whereabouts {
+            own,
+            rules,
+            bootstrap,
+            roster,
+        } = peers;
+        let clocks = Arc::new(Self::new(clock, allowed_ms, own.clone(), rules.clone()));
+        for peer in bootstrap.iter().filter(|peer| peer.node_id.is_none()) {
+            let reads = clocks.clone().ask(tls.clone(), peer.clone());
+            tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
+        }
+        let (shared, tls, stopping) = (clocks.clone(), tls.clone(), stopping.clone());
+        tokio::spawn(rules.for_each_peer(own, move |member| {
+            let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
+            let configured = bootstrap.iter().find(of_member).cloned();
+            let reads = shared
+                .clone()
+                .follow(tls.clone(), member, configured, roster.clone());
+            tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
+        }));
+        clocks
+    }
+
+    fn new(clock: Clock, allowed_ms: u64, own: NodeId, rules: InForce) -> Self {
+        Self {
+            clock,
+            allowed_ms,
+            own,
+            rules,
+            readings: Mutex::default(),
+        }
+    }
+
+    /// Reads a member's clock again and again, wherever it is.
+    async fn follow(
+        self: Arc<Self>,
+        tls: Arc<ClientTls>,
+        member: NodeId,
+        configured: Option<PeerAddress>,
+        roster: Arc<Roster>,
+    ) {
+        let mut changes = roster.changes();
+        loop {
+            changes.borrow_and_update();
+            let learned = roster.learned(&member);
+            let learned = learned.map(|at| PeerAddress::at(&member, &at));
+            let address = learned.as_ref().or(configured.as_ref());
+            let is_read = match address.filter(|_| self.rules.get().is_member(&member)) {
+                Some(address) => self.look(&tls, address).await,
+                None => false,
+            };
+            tokio::select! {
+                () = tokio::time::sleep(EVERY) => {}
+                // The roster outlives whoever reads it.
+                _ = changes.changed(), if !is_read => tokio::time::sleep(SOON).await,
+            }
+        }
+    }
+
+    /// Reads the clock of whoever answers at an address, again and again.
+    async fn ask(self: Arc<Self>, tls: Arc<ClientTls>, address: PeerAddress) {
+        loop {
+            self.look(&tls, &address).await;
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+
+    /// Reads one peer's clock; one that cannot be read says nothing.
+    async fn look(&self, tls: &Arc<ClientTls>, peer: &PeerAddress) -> bool {
+        match tokio::time::timeout(READING, self.read(tls, peer)).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(why)) => tracing::debug!(%peer, why, "peer.clock_unread"),
+            Err(_) => tracing::debug!(%peer, "peer.clock_unread"),
+        }
+        false
+    }
+
+    async fn read(&self, tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<(), String> {
+        let dialled = call(tls, peer).await?;
+        let node_id = dialled.peer.identity.node_id.clone();
+        let asked = self.clock.wall_ms();
+        let answer = HealthClient::new(dialled.channel)
+            .check(HealthCheckRequest::default())
+            .await;
+        let answered = self.clock.wall_ms();
+        dialled.peer.cancel.cancel();
+        // Also a refusal says what time it is.
+        let metadata = match &answer {
+            Ok(answer) => answer.metadata(),
+            Err(status) => status.metadata(),
+        };
+        let theirs = metadata.get(HEADER).and_then(|value| value.to_str().ok());
+        let theirs: u64 = theirs
+            .and_then(|text| text.parse().ok())
+            .ok_or("it does not tell its time")?;
+        let middle = asked / 2 + answered / 2;
+        let version = metadata
+            .get(VERSION_HEADER)
+            .and_then(|value| value.to_str().ok());
+        let version = format!("{:.32}", version.unwrap_or_default());
+        self.note(node_id, signed(middle) - signed(theirs), version)
+    }
+
+    /// Believes a clock, if it is another member's: an address may lead to this node
+    /// itself, and a clock agrees with itself.
+    fn note(&self, node_id: NodeId, ahead_ms: i64, version: String) -> Result<(), String> {
+        if node_id == self.own || !self.rules.get().is_member(&node_id) {
+            return Err(format!("{node_id} is no other member"));
+        }
+        let base_ms = self.base_ms();
+        let reading = Reading {
+            version,
+            ahead_ms,
+            base_ms,
+        };
+        self.readings().insert(node_id, reading);
+        Ok(())
+    }
+
+    /// The version that a peer has named beside its time; empty if none.
+    pub(crate) fn version(&self, node_id: &str) -> String {
+        self.readings()
+            .get(node_id)
+            .map(|reading| reading.version.clone())
+            .unwrap_or_default()
+    }
+
+    fn base_ms(&self) -> i64 {
+        let now = self.clock.now();
+        signed(now.wall_ms) - signed(now.mono_ms)
+    }
+
+    fn is_off(&self, ahead_ms: i64) -> bool {
+        ahead_ms.unsigned_abs() > self.allowed_ms
+    }
+
+    /// How far off this clock is, if more than half of the peers' say so.
+    pub(crate) fn off(&self) -> Option<ClockOff> {
+        let base_ms = self.base_ms();
+        let (rules, mut readings) = (self.rules.get(), self.readings());
+        readings.retain(|node_id, _| rules.is_member(node_id));
+        let mut off: Vec<(i64, &NodeId)> = readings
+            .iter()
+            .map(|(peer, reading)| (reading.now_ms(base_ms), peer))
+            .filter(|(ahead, _)| self.is_off(*ahead))
+            .collect();
+        if readings.len() < (rules.total() - 1).min(2) || off.len() * 2 <= readings.len() {
+            return None;
+        }
+        off.sort_unstable();
+        let (ahead_ms, _) = *off.get(off.len() / 2)?;
+        let peers = off.into_iter().map(|(_, peer)| peer.clone()).collect();
+        Some(ClockOff {
+            ahead_ms,
+            peers,
+            allowed_ms: self.allowed_ms,
+        })
+    }
+
+    fn readings(&self) -> MutexGuard<'_, BTreeMap<NodeId, Reading>> {
+        // A panic leaves whole readings.
+        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A connection to a peer for one call, beside the stream.
+pub(crate) async fn call(tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<Dialled, String> {
+    let host_port = PeerAddress {
+        node_id: None,
+        ..peer.clone()
+    };
+    let expected = ExpectedPeer {
+        node_id: peer.node_id.clone(),
+        server_name: None,
+    };
+    let (registry, options) = (Registry::new(), DialOptions::default());
+    let host_port = host_port.to_string();
+    let dialled = dial(tls, &host_port, expected, &registry, options).await;
+    dialled.map_err(|e| e.to_string())
+}
+
+fn signed(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX / 4)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(name: &str) -> NodeId {
+        NodeId::new(name).unwrap()
+    }
+
+    /// Of a node that has so many others beside it.
+    fn clocks(others: usize, readings: &[(&str, i64)]) -> PeerClocks {
+        let cluster = quorate_testkit::Cluster::new(others + 1, 1);
+        let rules = InForce::new(cluster.rules().clone());
+        let clocks = PeerClocks::new(Clock::start(0), 30_000, cluster.node_id(others), rules);
+        for (peer, ahead) in readings {
+            clocks.note(id(peer), *ahead, String::new()).unwrap();
+        }
+        clocks
+    }
+
+    #[tokio::test]
+    async fn an_own_clock_and_a_strangers_say_nothing() {
+        let clocks = clocks(1, &[]);
+        for stranger in ["self", "node2"] {
+            clocks.note(id(stranger), 0, String::new()).unwrap_err();
+        }
+        clocks.note(id("node1"), 300_000, String::new()).unwrap();
+        assert!(clocks.off().is_some(), "two agree with this clock");
+    }
+
+    #[tokio::test]
+    async fn more_than_half_of_the_clocks_must_disagree_with_ours() {
+        let minutes = 300_000;
+        let tried: [(&[(&str, i64)], bool); 7] = [
+            (&[], false),
+            (&[("node1", 5_000), ("node2", -5_000)], false),
+            // One alone proves nothing.
+            (&[("node1", minutes)], false),
+            // Two that say opposite things, or one liar among three.
+            (&[("node1", minutes), ("node2", 0)], false),
+            (&[("node1", minutes), ("node2", 0), ("node3", 10)], false),
+            (
+                &[("node1", minutes), ("node2", minutes), ("node3", 0)],
+                true,
+            ),
+            (&[("node1", -minutes), ("node2", -minutes)], true),
+        ];
+        for (readings, off) in tried {
+            assert_eq!(clocks(4, readings).off().is_some(), off, "{readings:?}");
+        }
+        assert!(
+            clocks(1, &[("node1", minutes)]).off().is_some(),
+            "there is no other"
+        );
+        let ahead = clocks(
+            4,
+            &[("node1", minutes), ("node2", minutes + 100), ("node3", 0)],
+        );
+        let told = ahead.off().unwrap().to_string();
+        assert!(
+            told.starts_with("this node's clock is 300.1 s ahead of node1's and node2's, and 30 s"),
+            "{told}"
+        );
+        let behind = clocks(1, &[("node1", -minutes)]).off().unwrap().to_string();
+        assert!(behind.contains("300.0 s behind node1's"), "{behind}");
+    }
+
+    #[tokio::test]
+    async fn a_clock_that_is_set_is_seen_without_a_new_reading() {
+        let clocks = clocks(4, &[("node1", 300_000), ("node2", 300_000)]);
+        assert!(clocks.off().is_some());
+        // As if this clock had been set back by five minutes since.
+        for reading in clocks.readings().values_mut() {
+            reading.base_ms += 300_000;
+        }
+        assert!(clocks.off().is_none());
+    }
+}

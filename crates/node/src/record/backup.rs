@@ -1,0 +1,71 @@
+//! A copy of a node's data directory, taken while it runs.
+
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use rusqlite::{Connection, OpenFlags};
+
+use crate::record::journal::{JournalError, from_sql};
+
+/// What was copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backup {
+    /// The log up to this segment.
+    pub segments: u64,
+    /// Size of all files.
+    pub bytes: u64,
+}
+
+/// Copies the sign guard, the log and the snapshot into a directory that is not there yet.
+/// A node that starts from the copy takes its guard for old, and goes into quarantine.
+///
+/// # Errors
+/// [`JournalError::Io`] names the file; then nothing is left of the copy.
+pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
+    let made = DirBuilder::new().mode(0o700).create(to);
+    made.map_err(|error| failed(to, &error))?;
+    copy_all(data_dir, to).inspect_err(|_| {
+        // It was made just now; the first error is the one to tell.
+        let _ = fs::remove_dir_all(to);
+    })
+}
+
+fn failed(path: &Path, error: &dyn std::fmt::Display) -> JournalError {
+    let (path, reason) = (path.to_owned(), error.to_string());
+    JournalError::Io { path, reason }
+}
+
+fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
+    let mut bytes = 0;
+    // The journal last: it must hold the segment at which the snapshot was taken. The log
+    // knows every start, so generation 0 is older than any.
+    for (name, mark) in [
+        ("log.db", ""),
+        ("journal.db", "UPDATE generation SET generation = 0"),
+    ] {
+        let (from, partial) = (data_dir.join(name), to.join("partial"));
+        let copy = || {
+            let file = Connection::open_with_flags(&from, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+            file.execute("VACUUM INTO ?1", [partial.to_string_lossy()])?;
+            Connection::open(&partial)?.execute_batch(mark)
+        };
+        copy().map_err(|error| failed(&from, &error))?;
+        let finish = || {
+            let file = File::open(&partial)?;
+            file.sync_all()?;
+            fs::rename(&partial, to.join(name))?;
+            File::open(to)?.sync_all()?;
+            file.metadata()
+        };
+        bytes += finish().map_err(|error| failed(to, &error))?.len();
+    }
+    let journal = Connection::open(to.join("journal.db"))?;
+    let last = journal.query_row("SELECT ifnull(max(number), 0) FROM segment", [], |row| {
+        row.get(0)
+    })?;
+    Ok(Backup {
+        segments: from_sql("number", last)?,
+        bytes,
+    })
+}

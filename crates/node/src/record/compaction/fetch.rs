@@ -1,0 +1,158 @@
+//! Fetches from peers what has left the store. The store's first segment names the digest
+//! before it, so pages are fetched from the newest to the oldest, and each is checked as it
+//! comes: a liar can only waste its turn. They wait in a file until the oldest is there.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message as _;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::{ReadLogRequest, ReadLogResponse};
+use quorate_tls::ClientTls;
+
+use crate::config::PeerAddress;
+use crate::peers::clocks::call;
+
+/// How long one peer is listened to before it is the next one's turn.
+pub(crate) const TURN: Duration = Duration::from_secs(20);
+
+/// Segments on their way from peers to the engine.
+pub(crate) struct Download {
+    /// The oldest segment that is wanted.
+    first: u64,
+    /// The newest that is still missing, and the digest that it must give.
+    missing: Head,
+    /// Has no name, so a crash leaves nothing behind.
+    file: File,
+    /// Where each page ends in it, the newest first.
+    ends: Vec<u64>,
+}
+
+impl Download {
+    /// Of the segments from `first` up to a head.
+    pub(crate) fn new(data_dir: &Path, first: u64, missing: Head) -> io::Result<Self> {
+        let file = tempfile::tempfile_in(data_dir)?;
+        Ok(Self {
+            first,
+            missing,
+            file,
+            ends: Vec::new(),
+        })
+    }
+
+    /// How many segments are still missing.
+    pub(crate) fn left(&self) -> u64 {
+        (self.missing.number + 1).saturating_sub(self.first)
+    }
+
+    /// Takes what a peer gives within its turn; an error says why that is not all.
+    pub(crate) async fn ask(
+        &mut self,
+        tls: &Arc<ClientTls>,
+        peer: &PeerAddress,
+    ) -> Result<(), String> {
+        let turn = async {
+            let dialled = call(tls, peer).await?;
+            let _hang_up = dialled.peer.cancel.clone().drop_guard();
+            let request = ReadLogRequest {
+                first: self.first,
+                last: self.missing.number,
+            };
+            let said = |status: tonic::Status| format!("{:.200}", status.message());
+            let mut client = VoteServiceClient::new(dialled.channel);
+            let mut pages = client.read_log(request).await.map_err(said)?.into_inner();
+            while self.left() > 0 {
+                let page = pages.message().await.map_err(said)?;
+                self.push(&page.ok_or("it has no more")?)?;
+            }
+            Ok(())
+        };
+        let turn = tokio::time::timeout(TURN, turn).await;
+        turn.unwrap_or_else(|_| Err("its turn is over".to_owned()))
+    }
+
+    /// Keeps a page if it leads to the head that is missing.
+    fn push(&mut self, page: &ReadLogResponse) -> Result<(), String> {
+        let count = page.segments.len() as u64;
+        let digest = page.previous[..].try_into().ok();
+        let digest = digest.filter(|_| (1..=self.left()).contains(&count));
+        let before = digest.map(|digest| Head {
+            number: self.missing.number - count,
+            digest,
+        });
+        let next = |head: Head, segment: &Vec<u8>| head.next(segment);
+        let before = before
+            .filter(|before| page.segments.iter().fold(*before, next) == self.missing)
+            .ok_or("its segments do not lead to the store's")?;
+        let (bytes, at) = (page.encode_to_vec(), self.end());
+        let kept = self.file.write_all_at(&bytes, at);
+        kept.map_err(|error| format!("its segments cannot be kept in data_dir: {error}"))?;
+        self.ends.push(at + bytes.len() as u64);
+        self.missing = before;
+        Ok(())
+    }
+
+    /// Takes the oldest page out.
+    pub(crate) fn pop(&mut self) -> io::Result<Option<Vec<Vec<u8>>>> {
+        let Some(end) = self.ends.pop() else {
+            return Ok(None);
+        };
+        let mut bytes = vec![0; (end - self.end()) as usize];
+        self.file.read_exact_at(&mut bytes, self.end())?;
+        self.file.set_len(self.end())?;
+        let page = ReadLogResponse::decode(&*bytes).map_err(io::Error::other)?;
+        Ok(Some(page.segments))
+    }
+
+    fn end(&self) -> u64 {
+        self.ends.last().copied().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_testkit::{Cluster, NOW};
+
+    use super::*;
+
+    #[test]
+    fn only_what_leads_to_the_stores_segments_is_taken() {
+        let cluster = Cluster::new(4, 3);
+        let rules = cluster.rules();
+        let (mut heads, mut log) = (vec![Head::first(rules.cluster_id())], Vec::new());
+        for at in 0..6 {
+            log.push(match at {
+                3 => b"junk, which is part of the log".to_vec(),
+                _ => cluster.segment(0, &heads[at], [], NOW),
+            });
+            heads.push(heads[at].next(&log[at]));
+        }
+        let page = |from: usize, to: usize| ReadLogResponse {
+            previous: heads[from].digest.to_vec(),
+            segments: log[from..to].to_vec(),
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let mut download = Download::new(dir.path(), 2, heads[6]).unwrap();
+        let mut lies = vec![page(3, 6); 4];
+        lies[0].segments[2] = cluster.segment(1, &heads[5], [], NOW);
+        // A field that nobody reads.
+        lies[1].segments[1].extend([0x78, 1]);
+        lies[2].segments[0].push(0);
+        lies[3].previous[0] ^= 1;
+        lies.extend([page(3, 5), page(6, 6), page(0, 6)]);
+        for (at, lie) in lies.iter().enumerate() {
+            assert!(download.push(lie).is_err(), "{at}");
+        }
+        for (page, left) in [(page(3, 6), 2), (page(1, 3), 0)] {
+            download.push(&page).unwrap();
+            assert_eq!(download.left(), left);
+        }
+        let all = std::iter::from_fn(|| download.pop().unwrap());
+        assert_eq!(all.flatten().collect::<Vec<_>>(), log[1..]);
+    }
+}

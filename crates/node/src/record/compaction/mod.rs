@@ -1,0 +1,59 @@
+//! Compaction: the store keeps a day of the log, and every node keeps all of it. A node that
+//! lacks what has left the store [`fetch`]es it from peers, which [`serve`] it.
+//!
+//! It gets segments and no snapshot, for the audit record, `audit verify` and `Watch` are
+//! derived from the whole log; and segments need no signatures beyond their digests.
+
+pub(crate) mod fetch;
+pub(crate) mod serve;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_log::LogStore;
+use quorate_protocol::board::RETENTION_MS;
+
+use crate::record::journal::{Retention, SharedJournal};
+use crate::run::driver::log::LogError;
+use crate::run::mailbox::Mailbox;
+
+/// The most bytes of segments in the store: a quarter of etcd's usual quota, which counts its
+/// history too.
+const MOST_STORED: u64 = 512 * 1024 * 1024;
+
+/// Between two compactions.
+const EVERY: Duration = Duration::from_secs(30);
+
+/// Between two looks whether t members hold the log.
+const SOON: Duration = Duration::from_secs(1);
+
+/// Lets what is old and what t members hold leave the store, for as long as the node runs.
+pub(crate) async fn compact(store: Arc<dyn LogStore>, journal: SharedJournal, mailbox: Mailbox) {
+    let mut compacted = 1;
+    let look = || mailbox.look(|engine, now| (engine.committed(), engine.is_in_service(), now));
+    while let Ok((committed, in_service, now)) = look().await {
+        if committed == 0 || !in_service {
+            tokio::time::sleep(SOON).await;
+            continue;
+        }
+        let keep = Retention {
+            since_ms: now.wall_ms.saturating_sub(RETENTION_MS),
+            bytes: MOST_STORED,
+        };
+        let round = async {
+            let first = journal
+                .run(move |journal| journal.raise_floor(committed, keep))
+                .await?;
+            if first > compacted {
+                store.compact(first).await?;
+                tracing::debug!(first, "log.compacted: the store begins at this segment");
+            }
+            Ok::<_, LogError>(first)
+        };
+        match round.await {
+            Ok(first) => compacted = first,
+            Err(error) => tracing::warn!(%error, "log.not_compacted: it is tried again"),
+        }
+        tokio::time::sleep(EVERY).await;
+    }
+}

@@ -1,0 +1,81 @@
+//! Gives peers the segments that they lack.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::{ReadLogRequest, ReadLogResponse};
+use quorate_tls::Identity;
+use tokio::sync::Semaphore;
+use tonic::Status;
+
+use crate::record::journal::SegmentReader;
+use crate::run::rules::InForce;
+use crate::serve::status::ApiError;
+
+/// The answer to `ReadLog`.
+pub(crate) type Pages = BoxStream<'static, Result<ReadLogResponse, Status>>;
+
+/// This node's log, for members.
+pub(crate) struct History {
+    replica: SegmentReader,
+    /// One call for each: who asks a thousand times and never reads holds one page.
+    turns: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
+    rules: InForce,
+}
+
+impl History {
+    pub(crate) fn new(replica: SegmentReader, rules: InForce) -> Self {
+        Self {
+            replica,
+            turns: Mutex::default(),
+            rules,
+        }
+    }
+
+    /// None for who is no member.
+    fn turn(&self, node_id: &NodeId) -> Option<Arc<Semaphore>> {
+        self.rules.get().member(node_id)?;
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(
+            turns
+                .entry(node_id.clone())
+                .or_insert_with(|| Semaphore::new(1).into())
+                .clone(),
+        )
+    }
+
+    /// The pages that a caller asks for, of a node that holds the log up to `position`.
+    pub(crate) fn pages(
+        &self,
+        caller: &Identity,
+        ReadLogRequest { first, last }: ReadLogRequest,
+        position: u64,
+    ) -> Result<Pages, ApiError> {
+        if first == 0 || first > last || last > position {
+            return Err(ApiError::Invalid {
+                field: "last",
+                detail: format!("this node has segments 1 to {position}, not {first} to {last}"),
+            });
+        }
+        let turn = self
+            .turn(&caller.node_id)
+            .ok_or_else(|| ApiError::WrongRole {
+                caller: caller.to_string(),
+                needed: "members",
+            })?;
+        let retry = Duration::from_secs(1);
+        let turn = turn.clone().try_acquire_owned();
+        let turn = turn.map_err(|_| ApiError::RateLimited { retry })?;
+        let begin = (self.replica.clone(), last, turn);
+        let pages = try_unfold(begin, move |(replica, last, turn)| async move {
+            let page = replica.last_of(first..=last).await;
+            let page = page.map_err(|error| ApiError::Internal(error.to_string()))?;
+            let count = page.segments.len() as u64;
+            Ok((count > 0).then(|| (page, (replica, last - count, turn))))
+        });
+        Ok(pages.boxed())
+    }
+}

@@ -1,0 +1,267 @@
+//! The entries of the log that this node believes, for watchers and for the audit
+//! projection. The latest lie in memory as the engine derived them; older ones are read from
+//! this node's own `log.db`, and held against a digest of what was derived.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_audit::mark::{self, Mark};
+use quorate_log::StoreError;
+use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::{ClusterId, TxId};
+use tokio::sync::watch;
+
+use crate::record::replica::{Marked, Replica, opens};
+
+/// How many entries are kept in memory.
+pub(crate) const RECENT: usize = 4096;
+
+/// Why entries could not be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FeedError {
+    /// The file.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// It has something else than what was believed.
+    #[error(
+        "log.db does not have the entries from {0} on as this node believed them: stop the node, move log.db away, and start it again"
+    )]
+    Differs(u64),
+}
+
+/// See the module's head.
+pub(crate) struct Feed {
+    /// What it lacks stays in memory.
+    kept: Arc<Replica>,
+    known: Mutex<Known>,
+    head: watch::Sender<u64>,
+    /// The digest before the first entry.
+    first: [u8; 32],
+    recent: usize,
+}
+
+struct Known {
+    /// The revision before the recent ones.
+    before: u64,
+    recent: VecDeque<Marked>,
+    /// Of the whole log, as the audit store keeps it.
+    digest: [u8; 32],
+}
+
+impl Known {
+    /// The latest entries after a revision, if they follow it.
+    fn after(&self, revision: u64) -> Option<impl Iterator<Item = &Marked>> {
+        let skip = usize::try_from(revision.checked_sub(self.before)?);
+        Some(self.recent.iter().skip(skip.unwrap_or(usize::MAX)))
+    }
+
+    fn last(&self) -> u64 {
+        self.before + self.recent.len() as u64
+    }
+}
+
+impl Feed {
+    /// Goes on behind what is kept.
+    pub(crate) fn new(cluster_id: ClusterId, kept: Arc<Replica>) -> Self {
+        let (first, before) = (mark::first(cluster_id), kept.whole());
+        let known = Known {
+            before,
+            recent: VecDeque::new(),
+            digest: kept.digest(before).unwrap_or(first),
+        };
+        Self {
+            first,
+            kept,
+            known: Mutex::new(known),
+            head: watch::Sender::new(before),
+            recent: RECENT,
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        // Every change below is a push: a panic between two leaves nothing half done
+        // that a reader could see as believed.
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes entries that the engine believes, in order.
+    pub(crate) fn push(&self, entries: Vec<BoardEntry>) {
+        let mut known = self.known();
+        for entry in entries {
+            if entry.revision != known.last() + 1 {
+                tracing::error!(
+                    revision = entry.revision,
+                    known = known.last(),
+                    "feed.gap: the engine believed entries out of order"
+                );
+                continue;
+            }
+            let digest = mark::next(&known.digest, &entry);
+            known.recent.push_back((Arc::new(entry), digest));
+            known.digest = digest;
+        }
+        let kept = self.kept.whole();
+        while known.recent.len() > self.recent && known.before < kept {
+            known.recent.pop_front();
+            known.before += 1;
+        }
+        let head = known.last();
+        drop(known);
+        self.head.send_replace(head);
+    }
+
+    /// Changes when more is believed: the last revision believed.
+    pub(crate) fn heads(&self) -> watch::Receiver<u64> {
+        self.head.subscribe()
+    }
+
+    /// The mark of the log at a revision; none where nothing is believed yet.
+    pub(crate) fn mark(&self, revision: u64) -> Option<Mark> {
+        Some(Mark::of(revision, self.digest(revision)?))
+    }
+
+    fn digest(&self, revision: u64) -> Option<[u8; 32]> {
+        let Some(before) = revision.checked_sub(1) else {
+            return Some(self.first);
+        };
+        if let Some(mut recent) = self.known().after(before) {
+            return recent.next().map(|(_, digest)| *digest);
+        }
+        self.kept.digest(revision)
+    }
+
+    /// The last revision believed.
+    pub(crate) fn head(&self) -> u64 {
+        *self.head.borrow()
+    }
+
+    /// The revision in which a transaction first occurred.
+    pub(crate) fn first_of(&self, tx_id: &TxId) -> Option<u64> {
+        // In this order, for entries move from here to there.
+        let unkept = self.unkept(usize::MAX);
+        let mut unkept = unkept.iter().map(|(entry, _)| entry);
+        let unkept = unkept.find(|entry| opens(entry) == Some(tx_id.as_str()));
+        self.kept
+            .opened(tx_id)
+            .or(unkept.map(|entry| entry.revision))
+    }
+
+    /// The first believed entries that `log.db` lacks.
+    pub(crate) fn unkept(&self, limit: usize) -> Vec<Marked> {
+        let known = self.known();
+        let unkept = known.after(self.kept.whole()).into_iter().flatten();
+        unkept.take(limit).cloned().collect()
+    }
+
+    /// Believed entries after revision `after`, in order, at most `limit`; empty when
+    /// there are none yet.
+    pub(crate) async fn read(
+        &self,
+        after: u64,
+        limit: usize,
+    ) -> Result<Vec<Arc<BoardEntry>>, FeedError> {
+        let older = {
+            let known = self.known();
+            if let Some(recent) = known.after(after) {
+                return Ok(recent.take(limit).map(|(entry, _)| entry.clone()).collect());
+            }
+            usize::try_from(known.before - after).unwrap_or(limit)
+        };
+        let entries = self.kept.copy().derived(after, limit.min(older)).await?;
+        let next = |before, entry| mark::next(&before, entry);
+        let found = self
+            .digest(after)
+            .map(|first| entries.iter().fold(first, next));
+        match entries.last().and_then(|last| self.digest(last.revision)) {
+            Some(believed) if found == Some(believed) => {
+                Ok(entries.into_iter().map(Arc::new).collect())
+            }
+            _ => Err(FeedError::Differs(after + 1)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::wire::{BoardEvent, BoardOp, StateChanged, board_event::Event};
+
+    use super::*;
+
+    fn entry(revision: u64) -> BoardEntry {
+        BoardEntry {
+            revision,
+            time_ms: revision,
+            op: Some(BoardOp::default()),
+            events: vec![BoardEvent {
+                revision,
+                tx_id: format!("tx{}", revision / 3),
+                event: Some(Event::StateChanged(StateChanged::default())),
+                ..BoardEvent::default()
+            }],
+        }
+    }
+
+    /// A feed of ten entries: the first six are in the file only, the others in memory only.
+    fn feed() -> (tempfile::TempDir, Feed) {
+        let directory = tempfile::tempdir().unwrap();
+        let kept = Arc::new(Replica::open(directory.path()).unwrap());
+        let mut feed = Feed::new(ClusterId([7; 32]), kept.clone());
+        feed.recent = 2;
+        feed.push((1..=6).map(entry).collect());
+        kept.keep(&feed.unkept(9)).unwrap();
+        feed.push((7..=10).map(entry).collect());
+        (directory, feed)
+    }
+
+    async fn revisions(feed: &Feed, after: u64, limit: usize) -> Vec<u64> {
+        let entries = feed.read(after, limit).await.unwrap();
+        entries.iter().map(|entry| entry.revision).collect()
+    }
+
+    #[tokio::test]
+    async fn it_reads_from_memory_and_from_the_file_alike_and_never_beyond_what_is_believed() {
+        let (_directory, feed) = feed();
+        assert_eq!(*feed.heads().borrow(), 10);
+        let mut after = 0;
+        let mut all = Vec::new();
+        loop {
+            let some = revisions(&feed, after, 4).await;
+            let Some(last) = some.last() else { break };
+            after = *last;
+            all.extend(some);
+        }
+        assert_eq!(all, (1..=10).collect::<Vec<_>>());
+        assert_eq!(revisions(&feed, 8, 100).await, [9, 10]);
+        assert!(revisions(&feed, 10, 100).await.is_empty());
+        assert!(revisions(&feed, u64::MAX, 100).await.is_empty());
+        // What the file is not known to have stays in memory.
+        assert_eq!(feed.known().before, 6);
+        assert_eq!(feed.unkept(9).len(), 4);
+        assert_eq!(feed.first_of(&TxId::new("tx3").unwrap()), Some(9));
+        let mark = (1..=2).fold([7; 32], |before, at| mark::next(&before, &entry(at)));
+        assert_eq!(feed.mark(2), Some(Mark::of(2, mark)));
+        assert_eq!(feed.mark(0), Some(Mark::of(0, [7; 32])));
+        assert!(feed.mark(10).is_some() && feed.mark(11).is_none());
+        assert_eq!(feed.first_of(&TxId::new("tx1").unwrap()), Some(3));
+        assert_eq!(feed.first_of(&TxId::new("tx9").unwrap()), None);
+    }
+
+    #[tokio::test]
+    async fn a_file_cannot_show_what_was_not_believed() {
+        let (directory, feed) = feed();
+        let file = rusqlite::Connection::open(directory.path().join("log.db")).unwrap();
+        let damage = "UPDATE entries SET time_ms = 9 WHERE revision = 2;
+                      DELETE FROM entries WHERE revision = 5";
+        file.execute_batch(damage).unwrap();
+        assert!(matches!(feed.read(1, 3).await, Err(FeedError::Differs(2))));
+        // Nor what it lacks.
+        assert!(matches!(feed.read(4, 5).await, Err(FeedError::Differs(5))));
+    }
+
+    #[tokio::test]
+    async fn entries_out_of_order_are_not_taken() {
+        let (_directory, feed) = feed();
+        feed.push(vec![entry(11), entry(13), entry(12)]);
+        assert_eq!(revisions(&feed, 10, 5).await, [11, 12]);
+    }
+}

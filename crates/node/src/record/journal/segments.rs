@@ -1,0 +1,162 @@
+//! This node's replica of the log: all segments, for good. The store keeps only the latest.
+
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::ReadLogResponse;
+use rusqlite::{Connection, OpenFlags};
+
+use super::{Journal, JournalError, column, from_sql, to_sql};
+
+/// The most bytes of segments that are read at once; a single larger one still is.
+const MOST_READ: usize = 1024 * 1024;
+
+/// What the store keeps: segments that are within both limits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retention {
+    /// Milliseconds since the Unix epoch.
+    pub(crate) since_ms: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Journal {
+    /// Segments of the log from this number on, in order; none where it ends.
+    ///
+    /// # Errors
+    /// [`JournalError`].
+    pub fn segments(&self, from: u64) -> Result<Vec<Vec<u8>>, JournalError> {
+        page(&self.connection, from..=u64::MAX, "ASC").map(|(segments, _)| segments)
+    }
+
+    /// Whether this is the log's head at some segment.
+    pub(crate) fn holds(&self, head: Head) -> Result<bool, JournalError> {
+        let (segments, previous) = page(&self.connection, head.number..=head.number, "ASC")?;
+        let (Some(segment), Ok(digest)) = (segments.first(), previous.try_into()) else {
+            return Ok(false);
+        };
+        let number = head.number - 1;
+        Ok(Head { number, digest }.next(segment) == head)
+    }
+
+    /// The first segment that the store must have. t members were seen to hold it.
+    pub(crate) fn floor(&self) -> Result<u64, JournalError> {
+        let sql = "SELECT number FROM floor";
+        from_sql("floor", self.connection.query_row(sql, [], |r| r.get(0))?)
+    }
+
+    /// Raises the floor past what the store need not keep, up to `committed` at most, and gives
+    /// it.
+    pub(crate) fn raise_floor(
+        &mut self,
+        committed: u64,
+        keep: Retention,
+    ) -> Result<u64, JournalError> {
+        let floor = self.floor()?;
+        let mut old = self.connection.prepare(
+            "SELECT number, previous, segment FROM segment
+             WHERE number > ?1 AND number <= ifnull((
+                 SELECT min(number) FROM segment WHERE number BETWEEN ?1 AND ?2
+                     AND time_ms >= ?3
+                     AND total > (SELECT total FROM segment ORDER BY number DESC LIMIT 1) - ?4
+             ), ?2)
+             ORDER BY number DESC",
+        )?;
+        let limits = [floor, committed, keep.since_ms, keep.bytes];
+        let mut rows = old.query(limits.map(column))?;
+        while let Some(row) = rows.next()? {
+            let number = from_sql("number", row.get(0)?)?;
+            let before = Head {
+                number: number - 1,
+                digest: row.get(1)?,
+            };
+            // A newcomer checks the rest by what the first one says of it: junk will not do.
+            if Head::before(&row.get::<_, Vec<u8>>(2)?) == Some(before) {
+                let sql = "UPDATE floor SET number = ?1";
+                self.connection.execute(sql, [to_sql(number)?])?;
+                return Ok(number);
+            }
+        }
+        Ok(floor)
+    }
+
+    /// Forgets the segments after this one, for t others hold another log; but none that the
+    /// store was allowed to forget. Gives the last one that stays.
+    ///
+    /// # Errors
+    /// [`JournalError`].
+    pub fn forget_after(&mut self, number: u64) -> Result<u64, JournalError> {
+        let stays = match self.floor()? {
+            1 => number,
+            floor => number.max(floor),
+        };
+        let sql = "DELETE FROM segment WHERE number > ?1";
+        self.connection.execute(sql, [to_sql(stays)?])?;
+        Ok(stays)
+    }
+}
+
+/// Some of these segments in an `order`, and the digest before the last that was read.
+fn page(
+    connection: &Connection,
+    numbers: RangeInclusive<u64>,
+    order: &str,
+) -> Result<(Vec<Vec<u8>>, Vec<u8>), JournalError> {
+    let mut select = connection.prepare_cached(&format!(
+        "SELECT segment, previous FROM segment WHERE number BETWEEN ?1 AND ?2 ORDER BY number {order}"
+    ))?;
+    let mut rows = select.query([*numbers.start(), *numbers.end()].map(column))?;
+    let (mut segments, mut previous, mut len) = (Vec::new(), Vec::new(), 0);
+    while let Some(row) = rows.next()? {
+        let segment: Vec<u8> = row.get(0)?;
+        len += segment.len();
+        if len > MOST_READ && !segments.is_empty() {
+            break;
+        }
+        segments.push(segment);
+        previous = row.get(1)?;
+    }
+    Ok((segments, previous))
+}
+
+/// The segments in a data directory, for who only reads: beside its node, which never waits
+/// for that.
+#[derive(Clone, Debug)]
+pub(crate) struct SegmentReader(PathBuf);
+
+impl SegmentReader {
+    pub(crate) fn in_dir(data_dir: &Path) -> Self {
+        Self(data_dir.join("journal.db"))
+    }
+
+    async fn page(
+        &self,
+        numbers: RangeInclusive<u64>,
+        order: &'static str,
+    ) -> Result<(Vec<Vec<u8>>, Vec<u8>), JournalError> {
+        let path = self.0.clone();
+        let read = move || {
+            let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+            page(&connection, numbers, order)
+        };
+        tokio::task::spawn_blocking(read).await?
+    }
+
+    /// The first of these segments.
+    pub(crate) async fn first_of(
+        &self,
+        numbers: RangeInclusive<u64>,
+    ) -> Result<Vec<Vec<u8>>, JournalError> {
+        Ok(self.page(numbers, "ASC").await?.0)
+    }
+
+    /// The last of these segments.
+    pub(crate) async fn last_of(
+        &self,
+        numbers: RangeInclusive<u64>,
+    ) -> Result<ReadLogResponse, JournalError> {
+        let (mut segments, previous) = self.page(numbers, "DESC").await?;
+        segments.reverse();
+        Ok(ReadLogResponse { previous, segments })
+    }
+}

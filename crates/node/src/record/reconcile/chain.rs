@@ -1,0 +1,185 @@
+//! The board's reservations against the chain.
+
+use quorate_chain::Chain;
+use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
+use quorate_protocol::TxId;
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::{BallotState, ChainOutcome, Reservation};
+use quorate_protocol::words::outcome_word;
+
+/// One reservation of the board, and what the chain shows for its nonce.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reserved {
+    /// The transaction.
+    pub tx_id: TxId,
+    /// Its state in the log.
+    pub state: BallotState,
+    /// Its nonce.
+    pub nonce: u64,
+    /// What the chain shows, for people.
+    pub shows: String,
+    /// It fits: a stranger's transaction, none where the board says CONFIRMED, or one
+    /// that took effect where it says FAILED, does not.
+    pub fits: bool,
+}
+
+/// What was reserved for a transaction, and its state.
+pub(crate) type Submission = (TxId, BallotState, Reservation);
+
+/// Looks at each reservation, and behind the last one. `collected` are those of ballots
+/// that have left the board, as far as they are known.
+pub(crate) async fn compare(
+    chain: &dyn Chain,
+    board: &Board,
+    collected: Vec<Submission>,
+) -> (Vec<Reserved>, Option<String>) {
+    let mut all = Vec::new();
+    let ballots = board.ballots().filter_map(|ballot| {
+        let reservation = ballot.reservation.clone()?;
+        Some((ballot.tx_id.clone(), ballot.state, reservation))
+    });
+    let mut ballots: Vec<_> = ballots.chain(collected).collect();
+    ballots.sort_by_key(|(_, _, reservation)| reservation.nonce);
+    for (tx_id, state, reservation) in ballots {
+        let done = state == BallotState::Confirmed;
+        let failed = state == BallotState::Failed;
+        let (shows, fits) = match look(chain, reservation.clone()).await {
+            Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),
+            Ok(Sighting::Pending { payload, .. }) => match payload == reservation.payload {
+                true => ("its transaction, waiting".to_owned(), !done),
+                false => ("another's transaction, waiting".to_owned(), false),
+            },
+            Ok(Sighting::Included {
+                payload,
+                succeeded,
+                block_number,
+                ..
+            }) => match (payload == reservation.payload, succeeded) {
+                (true, true) => (format!("its transaction, in block {block_number}"), !failed),
+                (true, false) => (
+                    format!("its transaction, reverted in block {block_number}"),
+                    !done,
+                ),
+                // A cancellation is one that the board gave up.
+                (false, _) => (
+                    format!("another transaction, in block {block_number}"),
+                    failed,
+                ),
+            },
+            Ok(Sighting::Final {
+                outcome,
+                block_number,
+                ..
+            }) => {
+                let paid = outcome == ChainOutcome::Confirmed;
+                let shows = match block_number {
+                    0 => format!("{} for good", outcome_word(outcome)),
+                    _ => format!(
+                        "{} for good, in block {block_number}",
+                        outcome_word(outcome)
+                    ),
+                };
+                (shows, if paid { !failed } else { !done })
+            }
+            Err(why) => (format!("unknown: {why}"), false),
+        };
+        all.push(Reserved {
+            tx_id,
+            state,
+            nonce: reservation.nonce,
+            shows,
+            fits,
+        });
+    }
+    let target = board.rules().chain();
+    let next = target.first_nonce.saturating_add(board.reservations());
+    let behind = Reservation {
+        account: target.account.clone(),
+        nonce: next,
+        payload: Vec::new(),
+    };
+    let unexplained = match look(chain, behind).await {
+        Ok(Sighting::Nothing | Sighting::Unused { .. }) => None,
+        Ok(_) => Some(format!(
+            "the account {} has a transaction with nonce {next}, which the board has given to nobody",
+            target.account
+        )),
+        Err(why) => Some(format!("nonce {next} could not be looked at: {why}")),
+    };
+    (all, unexplained)
+}
+
+async fn look(chain: &dyn Chain, reservation: Reservation) -> Result<Sighting, String> {
+    match chain.ask(ChainAsk::Look { reservation }).await {
+        ChainAnswer::Seen(sighting) => Ok(sighting),
+        ChainAnswer::Unavailable(why) => Err(why),
+        other => Err(format!("the endpoint answered with {other:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_chain::{Block, ChainError};
+
+    use super::super::script::Script;
+    use super::*;
+
+    /// A chain on which one nonce was used.
+    struct Used {
+        nonce: u64,
+        payload: Vec<u8>,
+        succeeded: bool,
+    }
+
+    #[tonic::async_trait]
+    impl Chain for Used {
+        async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
+            ChainAnswer::Seen(match ask {
+                ChainAsk::Look { reservation } if reservation.nonce == self.nonce => {
+                    Sighting::Included {
+                        tx_hash: vec![1],
+                        payload: self.payload.clone(),
+                        succeeded: self.succeeded,
+                        block_number: 5,
+                        block_hash: vec![2],
+                        depth: 1,
+                    }
+                }
+                _ => Sighting::Nothing,
+            })
+        }
+
+        async fn recent_blocks(&self, _: usize) -> Result<Vec<Block>, ChainError> {
+            Ok(Vec::new())
+        }
+
+        fn kind(&self) -> &'static str {
+            "used"
+        }
+    }
+
+    #[tokio::test]
+    async fn a_payment_that_took_effect_does_not_fit_a_ballot_that_failed() {
+        for (outcome, succeeded, fits) in [
+            (ChainOutcome::Confirmed, true, true),
+            (ChainOutcome::Confirmed, false, false),
+            (ChainOutcome::Reverted, false, true),
+            (ChainOutcome::Reverted, true, false),
+        ] {
+            let mut script = Script::new();
+            let tx_id = script.ended("a", 1, outcome);
+            let reservation = script.reservation(&tx_id);
+            let chain = Used {
+                nonce: reservation.nonce,
+                payload: reservation.payload,
+                succeeded,
+            };
+            let (reserved, unexplained) = compare(&chain, &script.board, Vec::new()).await;
+            let [reserved] = &*reserved else {
+                panic!("{reserved:?}");
+            };
+            assert_eq!(reserved.fits, fits, "{reserved:?}");
+            assert_eq!(unexplained, None);
+        }
+    }
+}

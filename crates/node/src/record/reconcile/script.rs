@@ -1,0 +1,93 @@
+//! A board that a test leads where it wants it.
+
+use quorate_protocol::board::{Board, Outcome, RETENTION_MS};
+use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::wire::{BallotState, BoardOp, ChainOutcome, Reservation};
+use quorate_protocol::{TxId, Value};
+use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, ops, tx};
+
+pub(crate) struct Script {
+    pub(crate) board: Board,
+    cluster: Cluster,
+    now_ms: u64,
+}
+
+impl Script {
+    pub(crate) fn new() -> Self {
+        Self::with(Options::default())
+    }
+
+    /// Numbers are paid, in wei, from an account on Ethereum.
+    pub(crate) fn paying() -> Self {
+        Self::with(Options::default().ethereum())
+    }
+
+    fn with(options: Options) -> Self {
+        let cluster = Cluster::with(3, 2, options);
+        Self {
+            board: Board::new(cluster.rules().clone()),
+            cluster,
+            now_ms: NOW,
+        }
+    }
+
+    fn value(&self, value: u64) -> Value {
+        let call = Call {
+            to: ChainAddress([7; 20]),
+            amount: Amount(value.into()),
+            data: Vec::new(),
+            again: None,
+        };
+        match self.cluster.rules().safe() {
+            Some(_) => data(&call.to_value()),
+            None => number(value),
+        }
+    }
+
+    fn does(&mut self, op: &BoardOp) {
+        let done = self.board.apply(op, self.now_ms, &FakeVerifier);
+        assert!(matches!(done, Ok(Outcome::Applied(_))), "{done:?}");
+    }
+
+    pub(super) fn reservation(&self, tx_id: &TxId) -> Reservation {
+        let ballot = self.board.ballot(tx_id).unwrap();
+        let made = ballot.reservation.clone();
+        made.unwrap_or_else(|| self.board.next_reservation(ballot).unwrap())
+    }
+
+    /// SUBMITTED, with the nonce that comes next.
+    pub(crate) fn submitted(&mut self, name: &str, value: u64) -> TxId {
+        let tx_id = tx(name);
+        let value = self.value(value);
+        for i in 0..2 {
+            let vote = self.cluster.vote(i, &tx_id, value.clone(), self.now_ms);
+            self.does(&ops::record_vote(vote));
+        }
+        self.does(&ops::advance(&tx_id, BallotState::ThresholdReached));
+        self.now_ms = self.board.ballot(&tx_id).unwrap().settled_ms().unwrap();
+        let reservation = self.reservation(&tx_id);
+        self.does(&ops::reserve(&tx_id, reservation.clone()));
+        let decisions = self
+            .cluster
+            .of_threshold(|c, i| c.decision(i, &tx_id, &value, Some(&reservation)));
+        self.does(&ops::certify(&tx_id, decisions));
+        tx_id
+    }
+
+    /// SUBMITTED, and then what the chain was seen to have made of it.
+    pub(super) fn ended(&mut self, name: &str, value: u64, outcome: ChainOutcome) -> TxId {
+        let tx_id = self.submitted(name, value);
+        let reservation = self.reservation(&tx_id);
+        let seen = self
+            .cluster
+            .of_threshold(|c, i| c.observation(i, &tx_id, &reservation, outcome));
+        self.does(&ops::conclude(&tx_id, seen));
+        tx_id
+    }
+
+    /// A day later it leaves the board.
+    pub(super) fn collect(&mut self, tx_id: &TxId) {
+        self.now_ms += RETENTION_MS;
+        self.does(&ops::collect(tx_id));
+    }
+}

@@ -1,0 +1,499 @@
+//! `log.db`: all that this node has believed, entry by entry, in a file of its own in the
+//! data directory: for watchers, for the audit record, and for people. The log itself lies
+//! in the journal, as segments; of what versions before segments kept, this is the only copy
+//! beside the store.
+//!
+//! It holds the [`snapshots`] too. All is written without waiting for the disk: what a crash
+//! takes from its end is derived again.
+
+mod snapshots;
+
+use std::error::Error as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use prost::Message as _;
+use quorate_log::StoreError;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp};
+use quorate_protocol::{TxId, log};
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Params, Row, params};
+use tokio::sync::watch;
+
+use crate::record::feed::Feed;
+use crate::record::journal::{JournalError, column, from_sql, to_sql};
+
+/// The version of the tables.
+const SCHEMA: i64 = 3;
+
+/// Entries read or written at once.
+const CHUNK: usize = 2048;
+
+/// What comes within this time is written together.
+const TOGETHER: Duration = Duration::from_millis(100);
+
+/// The pause after an error.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// What leads to each version from the one before. `events` is a `BoardEntry` with nothing
+/// else in it; NULL where they are not derived yet. `begins` says after which entry the
+/// segments go on.
+const STEPS: [&str; 3] = [
+    "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
+     CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
+    "ALTER TABLE entries ADD COLUMN events BLOB;
+     CREATE INDEX entries_bare ON entries (revision) WHERE events IS NULL;",
+    "CREATE TABLE begins (id INTEGER PRIMARY KEY CHECK (id = 1), revision INTEGER NOT NULL);
+     DROP INDEX entries_bare;
+     ALTER TABLE entries ADD COLUMN digest BLOB;
+     CREATE TABLE opened (tx_id TEXT PRIMARY KEY, revision INTEGER NOT NULL) WITHOUT ROWID;
+     CREATE TABLE snapshot (id INTEGER PRIMARY KEY CHECK (id = 1), state BLOB NOT NULL);
+     CREATE TABLE ballots (tx_id TEXT PRIMARY KEY, state INTEGER NOT NULL, opened_ms INTEGER, alarm_ms INTEGER, ballot BLOB);
+     CREATE INDEX ballots_due ON ballots (alarm_ms) WHERE alarm_ms IS NOT NULL;
+     CREATE INDEX ballots_listed ON ballots (state, opened_ms, tx_id DESC) WHERE opened_ms IS NOT NULL;
+     CREATE TABLE nonces (nonce INTEGER PRIMARY KEY, tx_id TEXT NOT NULL);",
+];
+
+/// An entry, and the digest of the log up to it.
+pub(crate) type Marked = (Arc<BoardEntry>, [u8; 32]);
+
+/// The transaction whose ballot an entry opens.
+pub(crate) fn opens(entry: &BoardEntry) -> Option<&str> {
+    let first = entry.events.first()?;
+    let opens = matches!(&first.event, Some(Event::StateChanged(change)) if change.from() == BallotState::Unspecified);
+    opens.then_some(&first.tx_id)
+}
+
+/// See the module's head.
+pub(crate) struct Replica {
+    connection: Mutex<Connection>,
+    reader: Mutex<Connection>,
+    path: PathBuf,
+    failure: OnceLock<String>,
+    /// Up to this revision there is every entry, with its events.
+    whole: watch::Sender<u64>,
+}
+
+impl Replica {
+    /// Opens the file in a data directory whose journal is held open, and makes it if
+    /// there is none.
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, JournalError> {
+        let path = data_dir.join("log.db");
+        Self::open_file(&path).map_err(|error| match error {
+            JournalError::Sql(_) | JournalError::Corrupt(_) => JournalError::Replica {
+                path,
+                reason: error
+                    .source()
+                    .map_or(error.to_string(), ToString::to_string),
+            },
+            error => error,
+        })
+    }
+
+    fn open_file(path: &Path) -> Result<Self, JournalError> {
+        let mut connection = Connection::open(path)?;
+        connection.pragma_update(None, "journal_mode", "WAL")?;
+        connection.pragma_update(None, "synchronous", "NORMAL")?;
+        connection.pragma_update(None, "trusted_schema", false)?;
+        let transaction = connection.transaction()?;
+        let version: i64 = transaction.pragma_query_value(None, "user_version", |r| r.get(0))?;
+        if version > SCHEMA {
+            return Err(JournalError::NewerSchema(version));
+        }
+        let done = usize::try_from(version).unwrap_or(0);
+        for step in STEPS.iter().skip(done) {
+            transaction.execute_batch(step)?;
+        }
+        transaction.pragma_update(None, "user_version", SCHEMA)?;
+        transaction.commit()?;
+        let reader = Connection::open(path)?;
+        // Else SQLite plans a statement anew for each value that is bound to it.
+        reader.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+        Ok(Self {
+            connection: Mutex::new(connection),
+            reader: Mutex::new(reader),
+            path: path.to_owned(),
+            whole: watch::Sender::new(0),
+            failure: OnceLock::new(),
+        })
+    }
+
+    /// Reads a few rows by a key, without waiting for whoever writes. Nobody can go on
+    /// without them: see [`Replica::failure`].
+    fn select<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Vec<T> {
+        let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let select = reader.prepare_cached(sql);
+        let rows = select.and_then(|mut select| select.query_map(params, read)?.collect());
+        rows.unwrap_or_else(|error| {
+            self.failure.get_or_init(|| error.to_string());
+            Vec::new()
+        })
+    }
+
+    /// Why something could not be read, if so: then "nothing there" may have been wrong, and
+    /// the node stops before it acts on that.
+    pub(crate) fn failure(&self) -> Option<JournalError> {
+        let reason = self.failure.get()?.clone();
+        Some(JournalError::Replica {
+            path: self.path.clone(),
+            reason,
+        })
+    }
+
+    /// The digest of the log up to an entry that is kept.
+    pub(crate) fn digest(&self, revision: u64) -> Option<[u8; 32]> {
+        let sql = "SELECT digest FROM entries WHERE revision = ?1";
+        self.select(sql, [column(revision)], |row| row.get(0))
+            .pop()?
+    }
+
+    /// The revision in which a transaction's ballot opened first.
+    pub(crate) fn opened(&self, tx_id: &TxId) -> Option<u64> {
+        let sql = "SELECT revision FROM opened WHERE tx_id = ?1";
+        self.select(sql, [tx_id.as_str()], |row| row.get(0))
+            .pop()
+            .map(i64::cast_unsigned)
+    }
+
+    /// For reading much.
+    pub(crate) fn copy(&self) -> ReplicaCopy {
+        ReplicaCopy(self.path.clone())
+    }
+
+    fn connection(&self) -> MutexGuard<'_, Connection> {
+        // A panic leaves at most a transaction that was not committed.
+        self.connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Up to this revision there is every entry, with its events.
+    pub(crate) fn whole(&self) -> u64 {
+        *self.whole.borrow()
+    }
+
+    /// Waits until everything up to a revision is kept.
+    pub(crate) async fn reaches(&self, revision: u64) {
+        let mut whole = self.whole.subscribe();
+        // The sender is this one's own.
+        let _ = whole.wait_for(|whole| *whole >= revision).await;
+    }
+
+    /// Keeps entries that follow, with their events and digests.
+    pub(crate) fn keep(&self, entries: &[Marked]) -> Result<(), JournalError> {
+        let mut connection = self.connection();
+        let whole = self.whole();
+        let transaction = connection.transaction()?;
+        {
+            let sql = "INSERT OR REPLACE INTO entries VALUES (?1, ?2, ?3, ?4, ?5)";
+            let mut insert = transaction.prepare_cached(sql)?;
+            let sql = "INSERT OR IGNORE INTO opened VALUES (?1, ?2)";
+            let mut opened = transaction.prepare_cached(sql)?;
+            for (entry, digest) in entries.iter().filter(|(entry, _)| entry.revision > whole) {
+                let (revision, time_ms) = (to_sql(entry.revision)?, to_sql(entry.time_ms)?);
+                let (op, events) = (log::operation(entry), events_bytes(entry));
+                insert.execute(params![revision, time_ms, op, events, digest])?;
+                if let Some(tx_id) = opens(entry) {
+                    opened.execute(params![tx_id, revision])?;
+                }
+            }
+        }
+        transaction.commit()?;
+        if let Some((last, _)) = entries.last() {
+            self.whole.send_replace(last.revision.max(whole));
+        }
+        Ok(())
+    }
+
+    /// After which entry the segments go on; none while that was never settled.
+    pub(crate) fn begins(&self) -> Result<Option<u64>, JournalError> {
+        begins(&self.connection())
+    }
+
+    /// From now on the segments go on after this entry.
+    pub(crate) fn begin_after(&self, revision: u64) -> Result<(), JournalError> {
+        let connection = self.connection();
+        let sql = "INSERT OR REPLACE INTO begins VALUES (1, ?1)";
+        connection.execute(sql, [to_sql(revision)?])?;
+        Ok(())
+    }
+
+    /// The entries after a revision, without their events, at most `limit`.
+    pub(crate) fn read(&self, after: u64, limit: usize) -> Result<Vec<BoardEntry>, JournalError> {
+        read(&self.connection(), after, limit)
+    }
+
+    /// Gives up what comes after a revision, for the log has taken another course; it is put
+    /// aside, for people.
+    pub(crate) fn give_up_after(&self, revision: u64, at_ms: u64) -> Result<(), JournalError> {
+        let mut connection = self.connection();
+        let transaction = connection.transaction()?;
+        let after = to_sql(revision)?;
+        transaction.execute(
+            "INSERT INTO given_up SELECT ?1, revision, time_ms, op FROM entries WHERE revision > ?2",
+            params![to_sql(at_ms)?, after],
+        )?;
+        if transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])? > 0 {
+            transaction.execute("DELETE FROM opened WHERE revision > ?1", [after])?;
+        }
+        transaction.commit()?;
+        self.whole
+            .send_modify(|whole| *whole = revision.min(*whole));
+        Ok(())
+    }
+}
+
+fn begins(connection: &Connection) -> Result<Option<u64>, JournalError> {
+    let begins = connection.query_row("SELECT revision FROM begins", [], |row| row.get(0));
+    let begins = begins.optional()?;
+    begins.map(|at| from_sql("revision", at)).transpose()
+}
+
+fn read(
+    connection: &Connection,
+    after: u64,
+    limit: usize,
+) -> Result<Vec<BoardEntry>, JournalError> {
+    let mut select = connection.prepare_cached(
+        "SELECT revision, time_ms, op FROM entries WHERE revision > ?1 ORDER BY revision LIMIT ?2",
+    )?;
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    let rows = select.query_map(params![to_sql(after)?, limit], |row| {
+        Ok((row.get(0)?, row.get(1)?, row.get::<_, Vec<u8>>(2)?))
+    })?;
+    let entries = rows.map(|row| {
+        let (revision, time_ms, op): (i64, i64, Vec<u8>) = row?;
+        let op = BoardOp::decode(&*op)
+            .map_err(|error| JournalError::Corrupt(format!("kept entry {revision}: {error}")));
+        Ok(BoardEntry {
+            revision: from_sql("revision", revision)?,
+            time_ms: from_sql("time", time_ms)?,
+            op: Some(op?),
+            events: Vec::new(),
+        })
+    });
+    entries.collect()
+}
+
+/// The `log.db` of a data directory for who only reads it, whether its node runs or not;
+/// empty where there is none yet.
+#[derive(Debug)]
+pub(crate) struct ReplicaCopy(PathBuf);
+
+impl ReplicaCopy {
+    pub(crate) fn in_dir(data_dir: &Path) -> Self {
+        Self(data_dir.join("log.db"))
+    }
+
+    async fn read<T: Default + Send + 'static>(
+        &self,
+        read: impl FnOnce(&Connection) -> Result<T, JournalError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let path = self.0.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            if !path.exists() {
+                return Ok(T::default());
+            }
+            let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+            connection.busy_timeout(PAUSE)?;
+            read(&connection)
+        });
+        let read = read.await.map_err(|error| error.to_string());
+        let read = read.and_then(|read| read.map_err(|error| error.to_string()));
+        read.map_err(|error| StoreError::Unavailable(format!("this node's log.db: {error}")))
+    }
+
+    /// After which entry the segments go on; none while no node of this version has
+    /// settled that.
+    pub(crate) async fn begins(&self) -> Result<Option<u64>, StoreError> {
+        let is_older = |connection: &Connection| {
+            let version: i64 = connection.pragma_query_value(None, "user_version", |r| r.get(0))?;
+            Ok::<_, JournalError>(version < SCHEMA)
+        };
+        let found = self.read(move |connection| match is_older(connection)? {
+            true => Ok(None),
+            false => begins(connection),
+        });
+        found.await
+    }
+
+    /// The entries after a revision, without their events, at most `limit`.
+    pub(crate) async fn entries(
+        &self,
+        after: u64,
+        limit: usize,
+    ) -> Result<Vec<BoardEntry>, StoreError> {
+        self.read(move |connection| read(connection, after, limit))
+            .await
+    }
+
+    /// The same entries with their events; none from the first on
+    /// that has none.
+    pub(crate) async fn derived(
+        &self,
+        after: u64,
+        limit: usize,
+    ) -> Result<Vec<BoardEntry>, StoreError> {
+        let read = move |connection: &Connection| {
+            let mut entries = read(connection, after, limit)?;
+            let mut events =
+                connection.prepare_cached("SELECT events FROM entries WHERE revision = ?1")?;
+            for at in 0..entries.len() {
+                let entry = &mut entries[at];
+                let revision = to_sql(entry.revision)?;
+                let found: Option<Vec<u8>> = events.query_row([revision], |row| row.get(0))?;
+                let Some(found) = found else {
+                    entries.truncate(at);
+                    break;
+                };
+                let found = BoardEntry::decode(&*found)
+                    .map_err(|e| JournalError::Corrupt(format!("events of {revision}: {e}")))?;
+                entry.events = found.events;
+            }
+            Ok(entries)
+        };
+        self.read(read).await
+    }
+}
+
+fn events_bytes(entry: &BoardEntry) -> Vec<u8> {
+    let events = BoardEntry {
+        events: entry.events.clone(),
+        ..BoardEntry::default()
+    };
+    events.encode_to_vec()
+}
+
+/// Keeps what the node believes for as long as it runs.
+pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
+    let mut heads = feed.heads();
+    let mut failing = false;
+    loop {
+        heads.borrow_and_update();
+        let entries = feed.unkept(CHUNK);
+        if entries.is_empty() {
+            if heads.changed().await.is_err() {
+                return;
+            }
+            let enough = kept.whole() + CHUNK as u64;
+            let _ = tokio::time::timeout(TOGETHER, heads.wait_for(|head| *head >= enough)).await;
+            continue;
+        }
+        let keeping = Arc::clone(&kept);
+        let done = tokio::task::spawn_blocking(move || keeping.keep(&entries)).await;
+        let done = done.map_err(|error| error.to_string());
+        match done.and_then(|done| done.map_err(|error| error.to_string())) {
+            Ok(()) => failing = false,
+            Err(error) => {
+                if !std::mem::replace(&mut failing, true) {
+                    tracing::warn!(%error, "kept_log.behind: it goes on when that is mended");
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::wire::board_op::Op;
+
+    use super::*;
+
+    fn entry(revision: u64, tx_id: &str) -> Marked {
+        let entry = Arc::new(BoardEntry {
+            revision,
+            time_ms: 10 * revision,
+            op: Some(BoardOp {
+                op: Some(Op::Advance(quorate_protocol::wire::AdvanceOp {
+                    tx_id: tx_id.to_owned(),
+                    to: BallotState::Collecting.into(),
+                })),
+            }),
+            events: Vec::new(),
+        });
+        (entry, [0; 32])
+    }
+
+    fn some(revisions: std::ops::RangeInclusive<u64>) -> Vec<Marked> {
+        revisions.map(|revision| entry(revision, "tx")).collect()
+    }
+
+    #[test]
+    fn what_was_kept_is_there_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = Replica::open(dir.path()).unwrap();
+        assert_eq!(kept.begins().unwrap(), None);
+        kept.keep(&some(1..=3)).unwrap();
+        // What it has stays as it is.
+        kept.keep(&[entry(3, "other"), entry(4, "tx")]).unwrap();
+        kept.begin_after(2).unwrap();
+        drop(kept);
+        let kept = Replica::open(dir.path()).unwrap();
+        assert_eq!(kept.begins().unwrap(), Some(2));
+        let expected: Vec<_> = some(3..=4).iter().map(|e| (*e.0).clone()).collect();
+        assert_eq!(kept.read(2, 3).unwrap(), expected);
+    }
+
+    #[tokio::test]
+    async fn what_an_earlier_version_has_kept_gets_its_events() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = Connection::open(dir.path().join("log.db")).unwrap();
+        file.execute_batch(STEPS[0]).unwrap();
+        file.pragma_update(None, "user_version", 1).unwrap();
+        for (entry, _) in some(1..=5) {
+            let row = params![
+                entry.revision.cast_signed(),
+                entry.time_ms.cast_signed(),
+                log::operation(&entry)
+            ];
+            file.execute("INSERT INTO entries VALUES (?1, ?2, ?3)", row)
+                .unwrap();
+        }
+        let copy = ReplicaCopy::in_dir(dir.path());
+        assert_eq!(copy.begins().await, Ok(None));
+        assert_eq!(copy.entries(0, 9).await.unwrap().len(), 5);
+        let kept = Replica::open(dir.path()).unwrap();
+        assert_eq!(kept.whole(), 0);
+        assert!(copy.derived(0, 9).await.unwrap().is_empty());
+        kept.keep(&some(1..=5)).unwrap();
+        assert_eq!(copy.derived(0, 9).await.unwrap().len(), 5);
+        kept.begin_after(5).unwrap();
+        assert_eq!(copy.begins().await, Ok(Some(5)));
+    }
+
+    #[test]
+    fn a_broken_copy_is_told_from_the_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("log.db"), [7; 4096]).unwrap();
+        let refused = Replica::open(dir.path()).err().unwrap().to_string();
+        for words in ["log.db", "not a database", "Leave journal.db"] {
+            assert!(refused.contains(words), "{refused}");
+        }
+    }
+
+    #[test]
+    fn what_is_given_up_is_put_aside_and_the_other_course_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = Replica::open(dir.path()).unwrap();
+        kept.keep(&some(1..=5)).unwrap();
+        kept.give_up_after(3, 99).unwrap();
+        assert_eq!(kept.whole(), 3);
+        kept.keep(&[entry(4, "other")]).unwrap();
+        assert_eq!(kept.read(3, 9).unwrap(), [(*entry(4, "other").0).clone()]);
+        let aside: i64 = kept
+            .connection()
+            .query_row("SELECT count(*) FROM given_up WHERE at_ms = 99", [], |r| {
+                r.get(0)
+            })
+            .unwrap();
+        assert_eq!(aside, 2);
+    }
+}

@@ -1,0 +1,236 @@
+//! The latest snapshot of the board in `log.db`, and the archive of ballots that are over. One
+//! transaction changes both, behind all entries up to there.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use quorate_protocol::board::{Archive, Archived, Board, Place, Snapshot, Whole};
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::{Rules, TxId};
+use rusqlite::types::FromSqlError;
+use rusqlite::{Row, params};
+
+use super::Replica;
+use crate::record::journal::{JournalError, column};
+
+impl Replica {
+    /// The board of the latest snapshot, if that can be read and the journal `holds` its head.
+    /// Else none, and all is derived anew.
+    pub(crate) fn restore(
+        self: &Arc<Self>,
+        rules: &Arc<Rules>,
+        holds: impl FnOnce(Head) -> Result<bool, JournalError>,
+    ) -> Result<Option<Board>, JournalError> {
+        let state: Option<Vec<u8>> = self
+            .select("SELECT state FROM snapshot", [], |row| row.get(0))
+            .pop();
+        if let Some(state) = state {
+            if let Some(board) = Board::restore(&state, rules, self.clone())
+                && self.digest(board.revision()).is_some()
+                && holds(board.head())?
+            {
+                self.whole.send_replace(board.revision());
+                return Ok(Some(board));
+            }
+            tracing::warn!(
+                "snapshot.discarded: it is not of this log or version; all segments are read"
+            );
+        }
+        self.failure().map_or(Ok(()), Err)?;
+        self.connection().execute_batch(
+            "BEGIN; DELETE FROM snapshot; DELETE FROM ballots; DELETE FROM nonces;
+             DELETE FROM opened; COMMIT",
+        )?;
+        Ok(None)
+    }
+
+    /// Stores a snapshot.
+    pub(crate) fn store(&self, snapshot: &Snapshot) -> Result<(), JournalError> {
+        let mut connection = self.connection();
+        let all = connection.transaction()?;
+        all.execute("REPLACE INTO snapshot VALUES (1, ?1)", [&snapshot.state])?;
+        for (tx_id, row) in &snapshot.ballots {
+            let Some(Archived { state, whole }) = row else {
+                let mut delete = all.prepare_cached("DELETE FROM ballots WHERE tx_id = ?1")?;
+                delete.execute([tx_id.as_str()])?;
+                continue;
+            };
+            let whole = whole.as_ref();
+            let mut put = all.prepare_cached("REPLACE INTO ballots VALUES (?1, ?2, ?3, ?4, ?5)")?;
+            put.execute(params![
+                tx_id.as_str(),
+                i32::from(*state),
+                whole.map(|whole| column(whole.opened_ms)),
+                whole.map(|whole| column(whole.alarm_ms)),
+                whole.map(|whole| &whole.bytes),
+            ])?;
+        }
+        for (nonce, tx_id) in &snapshot.nonces {
+            let mut put = all.prepare_cached("REPLACE INTO nonces VALUES (?1, ?2)")?;
+            put.execute(params![nonce.cast_signed(), tx_id.as_str()])?;
+        }
+        Ok(all.commit()?)
+    }
+}
+
+fn tx_id(row: &Row<'_>) -> rusqlite::Result<TxId> {
+    Ok(TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?)
+}
+
+fn time(row: &Row<'_>, at: usize) -> rusqlite::Result<u64> {
+    row.get(at).map(i64::cast_unsigned)
+}
+
+impl Archive for Replica {
+    fn ballot(&self, tx_id: &TxId) -> Option<Archived> {
+        let sql = "SELECT state, opened_ms, alarm_ms, ballot FROM ballots WHERE tx_id = ?1";
+        let read = |row: &Row<'_>| {
+            let state =
+                BallotState::try_from(row.get::<_, i32>(0)?).map_err(FromSqlError::other)?;
+            let whole = match row.get(3)? {
+                None => None,
+                Some(bytes) => Some(Whole {
+                    opened_ms: time(row, 1)?,
+                    alarm_ms: time(row, 2)?,
+                    bytes,
+                }),
+            };
+            Ok(Archived { state, whole })
+        };
+        self.select(sql, [tx_id.as_str()], read).pop()
+    }
+
+    fn reserved_for(&self, nonce: u64) -> Option<TxId> {
+        let sql = "SELECT tx_id FROM nonces WHERE nonce = ?1";
+        self.select(sql, [nonce.cast_signed()], tx_id).pop()
+    }
+
+    fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
+        let sql = "SELECT alarm_ms FROM ballots WHERE alarm_ms > ?1 ORDER BY alarm_ms LIMIT 1";
+        self.select(sql, [column(after_ms)], |row| time(row, 0))
+            .pop()
+    }
+
+    fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId> {
+        let sql = "SELECT tx_id FROM ballots WHERE alarm_ms > ?1 AND alarm_ms <= ?2";
+        self.select(sql, [after_ms, until_ms].map(column), tx_id)
+    }
+
+    fn list(&self, state: BallotState, after: Option<&Place>, limit: usize) -> Vec<Place> {
+        let sql = "SELECT tx_id, opened_ms FROM ballots
+                   WHERE state = ?1 AND opened_ms <= ?2 AND (opened_ms < ?2 OR tx_id > ?3)
+                   ORDER BY opened_ms DESC, tx_id LIMIT ?4";
+        let (opened_ms, after) = after.map_or((u64::MAX, ""), |(at, tx_id)| (at.0, tx_id.as_str()));
+        let params = params![
+            i32::from(state),
+            column(opened_ms),
+            after,
+            column(limit as u64)
+        ];
+        self.select(sql, params, |row| Ok((Reverse(time(row, 1)?), tx_id(row)?)))
+    }
+
+    fn is_damaged(&self, tx_id: &TxId) {
+        self.failure
+            .get_or_init(|| format!("the ballot of {tx_id} is damaged"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::board::RETENTION_MS;
+    use quorate_protocol::wire::ChainOutcome;
+    use quorate_protocol::wire::log_message::Said;
+    use quorate_testkit::archive::snapshots_change_nothing;
+    use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
+
+    use super::*;
+
+    /// Six ballots, two at a time, up to CONFIRMED; then a late vote, roll calls, collection,
+    /// and a vote on what was collected.
+    fn a_day(cluster: &Cluster) -> Vec<Vec<u8>> {
+        let (mut board, mut log) = (Board::new(cluster.rules().clone()), Vec::new());
+        let mut write = |said: &[Said], now| {
+            let heads = (0..3).map(|i| Said::Head(cluster.head(i, &board.head(), now)));
+            let segment = cluster.segment(0, &board.head(), heads.chain(said.to_vec()), now);
+            board.apply_segment(&segment, &FakeVerifier);
+            log.push(segment);
+            board.clone()
+        };
+        let vote = |i, name, now| Said::Vote(cluster.vote(i, &tx(name), number(1), now));
+        for (at, name) in (0..).zip(["b", "a", "c", "d", "f", "e"]) {
+            let (now, id) = (NOW + at / 2, tx(name));
+            let board = write(&[0, 1].map(|i| vote(i, name, now)), now);
+            let reserved = board.ballot(&id).unwrap().reservation.clone().unwrap();
+            let decide = |i| cluster.decision(i, &id, &number(1), Some(&reserved));
+            write(&[0, 1].map(decide).map(Said::Decision), now);
+            let see =
+                |i| cluster.observation_in_round(i, &id, &reserved, ChainOutcome::Confirmed, 0);
+            write(&[0, 1].map(see).map(Said::Observation), now);
+        }
+        write(&[vote(2, "a", NOW + 9)], NOW + 9);
+        for later in [300_000, 300_002, RETENTION_MS, RETENTION_MS + 2] {
+            write(&[], NOW + later);
+        }
+        let now = NOW + RETENTION_MS + 3;
+        assert_eq!(write(&[vote(2, "b", now)], now).ballots().count(), 0);
+        log
+    }
+
+    fn cluster() -> Cluster {
+        Cluster::with(3, 2, Options::default().times(300_000, 0, 30_000))
+    }
+
+    /// A file that has got a snapshot after `every` segments, and the most ballots that were
+    /// only there.
+    fn stored(log: &[Vec<u8>], every: usize) -> (tempfile::TempDir, Arc<Replica>, usize) {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = Arc::new(Replica::open(dir.path()).unwrap());
+        let most = snapshots_change_nothing(cluster().rules(), log, every, |snapshot| {
+            kept.store(snapshot).unwrap();
+            kept.clone()
+        });
+        (dir, kept, most.unwrap())
+    }
+
+    #[test]
+    fn a_board_is_the_same_whatever_lies_in_the_file() {
+        for every in 1..=4 {
+            let (_dir, kept, most) = stored(&a_day(&cluster()), every);
+            assert_eq!(most, 6);
+            assert!(kept.failure().is_none());
+        }
+    }
+
+    #[test]
+    fn damage_is_told_and_a_snapshot_of_another_log_is_discarded() {
+        let cluster = cluster();
+        let (_dir, kept, _) = stored(&a_day(&cluster)[..6], 6);
+        let entry = |revision| quorate_protocol::wire::BoardEntry {
+            revision,
+            ..Default::default()
+        };
+        let entries: Vec<_> = (1..99).map(|at| (Arc::new(entry(at)), [0; 32])).collect();
+        kept.keep(&entries).unwrap();
+        let damage = "UPDATE ballots SET ballot = substr(ballot, 2) WHERE tx_id = 'a'";
+        kept.connection().execute(damage, []).unwrap();
+        let board = kept
+            .restore(cluster.rules(), |_| Ok(true))
+            .unwrap()
+            .unwrap();
+        assert!(board.ballot(&tx("b")).is_some() && kept.failure().is_none());
+        assert!(board.ballot(&tx("a")).is_none());
+        assert!(
+            kept.failure()
+                .unwrap()
+                .to_string()
+                .contains("of a is damaged")
+        );
+
+        let (_dir, kept, _) = stored(&a_day(&cluster)[..6], 6);
+        kept.keep(&entries).unwrap();
+        assert_eq!(kept.restore(cluster.rules(), |_| Ok(false)).unwrap(), None);
+        assert_eq!(kept.ballot(&tx("b")), None);
+    }
+}

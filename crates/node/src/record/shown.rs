@@ -1,0 +1,142 @@
+//! Keys for people who look into the store: the state of each ballot, who is banned, and t
+//! and N. Whoever writes the log writes them behind it, once a second at most; no node reads
+//! them.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message as _;
+use quorate_log::LogStore;
+use quorate_protocol::ballot::{Ballot, state_name};
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::{NodeId, TxId, Value};
+
+use crate::record::feed::Feed;
+use crate::run::mailbox::Mailbox;
+
+/// What changes within this time is written together.
+const TOGETHER: Duration = Duration::from_secs(1);
+
+/// Ballots that are shown at once: they are looked up while the engine waits.
+const MOST: usize = 4096;
+
+/// Entries read at once.
+const CHUNK: usize = 512;
+
+/// What has changed.
+#[derive(Default)]
+struct Changed {
+    ballots: BTreeSet<TxId>,
+    members: BTreeSet<NodeId>,
+}
+
+/// Shows what the log says for as long as the node runs.
+pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<Feed>) {
+    let mut heads = feed.heads();
+    let mut shown = feed.head();
+    let mut epoch = None;
+    loop {
+        if heads.wait_for(|head| *head > shown).await.is_err() {
+            return;
+        }
+        tokio::time::sleep(TOGETHER).await;
+        let mut changed = Changed::default();
+        while changed.ballots.len() < MOST
+            && let Ok(entries) = feed.read(shown, CHUNK).await
+            && let Some(last) = entries.last()
+        {
+            shown = last.revision;
+            let events = entries.iter().flat_map(|entry| &entry.events);
+            for event in events {
+                changed.ballots.extend(TxId::new(&event.tx_id));
+                if let Some(Event::Banned(wire)) = &event.event {
+                    changed.members.extend(NodeId::new(&wire.node_id));
+                }
+                if let Some(Event::RulesChanged(wire)) = &event.event {
+                    changed
+                        .members
+                        .extend(wire.left.iter().flat_map(|id| NodeId::new(id)));
+                }
+                if let Some(Event::Unbanned(wire)) = &event.event {
+                    changed.members.extend(NodeId::new(&wire.node_id));
+                }
+            }
+        }
+        let look = mailbox.look(move |engine, _| {
+            let writes = engine.is_in_service() && engine.writes();
+            writes.then(|| {
+                (
+                    keys(engine.board(), &changed),
+                    engine.board().rules().clone(),
+                )
+            })
+        });
+        let Ok(keys) = look.await else { return };
+        let Some((mut keys, rules)) = keys else {
+            continue;
+        };
+        if epoch.replace(rules.epoch()) != Some(rules.epoch()) {
+            keys.extend([
+                (
+                    "config/threshold".to_owned(),
+                    Some(rules.threshold().to_string()),
+                ),
+                (
+                    "config/total_nodes".to_owned(),
+                    Some(rules.total().to_string()),
+                ),
+            ]);
+        }
+        if let Err(error) = store.show(keys).await {
+            tracing::debug!(%error, "store.not_shown");
+        }
+    }
+}
+
+fn keys(board: &Board, changed: &Changed) -> Vec<(String, Option<String>)> {
+    let ballots = changed.ballots.iter().map(|tx_id| {
+        let value = board.ballot(tx_id).map(told);
+        (format!("transaction_status/{tx_id}"), value)
+    });
+    let members = changed.members.iter().map(|node_id| {
+        let ban = board.member(node_id).and_then(|member| member.ban.as_ref());
+        let value = ban.map(|ban| {
+            let kind = ban.kind.as_str_name();
+            let proof = hex::encode(ban.proof.encode_to_vec());
+            format!("{{\"reason\":\"{kind}\",\"proof\":\"{proof}\"}}")
+        });
+        (format!("banned/{node_id}"), value)
+    });
+    ballots.chain(members).collect()
+}
+
+fn told(ballot: &Ballot) -> String {
+    let mut text = format!(
+        "{{\"state\":\"{}\",\"rules_digest\":\"{}\"",
+        state_name(ballot.state),
+        ballot.rules.digest()
+    );
+    // Writing to a String does not fail.
+    let _ = match &ballot.value {
+        Some(Value::Number(number)) => write!(text, ",\"value\":\"{number}\""),
+        Some(Value::Data(data)) => write!(text, ",\"data\":\"{}\"", hex::encode(data)),
+        None => Ok(()),
+    };
+    if let Some(reservation) = &ballot.reservation {
+        let _ = write!(
+            text,
+            ",\"account\":\"{}\",\"nonce\":{},\"payload\":\"{}\"",
+            reservation.account,
+            reservation.nonce,
+            hex::encode(&reservation.payload)
+        );
+    }
+    if ballot.given_up {
+        text.push_str(",\"given_up\":true");
+    }
+    text.push('}');
+    text
+}

@@ -1,0 +1,134 @@
+//! Opens the chain that the rules name, as the configuration says.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_chain::ethereum::{self, Endpoint, Ethereum, Signer, Web3Signer};
+use quorate_chain::{Chain, ChainError, ChainKey, Ledger, LedgerOptions};
+use quorate_crypto::EthereumKey;
+use quorate_protocol::Rules;
+use quorate_protocol::evm::ChainAddress;
+use tokio::runtime::Handle;
+
+use crate::config::Config;
+use crate::run::parts::StartError;
+
+/// Opens the chain for a node that runs. Blocks; Ethereum needs the runtime that it is
+/// called within.
+pub(crate) fn open_chain(
+    config: &Config,
+    rules: &Arc<Rules>,
+) -> Result<Arc<dyn Chain>, StartError> {
+    if rules.safe().is_none() {
+        let key = match &config.chain.key_path {
+            Some(path) if config.chain.submit => Some(ChainKey::read(path)?),
+            _ => None,
+        };
+        let options = LedgerOptions::for_target(rules.chain(), key);
+        return Ok(Arc::new(Ledger::open(ledger(config), options)?));
+    }
+    let runtime = runtime()?;
+    let options = runtime.block_on(payments(config, rules))?;
+    Ok(Arc::new(runtime.block_on(Ethereum::open(options))?))
+}
+
+/// The same to look at it, whether the node runs or not: nothing is signed, sent or kept.
+pub(crate) fn look_at_chain(
+    config: &Config,
+    rules: &Arc<Rules>,
+) -> Result<Box<dyn Chain>, StartError> {
+    if rules.safe().is_some() {
+        let opened = runtime()?.block_on(Ethereum::open(looks(config, rules)));
+        return Ok(Box::new(opened?));
+    }
+    let options = LedgerOptions::for_target(rules.chain(), None);
+    Ok(Box::new(Ledger::open(ledger(config), options)?))
+}
+
+/// Where the ledger lies.
+pub(crate) fn ledger(config: &Config) -> PathBuf {
+    config.storage.embedded_dir.join("ledger.db")
+}
+
+fn runtime() -> Result<Handle, ChainError> {
+    Handle::try_current().map_err(|error| ChainError::Unavailable(error.to_string()))
+}
+
+fn looks(config: &Config, rules: &Arc<Rules>) -> ethereum::Options {
+    ethereum::Options {
+        rules: rules.clone(),
+        node_id: config.node.node_id.clone(),
+        endpoints: config.chain.endpoints.clone(),
+        ca_path: config.chain.ca_path.clone(),
+        data_dir: None,
+        approver: None,
+        wallet: None,
+        max_fee_gwei: config.chain.max_fee_gwei,
+    }
+}
+
+/// What a node needs that approves payments, and delivers them if it has a wallet.
+///
+/// # Errors
+/// [`StartError::ChainKey`] for a key file; [`StartError::Chain`] for a signer that has not
+/// the key. One that is away is none: it is asked again when there is something to sign.
+async fn payments(config: &Config, rules: &Arc<Rules>) -> Result<ethereum::Options, StartError> {
+    let (keys, chain) = (&config.keys, &config.chain);
+    let ca = chain.ca_path.as_deref();
+    let member = rules.member(&config.node.node_id);
+    let own = member.and_then(|member| member.chain_address);
+    let approver = match (&keys.chain_key_path, keys.chain_signer_url.clone().zip(own)) {
+        (Some(path), _) => Some(from_file(path, keys.chain_password_path.as_deref())?),
+        (None, Some(elsewhere)) => Some(signer(elsewhere, ca).await?),
+        (None, None) => None,
+    };
+    let paying = match chain.submit {
+        true => with_wallet(config, rules).await?,
+        false => looks(config, rules),
+    };
+    Ok(ethereum::Options {
+        data_dir: Some(config.node.data_dir.clone()),
+        approver,
+        ..paying
+    })
+}
+
+/// What a command needs that looks at the chain, or pays for gas there.
+///
+/// # Errors
+/// As a node's start has them, for the wallet.
+pub async fn with_wallet(
+    config: &Config,
+    rules: &Arc<Rules>,
+) -> Result<ethereum::Options, StartError> {
+    let chain = &config.chain;
+    let wallet = match (&chain.wallet_key_path, &chain.wallet_signer) {
+        (Some(path), _) => Some(from_file(path, chain.wallet_password_path.as_deref())?),
+        (None, Some(elsewhere)) => Some(signer(elsewhere.clone(), chain.ca_path.as_deref()).await?),
+        (None, None) => None,
+    };
+    Ok(ethereum::Options {
+        wallet,
+        ..looks(config, rules)
+    })
+}
+
+fn from_file(path: &Path, password: Option<&Path>) -> Result<Arc<dyn Signer>, StartError> {
+    Ok(Arc::new(EthereumKey::read(path, password)?))
+}
+
+async fn signer(
+    (at, address): (Endpoint, ChainAddress),
+    ca: Option<&Path>,
+) -> Result<Arc<dyn Signer>, StartError> {
+    let signer = Web3Signer::new(at.clone(), address, ca)?;
+    match signer.has_key().await {
+        Ok(true) => {}
+        Ok(false) => {
+            let why = format!("the signer at {at} has none for {address}: load it there");
+            return Err(ChainError::Key(why).into());
+        }
+        Err(why) => tracing::warn!(%at, %why, "chain.signer_away: it is asked again"),
+    }
+    Ok(Arc::new(signer))
+}

@@ -1,0 +1,91 @@
+//! Questions that are answered in time, if only with that there is no answer: the engine
+//! keeps an entry for each that is open, and asks the chain again and again.
+
+use std::time::Duration;
+
+use quorate_chain::{Chain, ChainError};
+use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
+use quorate_protocol::wire::SignedStatement;
+use tokio::time::timeout;
+
+/// How long an endpoint of the chain may take.
+const ANSWER: Duration = Duration::from_secs(10);
+
+/// What the chain answers. Of what was sent and not answered nobody knows what became.
+pub(super) async fn answered(chain: &dyn Chain, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
+    let sends = asks.iter().map(|ask| matches!(ask, ChainAsk::Send { .. }));
+    let sends: Vec<bool> = sends.collect();
+    let silence = |sends| {
+        let why = format!("no answer within {} s", ANSWER.as_secs());
+        match sends {
+            true => ChainAnswer::Sent(SendOutcome::Unknown(why)),
+            false => ChainAnswer::Unavailable(why),
+        }
+    };
+    let answers = timeout(ANSWER, chain.ask_all(asks)).await;
+    answers.unwrap_or_else(|_| sends.into_iter().map(silence).collect())
+}
+
+/// A statement with what the chain key says beside it.
+pub(super) async fn approved(
+    chain: &dyn Chain,
+    message: &[u8],
+    signed: SignedStatement,
+) -> Result<SignedStatement, ChainError> {
+    let approval = timeout(ANSWER, chain.approve(message)).await;
+    let approval = approval.unwrap_or_else(|_| {
+        let why = format!(
+            "the chain key's signer gave no answer within {} s",
+            ANSWER.as_secs()
+        );
+        Err(ChainError::Unavailable(why))
+    });
+    match approval {
+        Ok(approval) => Ok(SignedStatement { approval, ..signed }),
+        Err(error) => {
+            tracing::warn!(%error, "approval.withheld: it is tried again");
+            Err(error)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_chain::Block;
+    use quorate_protocol::wire::Reservation;
+
+    use super::*;
+
+    /// An endpoint that takes questions and answers none.
+    struct Hangs;
+
+    #[tonic::async_trait]
+    impl Chain for Hangs {
+        async fn ask(&self, _: ChainAsk) -> ChainAnswer {
+            std::future::pending().await
+        }
+
+        async fn recent_blocks(&self, _: usize) -> Result<Vec<Block>, ChainError> {
+            std::future::pending().await
+        }
+
+        fn kind(&self) -> &'static str {
+            "hangs"
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_endpoint_that_hangs_is_one_that_is_away() {
+        let reservation = Reservation::default();
+        let look = ChainAsk::Look { reservation };
+        let answers = answered(&Hangs, vec![look, ChainAsk::Send { raw: vec![1] }]).await;
+        let unknown = matches!(
+            answers[..],
+            [
+                ChainAnswer::Unavailable(_),
+                ChainAnswer::Sent(SendOutcome::Unknown(_))
+            ]
+        );
+        assert!(unknown, "{answers:?}");
+    }
+}

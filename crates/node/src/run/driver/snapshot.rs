@@ -1,0 +1,37 @@
+//! Takes a snapshot now and then, so that memory and the time to start do not grow with what
+//! is over.
+
+use super::Driver;
+use crate::record::journal::JournalError;
+
+/// Entries and segments between two snapshots: some 500 ballots.
+const EVERY: u64 = 6_000;
+
+impl Driver {
+    /// Takes one if it is due. The segments up to here are durable.
+    pub(super) async fn take_snapshot(&mut self) {
+        let progress = self.engine.board().revision() + self.engine.position();
+        if progress < *self.snapshot_due.get_or_insert(progress + EVERY) {
+            return;
+        }
+        let Some(snapshot) = self.engine.snapshot() else {
+            return;
+        };
+        let kept = self.ports.kept.clone();
+        let entries = self.ports.feed.unkept(usize::MAX);
+        let stored = tokio::task::spawn_blocking(move || {
+            kept.keep(&entries)?;
+            kept.store(&snapshot)?;
+            Ok::<_, JournalError>(snapshot.into_board(kept))
+        });
+        match stored.await.unwrap_or_else(|error| Err(error.into())) {
+            Ok(board) => self.engine.resume(board),
+            Err(error) => {
+                tracing::warn!(%error, "snapshot.failed: memory grows until one succeeds")
+            }
+        }
+        // Each holds all open ballots: with very many of them it comes more seldom.
+        let resident = self.engine.board().ballots().count() as u64;
+        self.snapshot_due = Some(progress + EVERY.max(4 * resident));
+    }
+}

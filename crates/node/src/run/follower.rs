@@ -1,0 +1,329 @@
+//! Feeds the engine the log, strictly in order, with the signatures in it verified
+//! beforehand: first what this node has kept, then what the store has behind that.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_audit::AuditStore;
+use quorate_crypto::CachedVerifier;
+use quorate_engine::Event;
+use quorate_log::{Derived, LogStore, StoreError};
+use quorate_protocol::board::Board;
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::BoardEntry;
+use quorate_tls::ClientTls;
+use tokio::sync::watch;
+
+use crate::peers::clocks::Whereabouts;
+use crate::record::compaction::fetch::{Download, TURN};
+use crate::record::feed::RECENT;
+use crate::record::journal::{JournalError, SharedJournal};
+use crate::record::replica::Replica;
+use crate::record::seen::SeenAudit;
+use crate::run::clock::wall_ms;
+use crate::run::faults::Faults;
+use crate::run::mailbox::{Gone, Mailbox, Message};
+use crate::run::prewarm::Prewarmer;
+use crate::watch::health::beats::{Beats, Loop};
+use crate::watch::traces::Arrival;
+
+/// Entries read and fed together.
+const CHUNK: usize = 256;
+
+/// How long to wait for a sign of change before looking all the same.
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
+
+/// How long to wait after an error.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Entries that the engine may be ahead of `log.db`: what that lacks stays in memory.
+const AHEAD: u64 = RECENT as u64;
+
+/// Why the log cannot be fed any more.
+#[derive(Debug, thiserror::Error)]
+enum Ended {
+    #[error(transparent)]
+    Gone(#[from] Gone),
+    /// As with signing: a node that cannot remember stops.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    #[error("the log that an earlier version has kept: {0}")]
+    Earlier(StoreError),
+    #[error("segments from peers cannot be kept in data_dir: {0}")]
+    Download(#[from] std::io::Error),
+    #[error("a thread failed: {0}")]
+    Thread(#[from] tokio::task::JoinError),
+}
+
+/// What feeding takes.
+pub(crate) struct Follower {
+    pub(crate) store: Arc<dyn LogStore>,
+    pub(crate) audit: Arc<SeenAudit>,
+    pub(crate) prewarmer: Prewarmer,
+    pub(crate) verifier: Arc<CachedVerifier>,
+    pub(crate) mailbox: Mailbox,
+    pub(crate) journal: SharedJournal,
+    pub(crate) kept: Arc<Replica>,
+    pub(crate) beats: Arc<Beats>,
+    pub(crate) faults: Faults,
+    pub(crate) peers: Whereabouts,
+    pub(crate) tls: Arc<ClientTls>,
+    pub(crate) data_dir: PathBuf,
+    /// Says what this node waits for from its peers, while it does.
+    pub(crate) lacks: watch::Sender<Option<String>>,
+}
+
+impl Follower {
+    /// Feeds until the driver is gone.
+    pub(crate) async fn run(self) {
+        let ended = match self.feed_kept().await {
+            Ok(()) => self.follow().await,
+            Err(ended) => Err(ended),
+        };
+        if let Err(ended) = ended
+            && !matches!(ended, Ended::Gone(_))
+        {
+            // The driver may be gone, too.
+            let _ = self.mailbox.send(Message::Fatal(ended.to_string())).await;
+        }
+    }
+
+    /// What this node has kept: the entries of a log that an earlier version has begun, then
+    /// segments.
+    async fn feed_kept(&self) -> Result<(), Ended> {
+        self.beats.waits(Loop::Follower, Duration::from_secs(3600));
+        let snapshot = self
+            .mailbox
+            .look(|engine, _| (engine.position(), engine.board().revision()));
+        let (mut number, mut revision) = match snapshot.await? {
+            (0, _) => (1, self.feed_earlier().await?),
+            (position, revision) => (position + 1, revision),
+        };
+        loop {
+            let read = self.journal.run(move |journal| journal.segments(number));
+            let segments = read.await?;
+            if segments.is_empty() {
+                break;
+            }
+            number += segments.len() as u64;
+            let segments = self.prewarmer.segments(segments).await;
+            revision = self.kept(Vec::new(), segments).await?;
+        }
+        // A journal that was put back to a backup has less: the rest is derived again.
+        let kept = self.kept.clone();
+        let rest = tokio::task::spawn_blocking(move || kept.give_up_after(revision, wall_ms()));
+        rest.await??;
+        Ok(self.mailbox.event(Event::Start).await?)
+    }
+
+    /// Feeds the log of versions before segments, if there was one; gives its last revision.
+    async fn feed_earlier(&self) -> Result<u64, Ended> {
+        let begins = self.kept.begins()?;
+        let (mut revision, mut last) = (0, None);
+        while begins.is_none_or(|begins| revision < begins) {
+            let left = begins.map_or(CHUNK as u64, |begins| begins - revision);
+            let limit = usize::try_from(left).unwrap_or(CHUNK).min(CHUNK);
+            let entries = self.kept.read(revision, limit)?;
+            if entries.is_empty() {
+                break;
+            }
+            last = entries.last().cloned();
+            let entries = self.prewarmer.entries(entries).await;
+            revision = self.kept(entries, Vec::new()).await?;
+        }
+        if begins == Some(revision) {
+            return Ok(revision);
+        }
+        let earlier = Earlier {
+            store: self.store.as_ref(),
+            audit: self.audit.store(),
+            verifier: &self.verifier,
+        };
+        let mut board = self
+            .mailbox
+            .look(|engine, _| engine.board().clone())
+            .await?;
+        loop {
+            let entries = match earlier.behind(&board, last.as_ref()).await {
+                Err(error) if error.is_passing() => {
+                    tracing::warn!(%error, "log.waits: what an earlier version has kept cannot be read yet");
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                entries => entries.map_err(Ended::Earlier)?,
+            };
+            let Some(next) = entries.last().cloned() else {
+                break;
+            };
+            last = Some(next);
+            revision = self.kept(entries, Vec::new()).await?;
+            board = self
+                .mailbox
+                .look(|engine, _| engine.board().clone())
+                .await?;
+        }
+        let kept = self.kept.clone();
+        tokio::task::spawn_blocking(move || kept.begin_after(revision)).await??;
+        if revision > 0 {
+            tracing::info!(revision, "log.begins: segments go on behind this entry");
+        }
+        Ok(revision)
+    }
+
+    /// Feeds some of what was kept; gives the last revision that the engine believes.
+    async fn kept(&self, entries: Vec<BoardEntry>, segments: Vec<Vec<u8>>) -> Result<u64, Ended> {
+        let event = Event::Kept { entries, segments };
+        self.mailbox.event(event).await?;
+        let revision = self.mailbox.look(|engine, _| engine.board().revision());
+        let revision = revision.await?;
+        self.kept.reaches(revision.saturating_sub(AHEAD)).await;
+        Ok(revision)
+    }
+
+    /// The log, as it goes on.
+    async fn follow(&self) -> Result<(), Ended> {
+        let mut changes = self.store.watch();
+        let mut next = self.mailbox.look(|engine, _| engine.position()).await? + 1;
+        let mut away = false;
+        loop {
+            self.faults.pass(Loop::Follower).await;
+            self.beats.moves(Loop::Follower);
+            changes.borrow_and_update();
+            let segments = match self.store.read(next).await {
+                Ok(segments) => segments,
+                Err(StoreError::Compacted { first }) => {
+                    next = self.fetch(next, first).await?;
+                    continue;
+                }
+                Err(error) => {
+                    if !std::mem::replace(&mut away, true) {
+                        tracing::warn!(%error, "coordinator.away");
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+            };
+            if std::mem::take(&mut away) {
+                tracing::info!("coordinator.back");
+            }
+            self.lacks.send_if_modified(|lacks| lacks.take().is_some());
+            let is_end = segments.is_empty();
+            if !is_end {
+                next = self.feed(next, segments).await?;
+            }
+            if is_end || *changes.borrow_and_update() == next - 1 {
+                self.beats.waits(Loop::Follower, LOOK_AGAIN);
+                let changed = tokio::time::timeout(LOOK_AGAIN, changes.changed()).await;
+                if matches!(changed, Ok(Err(_))) {
+                    // Nobody will say when there is more; look from time to time.
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Feeds segments from a number on; gives the number that the engine wants then.
+    async fn feed(&self, from: u64, segments: Vec<Vec<u8>>) -> Result<u64, Ended> {
+        self.beats.moves(Loop::Follower);
+        let mut arrival = Arrival::now();
+        arrival.together = segments.len();
+        let segments = self.prewarmer.segments(segments).await;
+        arrival.checked = Instant::now();
+        let fed = self
+            .mailbox
+            .ask(|fed| Message::Segments(from, segments, arrival, fed));
+        let pulse = fed.await?;
+        self.kept
+            .reaches(pulse.revision.saturating_sub(AHEAD))
+            .await;
+        Ok(pulse.position + 1)
+    }
+
+    /// Feeds what lies before the store's `first` segment, if peers give it; gives the number
+    /// that the engine wants then.
+    async fn fetch(&self, mut next: u64, first: u64) -> Result<u64, Ended> {
+        let lacks = format!(
+            "this node lacks segments {next} to {}, which have left the store",
+            first - 1
+        );
+        let tell = |how: String| {
+            let detail = format!("{lacks}: {how}");
+            if self.lacks.send_replace(Some(detail.clone())).is_none() {
+                tracing::warn!(detail, "log.fetching: /ready says how it goes");
+            }
+        };
+        let begins = self.store.read(first).await.unwrap_or_default();
+        let before = begins.first().and_then(|segment| Head::before(segment));
+        let Some(before) = before.filter(|head| head.number == first - 1) else {
+            tell(format!(
+                "segment {first} cannot be read there; if that lasts, delete it"
+            ));
+            tokio::time::sleep(PAUSE).await;
+            return Ok(next);
+        };
+        if self.lacks.borrow().is_none() {
+            tell("it asks its peers".to_owned());
+        }
+        let mut download = Download::new(&self.data_dir, next, before)?;
+        let all = download.left();
+        while download.left() > 0 {
+            for peer in self.peers.all() {
+                self.beats.waits(Loop::Follower, TURN);
+                match download.ask(&self.tls, &peer).await {
+                    Ok(()) => break,
+                    Err(why) => tell(format!(
+                        "{} are still to come from its peers; {peer}: {why}",
+                        download.left()
+                    )),
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+            if download.left() == all {
+                // The store may have been put right meanwhile.
+                return Ok(next);
+            }
+        }
+        while let Some(segments) = download.pop()? {
+            tell(format!("it has fetched them, and reads segment {next}"));
+            next = self.feed(next, segments).await?;
+        }
+        tracing::info!(segments = all, "log.fetched");
+        Ok(next)
+    }
+}
+
+/// The log of versions before segments, where it is beside a node's own copy.
+pub(crate) struct Earlier<'a> {
+    pub(crate) store: &'a dyn LogStore,
+    pub(crate) audit: &'a dyn AuditStore,
+    pub(crate) verifier: &'a CachedVerifier,
+}
+
+impl Earlier<'_> {
+    /// Some entries behind a board's, whose `last` this was; none at the end. What has left
+    /// etcd the audit record may have.
+    pub(crate) async fn behind(
+        &self,
+        board: &Board,
+        last: Option<&BoardEntry>,
+    ) -> Result<Vec<BoardEntry>, StoreError> {
+        let derived = Derived {
+            board,
+            last,
+            verifier: self.verifier,
+        };
+        let left = match self.store.earlier(derived).await {
+            Err(StoreError::Left(left)) => left,
+            entries => return entries,
+        };
+        let limit = u32::try_from(CHUNK).unwrap_or(u32::MAX);
+        let recorded = self.audit.log(board.revision(), limit).await;
+        let mut recorded = recorded.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+        recorded.retain(|entry| entry.revision <= left);
+        match recorded.is_empty() {
+            true => Err(StoreError::Left(left)),
+            false => Ok(recorded),
+        }
+    }
+}

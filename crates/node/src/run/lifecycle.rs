@@ -1,0 +1,122 @@
+//! A node's life: how it is started here and put together in `assembly`; what holds it
+//! and ends it in `handle`.
+//!
+//! Each node has threads of its own. So several can live in one process, as in
+//! `quorate dev`, and a crash takes a node's tasks away at once, as it would a
+//! process.
+
+mod assembly;
+mod handle;
+mod threads;
+
+use std::sync::Arc;
+
+use quorate_engine::{Config as EngineConfig, Engine};
+use tokio::runtime::Builder;
+use tokio::sync::{oneshot, watch};
+
+use crate::record::journal::Journal;
+use crate::record::replica::Replica;
+use crate::run::driver::Stopped;
+use crate::run::parts::{Parts, StartError};
+
+pub use handle::NodeHandle;
+
+use assembly::assemble;
+use threads::{Life, Starting, Threads};
+
+/// Starts nodes.
+pub struct Node;
+
+impl Node {
+    /// Starts a node; it listens when this returns, and is in service once it has
+    /// read the board ([`NodeHandle::in_service`]).
+    ///
+    /// # Errors
+    /// [`StartError`], for instance when another process uses the data directory.
+    pub async fn start(parts: Parts) -> Result<NodeHandle, StartError> {
+        parts.check()?;
+        let rules = parts.rules.clone();
+        let (dir, node_id) = (parts.data_dir.clone(), parts.node_id.clone());
+        let (own, cluster_id) = (node_id.clone(), rules.cluster_id());
+        let runtime_failed = |e: &dyn std::fmt::Display| StartError::Runtime(e.to_string());
+        let genesis = rules.first().clone();
+        let opened = tokio::task::spawn_blocking(move || {
+            let journal = Journal::open(&dir, &own, &cluster_id)?;
+            let durable = (journal.durable()?, journal.addresses()?);
+            let kept = Arc::new(Replica::open(&dir)?);
+            let holds = |head| journal.holds(head);
+            let board = kept.restore(&genesis, holds)?;
+            Ok::<_, StartError>((journal, durable, kept, board))
+        });
+        let (mut journal, (durable, addresses), kept, board) =
+            opened.await.map_err(|e| runtime_failed(&e))??;
+        let config = EngineConfig {
+            node_id: node_id.clone(),
+            rules,
+            signs_votes: parts.vote_key.is_some(),
+            submits: parts.submits,
+        };
+        let mut engine =
+            Engine::restore(config, durable, parts.verifier.clone()).remembering(addresses);
+        if let Some(board) = board {
+            engine.resume(board);
+        }
+        match parts.advertised() {
+            Some(address) => engine = engine.advertising(address),
+            None => tracing::warn!(
+                "network.not_advertised: set node.advertise_addr, so that the others learn where this node is"
+            ),
+        }
+        if let Some((least, greatest)) = parts.speaks {
+            engine = engine.speaking(least, greatest);
+        }
+        let known: Vec<_> = engine.addresses().map(|(id, _)| id.clone()).collect();
+        let forgotten = tokio::task::spawn_blocking(move || {
+            journal.keep_addresses_of(&known)?;
+            Ok::<_, StartError>(journal)
+        });
+        let journal = forgotten.await.map_err(|e| runtime_failed(&e))??;
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .thread_name(format!("quorate-{node_id}"))
+            .enable_all()
+            .build()
+            .map_err(|e| runtime_failed(&e))?;
+        let (ready, started) = oneshot::channel();
+        let on_them = runtime.handle().clone();
+        let threads = Threads::of(runtime);
+        let starting = Starting::on(&threads);
+        let ended = watch::Sender::new(None);
+        let life = Life {
+            threads: threads.clone(),
+            ended: ended.clone(),
+        };
+        on_them.spawn(async move {
+            // Whoever started it may have gone, and these threads with it.
+            let _ = ready.send(assemble(parts, engine, (journal, kept), life).await);
+        });
+        let running = match started.await {
+            Ok(Ok(running)) => running,
+            Ok(Err(error)) => {
+                threads.end().await;
+                return Err(error);
+            }
+            Err(_) if threads.end().await => {
+                return Err(runtime_failed(&"the node's start panicked"));
+            }
+            // The driver failed meanwhile, and ends them.
+            Err(_) => {
+                let mut stopped = ended.subscribe();
+                let why = match stopped.wait_for(Option::is_some).await.as_deref() {
+                    Ok(Some(Stopped::Failed(why))) => why.clone(),
+                    _ => "the node ended while it started".to_owned(),
+                };
+                return Err(runtime_failed(&why));
+            }
+        };
+        starting.done();
+        tracing::info!(%node_id, addr = %running.addr, "node.started");
+        Ok(NodeHandle::of(node_id, running, threads, ended.subscribe()))
+    }
+}

@@ -1,0 +1,202 @@
+//! Opens what keeps the log and the audit record, as the configuration says.
+
+use std::sync::Arc;
+
+use quorate_audit::{AuditError, AuditStore, Lineage, PostgresAudit, SqliteAudit, postgres};
+use quorate_log::etcd::{Dial, Options, Plain, User};
+use quorate_log::{Embedded, Etcd, LogStore, StoreError, embedded};
+use quorate_protocol::Rules;
+use quorate_tls::{OutwardPaths, OutwardTls};
+use tokio::runtime::Handle;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::config::{Config, CoordinatorKind, EtcdSection, StorageSection};
+use crate::run::parts::StartError;
+
+/// What keeps the log, what keeps the record, and the certificates for etcd, if there are
+/// any.
+pub(crate) type Stores = (
+    Arc<dyn LogStore>,
+    Arc<dyn AuditStore>,
+    Option<Arc<OutwardTls>>,
+);
+
+/// File systems that several machines may share, by their numbers in statfs(2): NFS, SMB
+/// (three of them), 9P, AFS, Ceph, Lustre.
+const NETWORKS: [i64; 8] = [
+    0x6969,
+    0x517b,
+    0xff53_4d42,
+    0xfe53_4d42,
+    0x0102_1997,
+    0x5346_414f,
+    0x00c3_6400,
+    0x0bd0_0bd0,
+];
+
+/// Makes the directory of the files that the nodes of one machine share, and sees that they
+/// can do so there.
+///
+/// # Errors
+/// [`StartError`] with what to set instead.
+pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartError> {
+    let shared = &storage.embedded_dir;
+    std::fs::create_dir_all(shared).map_err(|e| StartError::Directory {
+        path: shared.clone(),
+        reason: e.to_string(),
+    })?;
+    let system = rustix::fs::statfs(shared.as_path());
+    if system.is_ok_and(|system| is_network(system.f_type)) {
+        return Err(StartError::NetworkFileSystem(shared.clone()));
+    }
+    let board = shared.join("board.db");
+    if matches!(storage.coordinator, CoordinatorKind::Embedded) && board.exists() {
+        let opened = std::fs::OpenOptions::new().append(true).open(&board);
+        opened.map_err(|e| StartError::ReadOnly {
+            path: board,
+            reason: e.to_string(),
+        })?;
+    }
+    Ok(())
+}
+
+fn is_network(system: i64) -> bool {
+    // The number has 32 bits, whatever it is kept in.
+    NETWORKS.contains(&(system & 0xffff_ffff))
+}
+
+/// What the stores are opened for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// To go on with them.
+    Follow,
+    /// To look at them: they stay as they are.
+    Look,
+}
+
+/// Opens what keeps the log and what keeps the record; `genesis` is what the log starts
+/// from. Blocks; etcd needs the runtime that it is called within.
+pub(crate) fn open_stores(
+    config: &Config,
+    genesis: &Arc<Rules>,
+    lineage: Lineage,
+    purpose: Purpose,
+) -> Result<Stores, StartError> {
+    let writes = purpose == Purpose::Follow;
+    let audit = open_audit(&config.storage, lineage, writes)?;
+    let outward = outward(&config.storage)?;
+    let dial: Arc<dyn Dial> = match &outward {
+        Some(tls) => Arc::new(Secured(tls.clone())),
+        None => Arc::new(Plain),
+    };
+    let log = open_log(&config.storage, genesis, purpose, dial)?;
+    Ok((log, audit, outward))
+}
+
+fn open_log(
+    storage: &StorageSection,
+    genesis: &Arc<Rules>,
+    purpose: Purpose,
+    dial: Arc<dyn Dial>,
+) -> Result<Arc<dyn LogStore>, StartError> {
+    let only_looks = purpose == Purpose::Look;
+    match &storage.coordinator {
+        CoordinatorKind::Embedded => {
+            let path = storage.embedded_dir.join("board.db");
+            let options = embedded::Options {
+                only_looks,
+                ..embedded::Options::default()
+            };
+            let log = Embedded::open(path, &genesis.cluster_id(), options)?;
+            Ok(Arc::new(log))
+        }
+        CoordinatorKind::Etcd(section) => {
+            let runtime = Handle::try_current()
+                .map_err(|error| StoreError::Unavailable(error.to_string()))?;
+            let mut options = options(section, genesis);
+            options.only_looks = only_looks;
+            let etcd = runtime.block_on(Etcd::open(options, genesis, dial))?;
+            Ok(Arc::new(etcd))
+        }
+    }
+}
+
+/// Opens the audit store that the configuration names. PostgreSQL is not connected to
+/// yet; a server that can only be read will do unless one `writes`.
+///
+/// # Errors
+/// [`AuditError`].
+pub fn open_audit(
+    storage: &StorageSection,
+    lineage: Lineage,
+    writes: bool,
+) -> Result<Arc<dyn AuditStore>, AuditError> {
+    Ok(match &storage.postgres_url {
+        Some(url) => {
+            let options = postgres::Options {
+                ca_path: storage.postgres_ca_path.clone(),
+                writes,
+                ..postgres::Options::default()
+            };
+            Arc::new(PostgresAudit::new(url.expose(), lineage, &options)?)
+        }
+        None => {
+            let path = storage.embedded_dir.join("audit.db");
+            Arc::new(SqliteAudit::open(path, lineage)?)
+        }
+    })
+}
+
+fn options(section: &EtcdSection, genesis: &Rules) -> Options {
+    let mut options = Options::new(section.endpoints.clone(), genesis.cluster_name());
+    if let Some(prefix) = &section.prefix {
+        options.prefix = format!("{}/", prefix.trim_end_matches('/'));
+    }
+    options.user = section.user.as_ref().map(|(name, password)| User {
+        name: name.clone(),
+        password: password.expose().to_owned(),
+    });
+    options
+}
+
+fn outward(storage: &StorageSection) -> Result<Option<Arc<OutwardTls>>, StartError> {
+    let CoordinatorKind::Etcd(section) = &storage.coordinator else {
+        return Ok(None);
+    };
+    let Some(ca_cert) = section.ca_path.clone() else {
+        return Ok(None);
+    };
+    let own = section.own.clone();
+    Ok(Some(OutwardTls::load(OutwardPaths { ca_cert, own })?))
+}
+
+/// Connections by TLS, and no others.
+struct Secured(Arc<OutwardTls>);
+
+impl Dial for Secured {
+    fn channel(&self, endpoint: Endpoint, tls: bool) -> Result<Channel, StoreError> {
+        if !tls {
+            let why =
+                "certificates for etcd are configured: its endpoints must begin with https://";
+            return Err(StoreError::Unavailable(why.to_owned()));
+        }
+        let opened = self.0.channel(endpoint);
+        opened.map_err(|error| StoreError::Unavailable(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nfs_and_smb_are_networks_and_local_disks_are_not() {
+        assert!(is_network(0x6969) && is_network(0xff53_4d42_u32.cast_signed().into()));
+        // ext4, tmpfs, overlayfs.
+        assert!(
+            ![0xef53, 0x0102_1994, 0x794c_7630]
+                .into_iter()
+                .any(is_network)
+        );
+    }
+}

@@ -1,0 +1,275 @@
+//! `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`: handed to the engine, and followed until the board or the
+//! other node shows what came of it.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use quorate_engine::{Engine, Event, OperatorAct, RequestId};
+use quorate_protocol::ballot::{is_aborted, state_name};
+use quorate_protocol::detector::proof_digest;
+use quorate_protocol::statement::{OperatorActBody, parse};
+use quorate_protocol::wire::{
+    BallotState, BanResponse, GiveUpResponse, RulesProposal, SendRequest, SendResponse,
+    SignedStatement, UnbanRequest, UnbanResponse,
+};
+use quorate_protocol::{NodeId, TxId};
+
+use super::{Operators, node_id};
+use crate::run::mailbox::{Gone, Message};
+use crate::serve::service::proposals;
+use crate::serve::status::ApiError;
+
+/// How long an answer waits for the board. What takes longer still goes on.
+const SHOWN_WITHIN: Duration = Duration::from_secs(5);
+
+impl Operators {
+    /// Hands an act to the engine and waits for its word.
+    async fn act(&self, act: OperatorAct, limit: Duration) -> Result<(), ApiError> {
+        let request = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
+        let asked = self
+            .mailbox
+            .ask(|answer| Message::Operate(request, Box::new(act), answer));
+        match tokio::time::timeout(limit, asked).await {
+            Ok(answer) => Ok(answer??),
+            Err(_) => {
+                let abandon = self.mailbox.event(Event::Abandon { request });
+                // Nobody waits for a node that is gone.
+                let _: Result<(), Gone> = abandon.await;
+                Err(ApiError::DeadlineExceeded)
+            }
+        }
+    }
+}
+
+pub(super) async fn ban(node: &Operators, by: &str, whom: NodeId) -> Result<BanResponse, ApiError> {
+    let node_id = whom.clone();
+    node.act(OperatorAct::Ban { node_id }, SHOWN_WITHIN).await?;
+    tracing::warn!(operator = by, node_id = %whom, "operator.ban");
+    let wanted = whom.clone();
+    let shown = move |engine: &Engine| {
+        Some(accused(engine, &wanted)).filter(|answer| answer.accused || answer.banned)
+    };
+    match node.until(SHOWN_WITHIN, shown).await? {
+        Some(answer) => Ok(answer),
+        // The refusal stands, and the accusation is put in the log when that can be
+        // had.
+        None => node.look(move |engine| accused(engine, &whom)).await,
+    }
+}
+
+fn accused(engine: &Engine, whom: &NodeId) -> BanResponse {
+    let board = engine.board();
+    let member = board.member(whom).cloned().unwrap_or_default();
+    BanResponse {
+        node_id: whom.to_string(),
+        accused: member.accusations.contains_key(engine.node_id()),
+        accused_by: member.accusations.keys().map(NodeId::to_string).collect(),
+        threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
+        banned: member.ban.is_some(),
+    }
+}
+
+pub(super) async fn unban(
+    node: &Operators,
+    by: &str,
+    request: UnbanRequest,
+) -> Result<UnbanResponse, ApiError> {
+    let whom = node_id(&request.node_id)?;
+    let pardoned = request.pardoned.iter().map(|digest| {
+        let digest = <[u8; 32]>::try_from(&**digest);
+        digest.map_err(|_| ApiError::Invalid {
+            field: "pardoned",
+            detail: "must be digests of 32 bytes, as Violations gives them".to_owned(),
+        })
+    });
+    let act = OperatorAct::Unban {
+        node_id: whom.clone(),
+        pardoned: pardoned.collect::<Result<_, _>>()?,
+        acts: request.acts,
+    };
+    let before = whom.clone();
+    let (was_banned, refused) = node
+        .look(move |engine| (engine.board().is_banned(&before), engine.refuses(&before)))
+        .await?;
+    if !was_banned && refused {
+        return Err(ApiError::NotPossible {
+            reason: "NOT_BANNED",
+            why: format!(
+                "the cluster has not banned {whom}: it is this node that refuses and accuses it, and an accusation stands until a ban that rests on it is lifted"
+            ),
+        });
+    }
+    node.act(act, SHOWN_WITHIN).await?;
+    if was_banned {
+        tracing::warn!(operator = by, node_id = %whom, "operator.unban");
+    }
+    let wanted = whom.clone();
+    let said = move |engine: &Engine| {
+        let answer = lifted(engine, &wanted);
+        let complete = answer.acts_by.len() >= answer.threshold as usize;
+        Some(answer).filter(|answer| answer.lifted || (answer.act.is_some() && !complete))
+    };
+    if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
+        return Ok(answer);
+    }
+    let answer = node.look(move |engine| lifted(engine, &whom)).await?;
+    if answer.act.is_some() {
+        return Ok(answer);
+    }
+    Err(ApiError::Unavailable {
+        reason: "NODE_KEY_AWAY",
+        why: "the node key did not sign the act".to_owned(),
+        retry: Duration::from_secs(1),
+    })
+}
+
+fn lifted(engine: &Engine, whom: &NodeId) -> UnbanResponse {
+    let board = engine.board();
+    let ban = board.member(whom).and_then(|member| member.ban.as_ref());
+    let acts = engine.unban_acts(whom);
+    let own = |(by, _): &&(NodeId, SignedStatement)| by == engine.node_id();
+    UnbanResponse {
+        node_id: whom.to_string(),
+        act: acts.iter().find(own).map(|(_, act)| act.clone()),
+        pardoned: ban
+            .map(|ban| proof_digest(&ban.proof).to_vec())
+            .into_iter()
+            .collect(),
+        acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
+        threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
+        lifted: ban.is_none(),
+    }
+}
+
+pub(super) async fn give_up(
+    node: &Operators,
+    by: &str,
+    tx_id: TxId,
+) -> Result<GiveUpResponse, ApiError> {
+    let wanted = tx_id.clone();
+    if let Some(error) = node
+        .look(move |engine| no_giving_up(engine, wanted))
+        .await?
+    {
+        return Err(error);
+    }
+    let act = OperatorAct::GiveUp {
+        tx_id: tx_id.clone(),
+    };
+    node.act(act, SHOWN_WITHIN).await?;
+    tracing::warn!(operator = by, %tx_id, "operator.give_up");
+    let wanted = tx_id.clone();
+    let said = move |engine: &Engine| {
+        let answer = given_up(engine, &wanted);
+        let complete = answer.acts_by.len() >= answer.threshold as usize;
+        Some(answer).filter(|answer| answer.given_up || (answer.act.is_some() && !complete))
+    };
+    if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
+        return Ok(answer);
+    }
+    let answer = node.look(move |engine| given_up(engine, &tx_id)).await?;
+    if answer.act.is_some() {
+        return Ok(answer);
+    }
+    Err(ApiError::Unavailable {
+        reason: "CHAIN_KEY_AWAY",
+        why: "the node key and the chain key did not sign the act: /ready says why".to_owned(),
+        retry: Duration::from_secs(1),
+    })
+}
+
+/// Why there is nothing to give up.
+fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
+    let board = engine.board();
+    let refused = |why| {
+        let reason = "NOT_SUBMITTED";
+        Some(ApiError::NotPossible { reason, why })
+    };
+    let ended = board.collected(&tx_id);
+    let Some(state) = board.ballot(&tx_id).map(|ballot| ballot.state).or(ended) else {
+        return Some(ApiError::UnknownTransaction(tx_id));
+    };
+    if board.rules().safe().is_none() {
+        let why = "this chain has no transaction that hangs: nothing needs giving up";
+        return refused(why.to_owned());
+    }
+    let state_name = state_name(state);
+    match state {
+        BallotState::Submitted => None,
+        _ => refused(format!(
+            "{tx_id} is {state_name}: only what is SUBMITTED can be given up"
+        )),
+    }
+}
+
+fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
+    let board = engine.board();
+    let ballot = board.ballot(tx_id);
+    let acts: Vec<(NodeId, SignedStatement)> = match ballot {
+        // Those that did it, also after a restart.
+        Some(ballot) if ballot.given_up => {
+            let acts = ballot.cancellation.iter();
+            let by = |act: &SignedStatement| parse::<OperatorActBody>(&act.statement).ok();
+            acts.filter_map(|act| Some((by(act)?.0.node_id, act.clone())))
+                .collect()
+        }
+        Some(ballot) => {
+            let acts = engine.give_up_acts(ballot).into_iter();
+            acts.map(|(by, act)| (by.clone(), act.clone())).collect()
+        }
+        None => Vec::new(),
+    };
+    let own = acts.iter().find(|(by, _)| by == engine.node_id());
+    GiveUpResponse {
+        tx_id: tx_id.to_string(),
+        act: own.map(|(_, act)| act.clone()),
+        acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
+        threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
+        given_up: ballot.is_some_and(|ballot| ballot.given_up),
+    }
+}
+
+pub(super) async fn propose(
+    node: &Operators,
+    by: &str,
+    document: Vec<u8>,
+) -> Result<RulesProposal, ApiError> {
+    let wanted = document.clone();
+    let shown = move |engine: &Engine| {
+        proposals(engine).into_iter().find(|it| {
+            let is_lost = is_aborted(it.state()) || it.state() == BallotState::Failed;
+            it.node_id == engine.node_id().as_str() && it.document == wanted && !is_lost
+        })
+    };
+    if let Some(proposal) = node.look(shown.clone()).await? {
+        return Ok(proposal);
+    }
+    node.act(OperatorAct::Propose { document }, SHOWN_WITHIN)
+        .await?;
+    tracing::warn!(operator = by, "operator.propose_rules");
+    let shown = node.until(4 * SHOWN_WITHIN, shown).await?;
+    shown.ok_or_else(|| ApiError::Unavailable {
+        reason: "COORDINATOR_UNAVAILABLE",
+        why: "the log does not show the proposal yet; repeating it is safe".to_owned(),
+        retry: Duration::from_secs(1),
+    })
+}
+
+pub(super) async fn send(
+    node: &Operators,
+    by: &str,
+    request: SendRequest,
+    limit: Duration,
+) -> Result<SendResponse, ApiError> {
+    let to = node_id(&request.node_id)?;
+    let bytes = request.data.len();
+    let began = Instant::now();
+    let act = OperatorAct::Send {
+        node_id: to.clone(),
+        data: request.data,
+    };
+    node.act(act, limit).await?;
+    let round_trip_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    tracing::info!(operator = by, node_id = %to, bytes, "operator.send");
+    Ok(SendResponse { round_trip_ms })
+}

@@ -1,0 +1,141 @@
+//! `Info`: what the node is, how it is, and what waits in it.
+
+use std::time::Duration;
+
+use quorate_chain::{Report, Wallet};
+use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
+use quorate_protocol::wire::{
+    BallotCount, ChainStatus, ChainTrouble, GasWallet, InfoResponse, NotReadyCause, Queues,
+};
+use quorate_telemetry::LogHandle;
+
+use super::Operators;
+use crate::serve::service::in_time;
+use crate::serve::status::ApiError;
+use crate::watch::payments::trouble;
+
+const WEI_IN_GWEI: u128 = 1_000_000_000;
+
+/// What a look at the engine gives.
+struct Seen {
+    wall_ms: u64,
+    generation: u64,
+    in_service: bool,
+    signing_stopped: Option<String>,
+    revision: u64,
+    ballots: Vec<BallotCount>,
+    load: quorate_engine::Load,
+}
+
+pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
+    let look = node.mailbox.look(|engine, now| {
+        let ballots = engine.board().census().into_iter();
+        Seen {
+            wall_ms: now.wall_ms,
+            generation: engine.generation(),
+            in_service: engine.is_in_service(),
+            signing_stopped: engine.signing_stopped(now),
+            revision: engine.board().revision(),
+            ballots: ballots
+                .map(|(state, count)| BallotCount {
+                    state: state.into(),
+                    count,
+                })
+                .collect(),
+            load: engine.load(),
+        }
+    });
+    let seen = in_time(look).await??;
+    let readiness = node.readiness.borrow().clone();
+    let causes = readiness.findings.iter().map(|finding| NotReadyCause {
+        cause: finding.cause.word().to_owned(),
+        detail: finding.detail.clone(),
+        advice: finding.cause.advice().to_owned(),
+    });
+    let audit_revision = node.audit.known().revision;
+    let load = seen.load;
+    let rules = node.rules.get();
+    let member = rules.member(&node.own);
+    Ok(InfoResponse {
+        node_id: node.own.to_string(),
+        peer_id: member.map_or_else(Vec::new, |m| m.peer_id.0.to_vec()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster_name: rules.cluster_name().to_owned(),
+        cluster_id: rules.cluster_id().0.to_vec(),
+        rules: Some(rules.summary()),
+        server_time_ms: seen.wall_ms,
+        started_ms: node.started_ms,
+        generation: seen.generation,
+        protocol_min: PROTOCOL_MIN,
+        protocol_max: PROTOCOL_VERSION,
+        in_service: seen.in_service,
+        signing_stopped: seen.signing_stopped.unwrap_or_default(),
+        ready: readiness.is_ready(),
+        causes: causes.collect(),
+        coordinator: node.coordinator.to_owned(),
+        board_revision: seen.revision,
+        audit_store: node.audit.store().backend().to_owned(),
+        audit_revision,
+        chain: node.chain.kind().to_owned(),
+        listen_addr: node.addr.to_string(),
+        health_addr: node.health_addr.map(|a| a.to_string()).unwrap_or_default(),
+        certificate_not_after_ms: node.tls.own().not_after_ms,
+        log_level: node.log.as_ref().map(LogHandle::level).unwrap_or_default(),
+        ballots: seen.ballots,
+        queues: Some(Queues {
+            mailbox: count(node.mailbox.waiting()),
+            requests: count(load.requests),
+            own_votes: count(load.own_votes),
+            held_votes: count(load.held_votes),
+            // Nothing of the log is held back any more.
+            held_entries: 0,
+            questions: count(load.questions),
+            transactions: count(load.transactions),
+            streams: count(load.streams),
+            audit_lag: seen.revision.saturating_sub(audit_revision),
+        }),
+        alerts: node.alerts.firing(),
+        chain_status: node.chain.report().map(|report| status(node, report)),
+    })
+}
+
+/// How the chain is, where it is reached over a network.
+fn status(node: &Operators, report: Report) -> ChainStatus {
+    let rules = node.rules.get();
+    let safe = rules.safe();
+    let approver = rules.member(&node.own).and_then(|m| m.chain_address);
+    let millis = |seconds| {
+        let duration = Duration::try_from_secs_f64(seconds).unwrap_or_default();
+        u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+    };
+    let wallet = |wallet: Wallet| GasWallet {
+        address: wallet.address,
+        balance_gwei: u64::try_from(wallet.balance / WEI_IN_GWEI).unwrap_or(u64::MAX),
+        payments: wallet.payments,
+    };
+    let troubles = report.troubles.into_iter().map(|trouble| ChainTrouble {
+        trouble: trouble::word(trouble.kind).to_owned(),
+        detail: trouble.detail,
+    });
+    ChainStatus {
+        chain_id: safe.map_or_else(String::new, |safe| safe.chain_id.to_string()),
+        account: safe.map_or_else(String::new, |safe| safe.account.to_string()),
+        approver: approver.map_or_else(String::new, |address| address.to_string()),
+        latest_block: report.latest_block,
+        final_block: report.final_block,
+        balance_wei: report
+            .balance
+            .map(|wei| wei.to_string())
+            .unwrap_or_default(),
+        next_nonce: report.next_nonce,
+        block_ms: millis(report.block_seconds),
+        finality_ms: millis(report.finality_seconds),
+        base_fee_wei: u64::try_from(report.base_fee).unwrap_or(u64::MAX),
+        wallet: report.wallet.map(wallet),
+        troubles: troubles.collect(),
+    }
+}
+
+fn count(number: usize) -> u64 {
+    number.try_into().unwrap_or(u64::MAX)
+}

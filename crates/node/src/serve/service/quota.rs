@@ -1,0 +1,252 @@
+//! How many ballots one client may keep open that too few others have voted on. The
+//! board gives a trustee 10,000 of them; without a share of its own, one client with a
+//! bug would use all of them up, and its trustee could vote on nothing more until they
+//! expire.
+//!
+//! What is counted is what this node took from the client since its start: the board's
+//! own limit holds across restarts.
+
+use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_engine::Engine;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::BoardEntry;
+use quorate_tls::Identity;
+
+use super::Api;
+use crate::serve::status::ApiError;
+
+/// How long a vote whose call ended without an answer may still reach the board: so
+/// long it counts, although no board shows it.
+const UNDERWAY: Duration = Duration::from_secs(30);
+
+/// What each client keeps open.
+pub(crate) struct Quota {
+    most: usize,
+    clients: Arc<Clients>,
+}
+
+/// The ballots of each client.
+type Clients = Mutex<HashMap<Identity, BTreeMap<TxId, Standing>>>;
+
+/// What is known about a vote.
+#[derive(Clone, Copy, Debug)]
+enum Standing {
+    /// Its call has not ended.
+    Called,
+    /// The board has it, and will tell when the ballot starts or ends.
+    Recorded,
+    /// Its call ended without an answer. The board may show it until then.
+    Unanswered(Instant),
+}
+
+/// A client is at its limit.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Full;
+
+/// A ballot that is counted for as long as its call lasts, and then as its end says.
+#[must_use]
+#[derive(Debug)]
+pub(super) struct Entered {
+    clients: Arc<Clients>,
+    client: Identity,
+    tx_id: TxId,
+}
+
+impl Quota {
+    pub(crate) fn new(most: NonZeroU32) -> Self {
+        Self {
+            most: usize::try_from(most.get()).unwrap_or(usize::MAX),
+            clients: Arc::default(),
+        }
+    }
+
+    /// The most ballots of one client.
+    pub(super) fn most(&self) -> usize {
+        self.most
+    }
+
+    /// Counts a ballot; none when it was counted before.
+    pub(super) fn enter(&self, client: &Identity, tx_id: &TxId) -> Result<Option<Entered>, Full> {
+        let mut clients = lock(&self.clients);
+        let open = clients.entry(client.clone()).or_default();
+        if open.contains_key(tx_id) {
+            return Ok(None);
+        }
+        if open.len() >= self.most {
+            let now = Instant::now();
+            open.retain(|_, vote| !matches!(vote, Standing::Unanswered(until) if *until <= now));
+        }
+        if open.len() >= self.most {
+            return Err(Full);
+        }
+        open.insert(tx_id.clone(), Standing::Called);
+        Ok(Some(Entered {
+            clients: self.clients.clone(),
+            client: client.clone(),
+            tx_id: tx_id.clone(),
+        }))
+    }
+
+    /// Takes what the board tells: ballots that have started or ended count no more.
+    pub(crate) fn believed(&self, engine: &Engine, entries: &[BoardEntry]) {
+        let events = entries.iter().flat_map(|entry| &entry.events);
+        for tx_id in events.filter_map(|event| TxId::new(&event.tx_id).ok()) {
+            self.told(&tx_id, counts(engine, &tx_id));
+        }
+    }
+
+    fn told(&self, tx_id: &TxId, counts: bool) {
+        lock(&self.clients).retain(|_, open| {
+            match open.get_mut(tx_id) {
+                Some(vote) if counts => *vote = Standing::Recorded,
+                Some(_) => drop(open.remove(tx_id)),
+                None => {}
+            }
+            !open.is_empty()
+        });
+    }
+}
+
+impl Entered {
+    /// The vote is recorded.
+    pub(super) fn recorded(self) {
+        self.stands(Standing::Recorded);
+    }
+
+    /// The vote leaves no ballot open that waits for others: it was refused for good, or
+    /// the ballot has started.
+    pub(super) fn opened_none(self) {
+        if let Some(open) = lock(&self.clients).get_mut(&self.client) {
+            open.remove(&self.tx_id);
+        }
+    }
+
+    fn stands(&self, known: Standing) {
+        if let Some(open) = lock(&self.clients).get_mut(&self.client)
+            && let Some(standing @ Standing::Called) = open.get_mut(&self.tx_id)
+        {
+            *standing = known;
+        }
+    }
+}
+
+/// A call that ended without an answer, or whose caller went away.
+impl Drop for Entered {
+    fn drop(&mut self) {
+        self.stands(Standing::Unanswered(Instant::now() + UNDERWAY));
+    }
+}
+
+fn lock(clients: &Clients) -> MutexGuard<'_, HashMap<Identity, BTreeMap<TxId, Standing>>> {
+    // Every change is one of a map: a panic between two leaves a ballot too many or too few.
+    clients.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Api {
+    /// Counts the ballot among those that this client keeps open, while it has room
+    /// for one more; none when it need not be counted.
+    pub(super) async fn enter(
+        &self,
+        client: &Identity,
+        tx_id: &TxId,
+    ) -> Result<Option<Entered>, ApiError> {
+        match self.quota.enter(client, tx_id) {
+            Ok(entered) => Ok(entered),
+            Err(Full) => {
+                let wanted = tx_id.clone();
+                match self
+                    .look(move |engine| would_count(engine, &wanted))
+                    .await?
+                {
+                    false => Ok(None),
+                    true => Err(self.over_quota(client)),
+                }
+            }
+        }
+    }
+
+    fn over_quota(&self, client: &Identity) -> ApiError {
+        self.meter.rate_limited.of(["unstarted"]).inc();
+        ApiError::ClientQuota {
+            caller: client.to_string(),
+            most: self.quota.most(),
+        }
+    }
+}
+
+/// Whether a ballot counts: it is open, and not started yet.
+fn counts(engine: &Engine, tx_id: &TxId) -> bool {
+    let ballot = engine.board().ballot(tx_id);
+    ballot.is_some_and(|ballot| ballot.is_open() && !ballot.is_started())
+}
+
+/// Whether a vote on it would leave a ballot that counts.
+fn would_count(engine: &Engine, tx_id: &TxId) -> bool {
+    let board = engine.board();
+    match board.ballot(tx_id) {
+        None => board.collected(tx_id).is_none(),
+        Some(ballot) => {
+            let starts = ballot.votes.len() + 1 >= ballot.rules.starters();
+            ballot.is_open() && !ballot.is_started() && !starts
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_protocol::NodeId;
+    use quorate_tls::identity::PersonRole;
+
+    use super::*;
+
+    fn client(name: &str) -> Identity {
+        let node = NodeId::new("node1").unwrap();
+        Identity::person("c", PersonRole::Client, node, name).unwrap()
+    }
+
+    fn tx(name: &str) -> TxId {
+        TxId::new(name).unwrap()
+    }
+
+    #[test]
+    fn each_client_has_a_share_of_its_own_and_gets_room_back() {
+        let quota = Quota::new(NonZeroU32::new(2).unwrap());
+        let (alice, bob) = (client("alice"), client("bob"));
+        for name in ["a", "b"] {
+            let entered = quota.enter(&alice, &tx(name)).unwrap();
+            entered.expect("it is new").recorded();
+        }
+        assert!(quota.enter(&alice, &tx("b")).unwrap().is_none());
+        assert_eq!(quota.enter(&alice, &tx("c")).err(), Some(Full));
+        assert!(quota.enter(&bob, &tx("c")).unwrap().is_some());
+        quota.told(&tx("a"), true);
+        assert_eq!(quota.enter(&alice, &tx("c")).err(), Some(Full));
+        // At once, however many calls come together.
+        quota.told(&tx("a"), false);
+        quota.told(&tx("b"), false);
+        let entered = ["c", "d"].map(|name| quota.enter(&alice, &tx(name)).unwrap());
+        assert!(entered.iter().all(Option::is_some));
+    }
+
+    #[test]
+    fn a_vote_that_may_still_be_recorded_counts() {
+        let quota = Quota::new(NonZeroU32::new(3).unwrap());
+        let alice = client("alice");
+        let called = quota.enter(&alice, &tx("called")).unwrap();
+        drop(quota.enter(&alice, &tx("unanswered")).unwrap());
+        let refused = quota.enter(&alice, &tx("refused")).unwrap();
+        assert_eq!(quota.enter(&alice, &tx("d")).err(), Some(Full));
+        refused.expect("it is new").opened_none();
+        let last = quota.enter(&alice, &tx("d")).unwrap().expect("it is new");
+        assert_eq!(quota.enter(&alice, &tx("e")).err(), Some(Full));
+        // The ballot started before its vote was answered.
+        quota.told(&tx("d"), false);
+        last.recorded();
+        assert!(quota.enter(&alice, &tx("e")).unwrap().is_some());
+        drop(called);
+    }
+}

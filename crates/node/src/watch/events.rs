@@ -1,0 +1,61 @@
+//! What the board tells, in the log: one event each, with the id of the transaction's
+//! trace, which every trustee's node derives alike.
+
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::wire::{self, BoardEntry, board_event};
+use quorate_protocol::words::violation_word;
+use quorate_protocol::{ClusterId, Rules, TxId, Value};
+use quorate_telemetry::TraceId;
+
+/// The trace of a transaction as a field of an event; none for what is about no
+/// transaction.
+pub(crate) fn trace_of(cluster_id: &ClusterId, tx_id: &str) -> Option<String> {
+    let tx_id = TxId::new(tx_id).ok()?;
+    Some(TraceId::of(cluster_id, &tx_id).to_string())
+}
+
+/// Logs what an entry of the board says; what was voted for only where that may be shown.
+pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
+    let cluster_id = &rules.cluster_id();
+    let value = |choice: &Option<wire::Choice>| {
+        let value = Value::try_from(choice.as_ref().filter(|_| values)?).ok()?;
+        Some(rules.words(&value))
+    };
+    use board_event::Event as E;
+    for event in &entry.events {
+        let (revision, tx_id) = (event.revision, &event.tx_id);
+        // Derived only if the event is wanted.
+        let trace = || trace_of(cluster_id, tx_id);
+        match &event.event {
+            Some(E::StateChanged(change)) => tracing::info!(
+                revision, %tx_id, trace_id = trace(), from = state_name(change.from()),
+                to = state_name(change.to()), row = change.row, reason = %change.reason,
+                "ballot.state_changed"
+            ),
+            Some(E::VoteRecorded(vote)) => tracing::debug!(
+                revision, %tx_id, trace_id = trace(), node_id = %vote.node_id, late = vote.late,
+                value = value(&vote.choice), "vote.recorded"
+            ),
+            Some(E::ViolationFound(found)) => tracing::warn!(
+                revision, %tx_id, trace_id = trace(), node_id = %found.node_id,
+                kind = violation_word(found.r#type()), "violation.found"
+            ),
+            Some(E::Banned(banned)) => tracing::warn!(
+                revision, node_id = %banned.node_id,
+                kind = violation_word(banned.r#type()), "member.banned"
+            ),
+            Some(E::Unbanned(unbanned)) => {
+                tracing::warn!(revision, node_id = %unbanned.node_id, "member.unbanned");
+            }
+            Some(E::RulesProposed(proposed)) => tracing::warn!(
+                revision, %tx_id, node_id = %proposed.node_id, changes = %proposed.changes,
+                "rules.proposed: `quorate rules diff` shows them"
+            ),
+            Some(E::RulesChanged(changed)) => tracing::warn!(
+                revision, %tx_id, epoch = changed.epoch, changes = %changed.changes,
+                "rules.changed"
+            ),
+            _ => tracing::trace!(revision, %tx_id, trace_id = trace(), "board.event"),
+        }
+    }
+}

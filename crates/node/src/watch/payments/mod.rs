@@ -1,0 +1,172 @@
+//! What people are told of payments on a chain that is reached over a network. The chain
+//! says how it is ([`Report`]); here that becomes causes of not being ready, metrics and
+//! alerts ([`trouble`]), and the reason why a payment waits ([`waits`]).
+
+pub(crate) mod trouble;
+pub(crate) mod waits;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_chain::{Chain, ChainError, Report};
+
+use crate::run::clock::Clock;
+use crate::watch::alerts::{Alerts, Found, Lasting, Name};
+use crate::watch::health::{Cause, Finding};
+use crate::watch::metrics::{Meter, number};
+use waits::{Passed, Waits};
+
+/// An approval that was withheld is forgotten when nobody has asked for another one for so
+/// long: the engine asks every second for as long as one is needed.
+const WITHHELD: Duration = Duration::from_secs(60);
+
+/// See the module's head.
+pub(crate) struct Payments {
+    chain: Arc<dyn Chain>,
+    meter: Arc<Meter>,
+    alerts: Arc<Alerts>,
+    clock: Clock,
+    /// What two clocks may differ by.
+    skew_ms: u64,
+    seen: Mutex<Seen>,
+}
+
+struct Seen {
+    lasting: Lasting,
+    passed: Passed,
+    /// When the chain key did not sign last, and why.
+    withheld: Option<(Instant, String)>,
+    /// The latest block, and whether this node's clock was far from its time when it came.
+    head: Option<(u64, Option<Found>)>,
+}
+
+impl Payments {
+    pub(crate) fn new(
+        chain: Arc<dyn Chain>,
+        meter: Arc<Meter>,
+        alerts: Arc<Alerts>,
+        (clock, skew_ms): (Clock, u64),
+    ) -> Self {
+        for kind in trouble::KINDS {
+            meter.chain_trouble.of([trouble::word(kind)]);
+        }
+        let seen = Seen {
+            lasting: Lasting::new(alerts.clone()),
+            passed: Passed::default(),
+            withheld: None,
+            head: None,
+        };
+        Self {
+            chain,
+            meter,
+            alerts,
+            clock,
+            skew_ms,
+            seen: Mutex::new(seen),
+        }
+    }
+
+    /// Looks at how the chain is: sets the metrics, tells people, and gives what keeps this
+    /// node from being ready. None for a chain that is a file.
+    pub(crate) fn look(&self) -> Option<Vec<Finding>> {
+        let report = self.chain.report()?;
+        self.measure(&report);
+        let mut seen = self.seen();
+        seen.passed.note(report.next_nonce, self.clock.wall_ms());
+        let mut found = trouble::alerts(&report, &self.alerts.this_node());
+        found.extend(self.clock_off(&mut seen, &report));
+        seen.lasting.now(Instant::now(), found);
+        let withheld = seen.withheld.as_ref();
+        let withheld = withheld.filter(|(at, _)| at.elapsed() < WITHHELD);
+        let withheld = withheld.map(|(_, why)| Finding::new(Cause::ApprovalsWithheld, why));
+        Some(trouble::causes(&report).chain(withheld).collect())
+    }
+
+    /// The chain key has signed, or not.
+    pub(crate) fn approved<T>(&self, result: &Result<T, ChainError>) {
+        self.seen().withheld = match result {
+            Err(ChainError::Key(why)) => Some((Instant::now(), why.clone())),
+            // What is wrong with the chain or the account is found without that.
+            Ok(_) | Err(_) => None,
+        };
+    }
+
+    /// What tells why a payment waits.
+    pub(crate) fn waits(&self) -> Option<Waits> {
+        let report = self.chain.report()?;
+        let passed = self.seen().passed.clone();
+        Some(Waits { report, passed })
+    }
+
+    /// Holds this node's clock against a block that has just come: nothing here rests on it,
+    /// but votes do.
+    fn clock_off(&self, seen: &mut Seen, report: &Report) -> Option<Found> {
+        let head = report.latest_block;
+        match &seen.head {
+            Some((known, off)) if *known == head => return off.clone(),
+            // Nobody knows how old the first one is.
+            None => {
+                seen.head = Some((head, None));
+                return None;
+            }
+            Some(_) => {}
+        }
+        let block_ms = report.latest_seconds.saturating_mul(1_000);
+        let off_ms = self.clock.wall_ms().abs_diff(block_ms);
+        // It takes some time to come here.
+        let most = Duration::try_from_secs_f64(2.0 * report.block_seconds).unwrap_or_default();
+        let is_off =
+            off_ms > self.skew_ms + u64::try_from(most.as_millis()).unwrap_or(u64::MAX / 2);
+        let off = is_off.then(|| Found {
+            name: Name::Clock,
+            about: self.alerts.this_node(),
+            detail: format!(
+                "this node's clock is {} s away from the time of the chain's latest block: is its time service running?",
+                off_ms / 1_000
+            ),
+            after: Duration::ZERO,
+        });
+        seen.head = Some((head, off.clone()));
+        off
+    }
+
+    fn measure(&self, report: &Report) {
+        let meter = &self.meter;
+        meter.chain_finality.set(report.finality_seconds);
+        meter.chain_base_fee.set(of_wei(report.base_fee, 9));
+        for (block, height) in [
+            ("latest", report.latest_block),
+            ("final", report.final_block),
+        ] {
+            let height = number(usize::try_from(height).unwrap_or(usize::MAX));
+            meter.chain_height.of([block]).set(height);
+        }
+        if let Some(wallet) = &report.wallet {
+            let payments = number(usize::try_from(wallet.payments).unwrap_or(usize::MAX));
+            let label = || [wallet.address.clone()];
+            meter
+                .wallet_balance
+                .of(label())
+                .set(of_wei(wallet.balance, 18));
+            meter.wallet_payments.of(label()).set(payments);
+        }
+        for kind in trouble::KINDS {
+            let is_so = report.troubles.iter().any(|trouble| trouble.kind == kind);
+            let gauge = meter.chain_trouble.of([trouble::word(kind)]);
+            gauge.set(f64::from(u8::from(is_so)));
+        }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Wei in a unit with so many decimals.
+#[allow(
+    clippy::cast_precision_loss,
+    reason = "a gauge is looked at, not paid from"
+)]
+fn of_wei(wei: u128, decimals: i32) -> f64 {
+    wei as f64 / 10_f64.powi(decimals)
+}

@@ -1,0 +1,147 @@
+//! What is wrong with a chain, as people hear of it.
+//!
+//! | trouble | alert | `/ready` says no |
+//! |---|---|---|
+//! | `finality_broken` | `QuorateFinalityBroken` | yes |
+//! | `account_wrong` | `QuorateAccountWrong` | yes |
+//! | `away` | `QuorateChainUnavailable` | yes |
+//! | `endpoints_disagree` | `QuorateEndpointsDisagree` | yes |
+//! | `endpoint_left_out` | `QuorateEndpointLeftOut` | |
+//! | `finality_late` | `QuorateFinalityLate` | |
+//! | `fee_too_high`, `nonce_blocked` | `QuorateSubmissionStuck`, after 25 blocks | |
+//! | `wallet_low` | `QuorateWalletLow` | |
+//! | `wallet_shared` | `QuorateWalletShared` | |
+
+use std::time::Duration;
+
+use quorate_chain::{Report, TroubleKind};
+
+use crate::watch::alerts::{About, Found, Name};
+use crate::watch::health::{Cause, Finding};
+
+/// What lasts shorter mends itself before anybody looks.
+const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
+
+/// A payment is stuck after so many blocks without progress.
+const STUCK_BLOCKS: f64 = 25.0;
+
+/// Every kind there is.
+pub(crate) const KINDS: [TroubleKind; 10] = [
+    TroubleKind::FinalityBroken,
+    TroubleKind::AccountWrong,
+    TroubleKind::Away,
+    TroubleKind::EndpointsDisagree,
+    TroubleKind::EndpointLeftOut,
+    TroubleKind::FinalityLate,
+    TroubleKind::FeeTooHigh,
+    TroubleKind::NonceBlocked,
+    TroubleKind::WalletLow,
+    TroubleKind::WalletShared,
+];
+
+/// A row of the table: the trouble's word, its alert, and its cause in `/ready`.
+fn row(kind: TroubleKind) -> (&'static str, Name, Option<Cause>) {
+    use TroubleKind as T;
+    match kind {
+        T::FinalityBroken => {
+            let cause = Cause::FinalityBroken;
+            ("finality_broken", Name::FinalityBroken, Some(cause))
+        }
+        T::AccountWrong => {
+            let cause = Cause::AccountWrong;
+            ("account_wrong", Name::AccountWrong, Some(cause))
+        }
+        T::Away => {
+            let cause = Cause::ChainUnavailable;
+            ("away", Name::ChainUnavailable, Some(cause))
+        }
+        T::EndpointsDisagree => {
+            let cause = Cause::EndpointsDisagree;
+            ("endpoints_disagree", Name::EndpointsDisagree, Some(cause))
+        }
+        T::EndpointLeftOut => ("endpoint_left_out", Name::EndpointLeftOut, None),
+        T::FinalityLate => ("finality_late", Name::FinalityLate, None),
+        T::FeeTooHigh => ("fee_too_high", Name::SubmissionStuck, None),
+        T::NonceBlocked => ("nonce_blocked", Name::SubmissionStuck, None),
+        T::WalletLow => ("wallet_low", Name::WalletLow, None),
+        T::WalletShared => ("wallet_shared", Name::WalletShared, None),
+    }
+}
+
+/// The word that metrics and answers have for it.
+pub(crate) fn word(kind: TroubleKind) -> &'static str {
+    row(kind).0
+}
+
+/// What keeps this node from being ready.
+pub(crate) fn causes(report: &Report) -> impl Iterator<Item = Finding> {
+    report.troubles.iter().filter_map(|trouble| {
+        let (_, _, cause) = row(trouble.kind);
+        Some(Finding::new(cause?, &trouble.detail))
+    })
+}
+
+/// What people must hear of if it lasts, one of each name.
+pub(crate) fn alerts(report: &Report, about: &About) -> Vec<Found> {
+    let mut found: Vec<Found> = Vec::new();
+    for trouble in &report.troubles {
+        let (_, name, _) = row(trouble.kind);
+        if let Some(same) = found.iter_mut().find(|found| found.name == name) {
+            same.detail = format!("{}; {}", same.detail, trouble.detail);
+            continue;
+        }
+        let stuck = Duration::try_from_secs_f64(STUCK_BLOCKS * report.block_seconds);
+        found.push(Found {
+            name,
+            about: about.clone(),
+            detail: trouble.detail.clone(),
+            after: match name {
+                Name::SubmissionStuck => stuck.unwrap_or_default().max(WORTH_AN_ALERT),
+                _ => WORTH_AN_ALERT,
+            },
+        });
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use quorate_chain::Trouble;
+
+    use super::*;
+
+    #[test]
+    fn each_trouble_has_its_word_and_is_told_in_time() {
+        let words: BTreeSet<_> = KINDS.into_iter().map(word).collect();
+        assert_eq!(words.len(), KINDS.len());
+        let troubles = KINDS.into_iter().map(|kind| Trouble {
+            kind,
+            detail: word(kind).to_owned(),
+        });
+        let report = Report {
+            block_seconds: 12.0,
+            troubles: troubles.collect(),
+            ..Report::default()
+        };
+        let about = vec![("node_id", "node1".to_owned())];
+        let found = alerts(&report, &about);
+        // Two are one incident.
+        assert_eq!(found.len(), KINDS.len() - 1);
+        let stuck = found.iter().find(|f| f.name == Name::SubmissionStuck);
+        let stuck = stuck.unwrap();
+        assert_eq!(
+            (&*stuck.detail, stuck.after.as_secs()),
+            ("fee_too_high; nonce_blocked", 300)
+        );
+        let causes: Vec<_> = causes(&report).map(|found| found.cause).collect();
+        let stop = [
+            Cause::FinalityBroken,
+            Cause::AccountWrong,
+            Cause::ChainUnavailable,
+            Cause::EndpointsDisagree,
+        ];
+        assert_eq!(causes, stop);
+    }
+}

@@ -1,0 +1,181 @@
+//! Why a payment waits: what the board has decided, held against what the chain shows.
+
+use std::collections::VecDeque;
+use std::time::{Duration, UNIX_EPOCH};
+
+use quorate_chain::{Report, TroubleKind};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::board::Board;
+use quorate_protocol::wire::BallotState;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// How many blocks are remembered that used nonces up: payments of older ones are final.
+const REMEMBERED: usize = 512;
+
+/// What holds a payment that is not in a block yet.
+const BEFORE: [TroubleKind; 5] = [
+    TroubleKind::AccountWrong,
+    TroubleKind::Away,
+    TroubleKind::FeeTooHigh,
+    TroubleKind::NonceBlocked,
+    TroubleKind::WalletLow,
+];
+
+/// What holds one that is in a block.
+const AFTERWARDS: [TroubleKind; 4] = [
+    TroubleKind::FinalityBroken,
+    TroubleKind::Away,
+    TroubleKind::EndpointsDisagree,
+    TroubleKind::FinalityLate,
+];
+
+/// When the account's next nonce was first seen to be which.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Passed(VecDeque<(u64, u64)>);
+
+impl Passed {
+    /// The next nonce at the latest block, at this time: milliseconds since the Unix epoch.
+    pub(super) fn note(&mut self, next: u64, now_ms: u64) {
+        // A reorganisation takes nonces back.
+        while self.0.back().is_some_and(|(known, _)| *known > next) {
+            self.0.pop_back();
+        }
+        if self.0.back().is_none_or(|(known, _)| *known < next) {
+            self.0.push_back((next, now_ms));
+        }
+        if self.0.len() > REMEMBERED {
+            self.0.pop_front();
+        }
+    }
+
+    /// Since when a nonce is used.
+    fn used_since(&self, nonce: u64) -> Option<u64> {
+        let used = self.0.iter().find(|(next, _)| *next > nonce);
+        used.map(|(_, at)| *at)
+    }
+}
+
+/// What tells why a payment waits.
+pub(crate) struct Waits {
+    pub(super) report: Report,
+    pub(super) passed: Passed,
+}
+
+impl Waits {
+    /// One sentence about a ballot that is SUBMITTED and approved; none about others.
+    pub(crate) fn of(&self, ballot: &Ballot, board: &Board) -> Option<String> {
+        let nonce = ballot.reservation.as_ref()?.nonce;
+        let approved = ballot.certificate.is_some() || ballot.given_up;
+        if ballot.state != BallotState::Submitted || !approved || ballot.rules.safe().is_none() {
+            return None;
+        }
+        let next = self.report.next_nonce;
+        let held = |by: &[TroubleKind]| {
+            let mut troubles = self.report.troubles.iter();
+            let trouble = troubles.find(|trouble| by.contains(&trouble.kind));
+            trouble.map(|trouble| format!("; {}", trouble.detail))
+        };
+        let (stands, held) = if nonce < next {
+            let stands = format!("nonce {nonce} is used on the chain{}", self.is_final(nonce));
+            (stands, held(&AFTERWARDS))
+        } else if nonce > next {
+            let first = match board.reserved_for(next) {
+                Some(tx_id) => format!("nonce {next}, of {tx_id}, comes before its own, {nonce}"),
+                None => format!("nonce {next} comes before its own, {nonce}"),
+            };
+            (first, held(&BEFORE))
+        } else {
+            let stands = format!("its nonce, {nonce}, is the next on the chain");
+            (stands, held(&BEFORE))
+        };
+        Some(stands + &held.unwrap_or_default())
+    }
+
+    /// When what used a nonce is final.
+    fn is_final(&self, nonce: u64) -> String {
+        let takes = Duration::try_from_secs_f64(self.report.finality_seconds);
+        let takes = takes.ok().filter(|takes| !takes.is_zero());
+        let since = self.passed.used_since(nonce).map(Duration::from_millis);
+        let until = since.zip(takes).and_then(|(since, takes)| {
+            let until = OffsetDateTime::from(UNIX_EPOCH.checked_add(since + takes)?);
+            until.replace_nanosecond(0).ok()?.format(&Rfc3339).ok()
+        });
+        match until {
+            Some(until) => format!(", and final at about {until}"),
+            None => ", and not final yet".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_chain::Trouble;
+
+    use super::*;
+    use crate::record::reconcile::script::Script;
+
+    const AT: u64 = 1_795_000_000_000;
+
+    fn fee() -> Trouble {
+        Trouble {
+            kind: TroubleKind::FeeTooHigh,
+            detail: "gas costs 130 gwei, and max_fee_gwei is 100".into(),
+        }
+    }
+
+    #[test]
+    fn a_payment_says_where_it_is_and_what_holds_it() {
+        let mut script = Script::paying();
+        let first = script.submitted("first", 1);
+        let second = script.submitted("second", 2);
+        let mut waits = Waits {
+            report: Report {
+                troubles: vec![fee()],
+                ..Report::default()
+            },
+            passed: Passed::default(),
+        };
+        let of = |waits: &Waits, tx_id| {
+            let ballot = script.board.ballot(tx_id).unwrap();
+            waits.of(ballot, &script.board).unwrap()
+        };
+        let held = "; gas costs 130 gwei, and max_fee_gwei is 100";
+        waits.passed.note(0, AT - 60_000);
+        assert_eq!(
+            of(&waits, &first),
+            format!("its nonce, 0, is the next on the chain{held}")
+        );
+        assert_eq!(
+            of(&waits, &second),
+            format!("nonce 0, of first, comes before its own, 1{held}")
+        );
+        // Both are in one block. What a fee is matters no more.
+        waits.report.next_nonce = 2;
+        waits.passed.note(2, AT);
+        let not_final = "nonce 1 is used on the chain, and not final yet";
+        assert_eq!(of(&waits, &second), not_final);
+        waits.report.finality_seconds = 900.4;
+        assert_eq!(
+            of(&waits, &second),
+            "nonce 1 is used on the chain, and final at about 2026-11-18T11:21:40Z"
+        );
+        // The block is undone, and the first is in another one.
+        waits.passed.note(1, AT + 12_000);
+        waits.report.next_nonce = 1;
+        assert!(of(&waits, &first).ends_with("at about 2026-11-18T11:21:52Z"));
+        assert!(of(&waits, &second).starts_with("its nonce, 1, is the next"));
+    }
+
+    #[test]
+    fn nothing_is_said_of_a_ledger() {
+        let mut script = Script::new();
+        let tx_id = script.submitted("a", 1);
+        let waits = Waits {
+            report: Report::default(),
+            passed: Passed::default(),
+        };
+        let ballot = script.board.ballot(&tx_id).unwrap();
+        assert_eq!(waits.of(ballot, &script.board), None);
+    }
+}

@@ -1,0 +1,310 @@
+//! Watches the paying account for transactions that no reservation explains: whoever
+//! sent one has the chain's key, or t of the trustees' keys. Each node looks for itself,
+//! through its own endpoint: at the blocks of a ledger; elsewhere at the account's nonce,
+//! which must not be above the last reservation.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_chain::{Block, BlockTransaction, Chain, ChainError};
+use quorate_engine::Engine;
+use quorate_log::LogStore;
+use quorate_protocol::Rules;
+use tokio::sync::watch;
+
+use crate::run::driver::Pulse;
+use crate::run::mailbox::{Gone, Mailbox};
+use crate::watch::alerts::{Alerts, Name};
+
+/// The pause between two looks.
+const EVERY: Duration = Duration::from_secs(2);
+
+/// The most blocks that one look reads. Who falls further behind leaves a gap, and says
+/// so.
+const MOST_BLOCKS: usize = 16_384;
+
+/// How long the chain's endpoint may take to give blocks: they may be many.
+const ANSWER: Duration = Duration::from_secs(30);
+
+/// How many transactions are remembered as told of.
+const TOLD: usize = 1024;
+
+/// How long this node may take to believe what the board has.
+const CATCH_UP: Duration = Duration::from_secs(10);
+
+/// What is needed to tell a stranger's transaction.
+pub(crate) struct Watch {
+    pub(crate) rules: Arc<Rules>,
+    pub(crate) chain: Arc<dyn Chain>,
+    pub(crate) store: Arc<dyn LogStore>,
+    pub(crate) mailbox: Mailbox,
+    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) alerts: Arc<Alerts>,
+}
+
+impl Watch {
+    /// Looks for as long as the node runs. It begins with the blocks that are new after
+    /// its first look: those before were another node's to see, or this one's before its
+    /// start.
+    pub(crate) async fn run(mut self) {
+        let mut seen: Option<u64> = None;
+        let mut told = BTreeSet::new();
+        let mut told_nonce = 0;
+        if self.pulse.wait_for(|pulse| pulse.in_service).await.is_err() {
+            return;
+        }
+        loop {
+            // A chain that is away is the health monitor's to tell.
+            if let Some(report) = self.chain.report() {
+                match self.look_at_nonce(report.next_nonce, told_nonce).await {
+                    Ok(told) => told_nonce = told,
+                    Err(Gone) => return,
+                }
+            } else if let Ok(latest) = recent(self.chain.as_ref(), 1).await
+                && let Some(head) = latest.first().map(|block| block.number)
+            {
+                let from = *seen.get_or_insert(head);
+                match self.look(from, head, &mut told).await {
+                    Ok(reached) => seen = Some(reached),
+                    Err(Gone) => return,
+                }
+            }
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+
+    /// Looks at the blocks after `from`, up to `head`; gives how far it came.
+    async fn look(
+        &mut self,
+        from: u64,
+        head: u64,
+        told: &mut BTreeSet<Vec<u8>>,
+    ) -> Result<u64, Gone> {
+        if head <= from {
+            // A chain that was rolled back is looked at again from there.
+            return Ok(head);
+        }
+        let blocks = match after(self.chain.as_ref(), from, head).await {
+            Ok(blocks) => blocks,
+            Err(error) => {
+                tracing::warn!(%error, from, head, "strangers.unread: they are asked for again");
+                return Ok(from);
+            }
+        };
+        let target = self.rules.chain().clone();
+        let mut reached = from;
+        for block in blocks.iter().filter(|block| block.number > from) {
+            reached = reached.max(block.number);
+            for sent in &block.transactions {
+                let ours = sent.account == target.account && sent.nonce >= target.first_nonce;
+                if !ours || told.contains(&sent.tx_hash) {
+                    continue;
+                }
+                match self.is_explained(sent.nonce).await? {
+                    Some(true) => continue,
+                    Some(false) => {}
+                    // Nobody can tell now: the same blocks once more.
+                    None => return Ok(from),
+                }
+                if told.len() >= TOLD {
+                    told.clear();
+                }
+                told.insert(sent.tx_hash.clone());
+                self.tell(sent, block.number);
+            }
+        }
+        Ok(reached)
+    }
+
+    /// Looks whether the last nonce that the account has used was given away; gives the
+    /// next one after those that were told of.
+    async fn look_at_nonce(&mut self, next: u64, told: u64) -> Result<u64, Gone> {
+        let Some(last) = next.checked_sub(1).filter(|_| next > told) else {
+            return Ok(told);
+        };
+        if self.is_explained(last).await? != Some(false) {
+            return Ok(told);
+        }
+        let account = &self.rules.chain().account;
+        tracing::error!(%account, nonce = last, "alert.orphan_submission");
+        let detail = format!(
+            "account {account} has used nonce {last}, which no reservation explains: t of its owners have signed something past the cluster"
+        );
+        let about = vec![("nonce", last.to_string())];
+        self.alerts.raise(Name::OrphanSubmission, about, detail);
+        Ok(next)
+    }
+
+    /// Whether the board has given this nonce away. The reservation is in the log
+    /// before anything is sent; this node may not have read it yet. None while the board
+    /// cannot be asked.
+    async fn is_explained(&mut self, nonce: u64) -> Result<Option<bool>, Gone> {
+        let reserved = async |mailbox: &Mailbox| {
+            mailbox
+                .look(move |engine, _| engine.board().reserved_for(nonce).is_some())
+                .await
+        };
+        if reserved(&self.mailbox).await? {
+            return Ok(Some(true));
+        }
+        let Ok(last) = self.store.last().await else {
+            return Ok(None);
+        };
+        let believes = move |engine: &Engine| (engine.position() >= last).then_some(());
+        let caught_up = self.mailbox.until(&self.pulse, believes);
+        match tokio::time::timeout(CATCH_UP, caught_up).await {
+            Ok(caught_up) => caught_up?,
+            // It may never believe so much of a store that was tampered with; and what
+            // it does not believe explains nothing.
+            Err(_) if self.mailbox.look(|engine, _| engine.is_stopped()).await? => {}
+            Err(_) => return Ok(None),
+        }
+        reserved(&self.mailbox).await.map(Some)
+    }
+
+    fn tell(&self, sent: &BlockTransaction, block: u64) {
+        let tx_hash = hex::encode(&sent.tx_hash);
+        tracing::error!(
+            account = %sent.account, nonce = sent.nonce, %tx_hash, block,
+            "alert.orphan_submission"
+        );
+        let detail = format!(
+            "account {} sent {tx_hash} with nonce {} (block {block}), which no reservation explains",
+            sent.account, sent.nonce
+        );
+        let about = vec![("tx_hash", tx_hash)];
+        self.alerts.raise(Name::OrphanSubmission, about, detail);
+    }
+}
+
+/// The latest blocks, newest first, at most so many.
+async fn recent(chain: &dyn Chain, limit: usize) -> Result<Vec<Block>, ChainError> {
+    let asked = tokio::time::timeout(ANSWER, chain.recent_blocks(limit)).await;
+    asked.unwrap_or_else(|_| {
+        let why = format!("no answer within {} s", ANSWER.as_secs());
+        Err(ChainError::Unavailable(why))
+    })
+}
+
+/// All blocks after `from` of a chain that was at `head`, newest first, with older ones
+/// behind them. Only the latest can be asked for, and more come in the meantime: it is
+/// asked for more until none is missing. Of more than [`MOST_BLOCKS`] the oldest are.
+async fn after(chain: &dyn Chain, from: u64, head: u64) -> Result<Vec<Block>, ChainError> {
+    let mut newest = head;
+    let mut limit = 0;
+    loop {
+        let new = usize::try_from(newest.saturating_sub(from)).unwrap_or(usize::MAX);
+        limit = new.max(2 * limit).min(MOST_BLOCKS);
+        let blocks = recent(chain, limit).await?;
+        let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else {
+            return Ok(blocks);
+        };
+        if last.number <= from.saturating_add(1) {
+            return Ok(blocks);
+        }
+        newest = first.number;
+        if limit == MOST_BLOCKS {
+            tracing::warn!(
+                from,
+                head = newest,
+                "strangers.gap: not all blocks are looked at"
+            );
+            return Ok(blocks);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use quorate_engine::{ChainAnswer, ChainAsk};
+
+    use super::*;
+
+    /// A chain that grows by so many blocks before each answer.
+    struct Growing {
+        head: Mutex<u64>,
+        by: Vec<u64>,
+        limits: Mutex<Vec<usize>>,
+    }
+
+    impl Growing {
+        fn new(head: u64, by: &[u64]) -> Self {
+            Self {
+                head: Mutex::new(head),
+                by: by.to_vec(),
+                limits: Mutex::default(),
+            }
+        }
+    }
+
+    #[tonic::async_trait]
+    impl Chain for Growing {
+        async fn ask(&self, _: ChainAsk) -> ChainAnswer {
+            ChainAnswer::Unavailable("it has blocks only".into())
+        }
+
+        async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
+            let mut limits = self.limits.lock().unwrap();
+            let mut head = self.head.lock().unwrap();
+            *head += self.by.get(limits.len()).unwrap_or(&0);
+            limits.push(limit);
+            let numbers = (0..=*head).rev().take(limit);
+            Ok(numbers.map(block).collect())
+        }
+
+        fn kind(&self) -> &'static str {
+            "growing"
+        }
+    }
+
+    fn block(number: u64) -> Block {
+        Block {
+            number,
+            hash: Vec::new(),
+            parent: Vec::new(),
+            transactions: Vec::new(),
+        }
+    }
+
+    /// The numbers of the blocks after `from` that were read, oldest first.
+    async fn read(chain: &Growing, from: u64, head: u64) -> Vec<u64> {
+        let blocks = after(chain, from, head).await.unwrap();
+        let numbers = blocks.iter().rev().map(|block| block.number);
+        numbers.filter(|number| *number > from).collect()
+    }
+
+    #[tokio::test]
+    async fn no_block_is_skipped_though_more_come_while_they_are_read() {
+        let quiet = Growing::new(12, &[]);
+        assert_eq!(read(&quiet, 10, 12).await, [11, 12]);
+        assert_eq!(*quiet.limits.lock().unwrap(), [2]);
+        // Three came after the head was read, and one more while they were read.
+        let grows = Growing::new(12, &[3, 1]);
+        let all: Vec<_> = (11..=16).collect();
+        assert_eq!(read(&grows, 10, 12).await, all);
+        // It is caught even if as many come each time.
+        let grows = Growing::new(11, &[1; 5]);
+        assert_eq!(read(&grows, 10, 11).await, [11, 12, 13, 14]);
+        let grows = Growing::new(1_000, &[7]);
+        let all: Vec<_> = (1..=1_007).collect();
+        assert_eq!(read(&grows, 0, 1_000).await, all);
+        // It was rolled back meanwhile.
+        assert!(read(&Growing::new(8, &[]), 10, 12).await.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_gap_is_left_only_beyond_a_bound() {
+        let most = MOST_BLOCKS as u64;
+        assert_eq!(
+            read(&Growing::new(most, &[]), 0, most).await.len(),
+            MOST_BLOCKS
+        );
+        let far = Growing::new(most + 9, &[]);
+        let newest: Vec<_> = (10..=most + 9).collect();
+        assert_eq!(read(&far, 0, most + 9).await, newest);
+        assert_eq!(*far.limits.lock().unwrap(), [MOST_BLOCKS], "asked once");
+    }
+}
