@@ -10,6 +10,8 @@ TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 QUORATE := $(TARGET)/debug/quorate
 # What is built to get it: the least, unless the tests are built anyway.
 BUILT ?= -p quorate-cli
+# What `make quick` leaves to `make test`.
+SLOW := gossip_network:: two_hundred_members
 
 .PHONY: help
 help: ## List what there is to make
@@ -36,6 +38,12 @@ cluster: build ## Start three etcd, PostgreSQL and five nodes on this machine, i
 .PHONY: cluster-down
 cluster-down: ## End what `make cluster` started; what it stored stays (tools/cluster wipe)
 	tools/cluster down
+
+.PHONY: quick
+quick: ## Format, lints, and the pure crates' tests but for the slow ones: a minute on a warm build
+	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
+	cargo clippy --workspace --all-targets --locked -- -D warnings
+	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -- $(addprefix --skip ,$(SLOW))
 
 .PHONY: test
 test: ## Run every test of the workspace, and the nodes' on etcd and PostgreSQL too
@@ -74,6 +82,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	tools/check-arrows
 	tools/check-protos
 	tools/check-alerts
+	tools/check-links
 	tools/mutants --check-patches
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
@@ -102,7 +111,7 @@ fuzz: ## Fuzz decoders, statements, rules, proofs and engines for a minute each 
 	tools/fuzz $(FUZZ_SECONDS)
 
 .PHONY: deny
-deny: ## Check licences, sources and banned crates of all dependencies (advisories: docs/supply.md)
+deny: ## Check licences, sources and banned crates of all dependencies (advisories: CONTRIBUTING.md)
 	@tools/setup deny
 	tools/deny
 
@@ -120,6 +129,7 @@ release: ## Build target/dist/quorate and quorate-node, the same bytes in any di
 interop: build ## Drive a dev cluster with the real grpcurl and with a Python client
 	@tools/setup interop
 	$(TOOLS)/python/bin/python tools/interop/run.py $(QUORATE) $(TOOLS)
+	PATH=$(TOOLS)/python/bin:$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md
 
 .PHONY: browser
 browser: build ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures

@@ -1,6 +1,6 @@
 """A client in another language: stubs by grpcio-tools, signatures by `cryptography`.
 
-It knows the API from the proto files and docs/protocol.md alone.
+It knows the API from the proto files and docs/clients.md alone.
 """
 
 import pathlib

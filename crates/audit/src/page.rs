@@ -1,6 +1,8 @@
 //! The rows that a batch of changes touches: as they were read, and as the changes
 //! leave them. Pure, and the same for every backend: a backend reads the rows, and
-//! writes those that changed.
+//! writes those that changed. So no rule stands twice, in two dialects of SQL, and an empty
+//! page with the whole log on it is what `quorate audit verify` expects. Nobody may touch the
+//! rows meanwhile: SQLite has one writer, PostgreSQL takes advisory locks in one order.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,7 @@
 //! What of a store's rows is of a lost past, and how the rows were before. Pure, and
-//! the same for every backend: a backend reads the rows, and writes what changed.
+//! the same for every backend: a backend reads the rows, and writes what changed. Rows do not
+//! know which entry made them, so none is undone: they are compared with a page that has the
+//! log up to the fork.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -470,15 +470,15 @@ fn one_node_from_its_configuration_and_nothing_else() {
 }
 
 #[test]
-fn the_readme_has_the_exit_codes_of_the_help() {
+fn the_manual_has_the_exit_codes_of_the_help() {
     let home = Home::new();
     let help = home.run(&["--help"]).expect(0).stdout;
-    let readme = include_str!("../../../README.md");
+    let page = include_str!("../../../docs/commands.md");
     let (_, codes) = help.split_once("Exit codes:\n").expect("exit codes");
     for line in codes.lines().filter(|line| !line.trim().is_empty()) {
         let (code, meaning) = line.trim().split_once("  ").expect("a code");
-        // What is code in the README is plain in a terminal.
+        // What is code in the manual is plain in a terminal.
         let row = format!("| {code} | {meaning} |");
-        assert!(readme.replace('`', "").contains(&row), "{row}");
+        assert!(page.replace('`', "").contains(&row), "{row}");
     }
 }

@@ -28,3 +28,8 @@ fn five_changes_of_the_rules() {
 fn a_gateway_and_curl() {
     is_true(&["docs/setup.md", "docs/http.md"]);
 }
+
+#[test]
+fn the_simulator() {
+    is_true(&["docs/simulator.md"]);
+}

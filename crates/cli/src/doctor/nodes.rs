@@ -77,7 +77,7 @@ async fn ask(target: &Target) -> Outcome<Seen> {
 fn one(node: &Seen, findings: &mut Findings) {
     let (name, info) = (&node.name, &node.info);
     if !info.signing_stopped.is_empty() {
-        let advice = "a quarantine ends by itself; for everything else see docs/operations.md";
+        let advice = "a quarantine ends by itself; for everything else see docs/alerts.md";
         findings.bad("signing", (name, &info.signing_stopped), advice);
     }
     for cause in &info.causes {

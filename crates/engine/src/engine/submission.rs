@@ -1,4 +1,4 @@
-//! The steps to the chain (docs/protocol.md, section 6).
+//! The steps to the chain (docs/protocol.md, "Exactly once").
 //!
 //! | step here | asks | goes on when |
 //! |---|---|---|---|

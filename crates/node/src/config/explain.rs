@@ -203,10 +203,10 @@ mod tests {
 
     use super::*;
 
-    /// What the README's table says about each key.
+    /// What the manual says about each key.
     fn told() -> BTreeMap<String, String> {
-        let readme = include_str!("../../../../README.md");
-        let rows = readme.lines().filter(|line| line.starts_with("| `"));
+        let page = include_str!("../../../../docs/configuration.md");
+        let rows = page.lines().filter(|line| line.starts_with("| `"));
         let cells = rows.filter_map(|row| {
             let mut cells = row.split(" | ");
             Some((cells.next()?.to_owned(), cells.next()?.trim().to_owned()))
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_lists_every_key_and_its_default() {
+    fn the_manual_lists_every_key_and_its_default() {
         let told = told();
         let written = settings(
             Some(("n", super::super::DEFAULT_TOML)),
@@ -235,7 +235,7 @@ mod tests {
             let name = format!("{}.{}", key.0, key.1);
             let default = told
                 .get(&name)
-                .unwrap_or_else(|| panic!("{name} is not in README.md"));
+                .unwrap_or_else(|| panic!("{name} is not in docs/configuration.md"));
             // A default in words is explained there, and not compared.
             let plain = default.trim_matches('`');
             let is_value = default.starts_with('`') || default.parse::<f64>().is_ok();

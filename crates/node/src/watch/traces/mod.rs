@@ -3,6 +3,9 @@
 //! time; finished spans come out. It asks nobody, waits for nobody, and keeps only
 //! what is on its way: votes and submissions of ballots that are open.
 //!
+//! The OpenTelemetry SDK would not do: there one node owns the root, a span exists only once
+//! it is closed, and what is not sampled cannot be shown when its ballot aborts.
+//!
 //! | span | from | until |
 //! |---|---|---|
 //! | `decision` | the log's time of opening | the same: it is there at once |
