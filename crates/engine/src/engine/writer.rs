@@ -519,6 +519,11 @@ impl Engine {
         }
     }
 
+    /// Whether the regular heads are too rare to let the log's time follow the clocks.
+    pub(super) fn log_time_may_lag(&self) -> bool {
+        self.board.rules().clock_skew_ms() < 2 * HEAD_EVERY_MS
+    }
+
     /// Says how far this node holds the log, where that is news to others.
     fn tell_head(&mut self, now: Now) {
         // Who has lost its journal may hold less than others believe by what it said.
