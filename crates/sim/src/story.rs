@@ -200,7 +200,10 @@ impl Story {
     /// the first few are told.
     fn is_too_much(&mut self, world: &World, event: &BoardEvent) -> bool {
         let tx = &event.tx_id;
-        if tx.is_empty() || self.unasked.contains(tx) {
+        if tx.is_empty()
+            || tx.starts_with("rules:") && world.plan().liars.is_empty()
+            || self.unasked.contains(tx)
+        {
             return false;
         }
         let asked = world.plan().steps.iter().any(|step| match step.act {

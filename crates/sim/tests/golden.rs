@@ -1,7 +1,7 @@
 //! Golden scripts: what a reader should see. Each file in `golden/` is a plan, a line
 //! `---`, and the story that it must give, to the letter.
 //!
-//! `QUORATE_REWRITE=1 cargo test -p quorate-sim --test golden` writes the stories anew:
+//! `QUORATE_REWRITE=1 cargo test -p quorate-sim golden::` writes the stories anew:
 //! read them before you commit them.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
@@ -113,13 +113,13 @@ fn every_script_says_first_what_a_reader_should_see() {
 #[test]
 fn every_row_of_the_table_has_a_script() {
     let scripts = scripts();
-    for row in 1..=15 {
+    for row in 1..=17 {
         let prefix = format!("row-{row:02}-");
         let mut of_row = scripts.keys().filter(|name| name.starts_with(&prefix));
         assert!(of_row.next().is_some(), "no golden/{prefix}*.txt");
     }
     // Rows that move a ballot are named where they do.
-    for row in [1, 2, 3, 4, 5, 6, 8, 10, 11, 12, 13] {
+    for row in [1, 2, 3, 4, 5, 6, 8, 10, 11, 12, 13, 16, 17] {
         let prefix = format!("row-{row:02}-");
         for (name, script) in scripts.iter().filter(|(name, _)| name.starts_with(&prefix)) {
             let moves = format!("(row {row}:");

@@ -59,12 +59,13 @@ pub(super) fn signs(domain: Domain, statement: &[u8]) -> Option<String> {
     match domain {
         Domain::Decision => {
             let body = wire::DecisionStatement::decode(statement).ok()?;
-            let nonce = body.reservation.as_ref().map_or(0, |r| r.nonce);
+            let nonce = body
+                .reservation
+                .as_ref()
+                .map_or(String::new(), |r| format!(" with nonce {}", r.nonce));
             let value = wire_choice(body.value.as_ref());
             let tx = body.tx_id;
-            Some(format!(
-                "signs: {tx} is decided, {value} with nonce {nonce}"
-            ))
+            Some(format!("signs: {tx} is decided, {value}{nonce}"))
         }
         Domain::Abort => {
             let body = wire::AbortStatement::decode(statement).ok()?;
