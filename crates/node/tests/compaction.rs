@@ -4,10 +4,14 @@
 use std::time::Duration;
 
 use crate::common::*;
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::record::audit::check_record;
 use quorate_node::{Faults, NodeHandle};
 use quorate_protocol::TxId;
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::rules::digest_of;
+use quorate_protocol::wire::{
+    BallotState, ProposeRulesRequest, SubmitRequest, submit_request::Vote,
+};
 use quorate_testkit::servers::Etcd;
 use tonic::Code;
 
@@ -33,6 +37,29 @@ async fn confirm(cluster: &Cluster, nodes: &[NodeHandle], tx_id: &str) {
     vote_at(cluster, 0..3, tx_id, 1).await;
     for node in nodes {
         ballot_in(node, tx_id, &[BallotState::Confirmed]).await;
+    }
+}
+
+async fn lower_threshold(cluster: &Cluster, nodes: &[NodeHandle]) {
+    let document = cluster.rules.amended(cluster.rules.records(), 2);
+    let vote = SubmitRequest {
+        vote: Some(Vote::Data(digest_of(&document).0.to_vec())),
+        ..number("rules:2:1", 0)
+    };
+    let mut operator =
+        OperatorServiceClient::new(cluster.channel(0, &cluster.person(0, "operator")));
+    operator
+        .propose_rules(ProposeRulesRequest { document })
+        .await
+        .unwrap();
+    for (i, node) in nodes[..3].iter().enumerate() {
+        if i > 0 {
+            ballot_in(node, "rules:2:1", &[BallotState::Collecting]).await;
+        }
+        cluster.client(i).submit(vote.clone()).await.unwrap();
+    }
+    for node in nodes {
+        ballot_in(node, "rules:2:1", &[BallotState::Confirmed]).await;
     }
 }
 
@@ -63,6 +90,7 @@ async fn what_is_old_leaves_etcd_and_who_comes_anew_has_it_from_its_peers() {
     let first = empty_store(&mut cluster, etcd);
     let nodes = cluster.start_all().await;
     confirm(&cluster, &nodes, "old").await;
+    lower_threshold(&cluster, &nodes).await;
     assert!(has(etcd, &first));
     shut_down(nodes).await;
 
@@ -91,7 +119,7 @@ async fn what_is_old_leaves_etcd_and_who_comes_anew_has_it_from_its_peers() {
         state.or(board.collected(&old)),
         Some(BallotState::Confirmed)
     );
-    assert_eq!(board.reservations(), 2);
+    assert_eq!((board.reservations(), board.rules().epoch()), (2, 2));
     let again = cluster.client(3).submit(number("old", 2)).await;
     assert_eq!(again.unwrap_err().code(), Code::FailedPrecondition);
     let report = check_record(cluster.config(3)).await.unwrap().report;

@@ -6,6 +6,8 @@
 //! - `stores/ethereum.tar.gz`: `quorate dev --chain anvil --nodes 3 --threshold 2 --seed stored`,
 //!   with its chain. It has paid `invoice-1` 0.1 ether, failed to pay `invoice-2`, and given
 //!   `invoice-3` up.
+//! - `stores/epochs.tar.gz`: `quorate dev --nodes 3 --threshold 3 --seed stored`, where node3 has
+//!   left, `second` was paid under t = 2, and t = 1 is proposed.
 
 use std::process::{Command, Stdio};
 
@@ -92,6 +94,25 @@ fn a_cluster_of_the_first_format_goes_on() {
     home.run(&["certificate", "newer", "-o", "newer.proof"])
         .expect(0);
     holds(&home, &dev, "newer.proof");
+}
+
+#[test]
+fn a_cluster_that_changed_its_rules_goes_on() {
+    let home = unpacked("epochs.tar.gz", 3);
+    let dev = Dev::start(&home, &["--seed", "stored"]);
+    for tx_id in ["first", "rules:2:1", "second"] {
+        has_state(&home, tx_id, "CONFIRMED");
+    }
+    holds(&home, &dev, "second.proof");
+    home.vote(&[
+        "rules",
+        "vote",
+        "--node",
+        "node1,node2",
+        "--wait",
+        "confirmed",
+    ]);
+    home.vote(&["vote", "alone", "--value", "3", "--wait", "confirmed"]);
 }
 
 #[test]
