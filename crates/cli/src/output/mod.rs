@@ -14,7 +14,9 @@ use serde_json::Value;
 
 pub(crate) use events::{event_line, event_text, message_line};
 pub(crate) use json::{message_json, message_json_as};
-pub(crate) use ledger::{path_text, print_ballot};
+#[cfg(feature = "lab")]
+pub(crate) use ledger::path_text;
+pub(crate) use ledger::print_ballot;
 pub(crate) use words::{
     ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
 };
