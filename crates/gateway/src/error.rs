@@ -42,7 +42,9 @@ impl Problem {
     /// What to do next.
     pub(crate) fn advice(&self) -> &'static str {
         match (&*self.reason, self.status.as_u16()) {
-            ("SECOND_CHOICE", _) => "a vote cannot be changed; another value takes a new tx_id",
+            ("SECOND_CHOICE", _) => {
+                "a vote cannot be changed; try a new tx_id only when this one has its abort proof"
+            }
             ("BANNED", _) => "the operators of t trustees can lift the ban",
             ("NOT_A_MEMBER", _) => "/v1/rules says who the trustees are",
             ("NODE_UNREACHABLE", _) => {
