@@ -560,3 +560,21 @@ fn a_short_question_does_not_get_a_long_answer_each_time() {
     world.run(3_000);
     assert_eq!(batches(&world), before + 2);
 }
+
+#[test]
+fn a_second_choice_that_the_log_never_takes_is_not_told_on() {
+    let mut world = with_liar(options());
+    let (id, document) = (tx("rules:2:1"), world.cluster.amended(&[4], &[], 3));
+    world.operate(0, quorate_engine::OperatorAct::Propose { document });
+    world.run(1_000);
+    let stream = world.tap_as_member(0, 4);
+    let choices = [quorate_protocol::Choice::Abstention, number(9)];
+    let [first, second] = choices.map(|choice| world.cluster.vote(4, &id, choice, world.wall()));
+    world.say_votes(0, stream, vec![first]);
+    world.until(|w| w.engine(0).board().ballot(&id).is_some());
+
+    let dropped = world.engine(0).load().duplicates_dropped;
+    world.say_votes(0, stream, vec![second.clone(), second]);
+    world.run(5);
+    assert_eq!(world.engine(0).load().duplicates_dropped, dropped + 1);
+}

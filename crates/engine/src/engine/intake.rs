@@ -198,7 +198,9 @@ impl Engine {
             None => now.wall_ms <= body.time_ms.saturating_add(rules.vote_lifetime_ms()),
             // A lie is one however late it is shown.
             Some((ballot, recorded)) => {
+                // What the log never takes would be new each time, and be told on for ever.
                 recorded.vote.body.choice != body.choice
+                    && self.board.check_proposed(&body.tx_id, &body.choice).is_ok()
                     && !ballot.second_votes.contains_key(&vote.node_id)
                     && recorded.vote.body.time_ms.abs_diff(body.time_ms) <= rules.vote_lifetime_ms()
             }

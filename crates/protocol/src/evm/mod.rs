@@ -10,8 +10,8 @@ pub mod address;
 pub mod amount;
 pub mod call;
 pub mod contracts;
-pub mod owners;
-mod safe;
+mod owners;
+pub mod safe;
 
 pub use address::{ChainAddress, ChainAddressError};
 pub use amount::{Amount, AmountError};
