@@ -568,7 +568,7 @@ fn a_second_choice_that_the_log_never_takes_is_not_told_on() {
     world.operate(0, quorate_engine::OperatorAct::Propose { document });
     world.run(1_000);
     let stream = world.tap_as_member(0, 4);
-    let choices = [quorate_protocol::Choice::Abstention, number(9)];
+    let choices = [quorate_protocol::Choice::Abstention, number(9).into()];
     let [first, second] = choices.map(|choice| world.cluster.vote(4, &id, choice, world.wall()));
     world.say_votes(0, stream, vec![first]);
     world.until(|w| w.engine(0).board().ballot(&id).is_some());
