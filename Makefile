@@ -40,7 +40,7 @@ cluster-down: ## End what `make cluster` started; what it stored stays (tools/cl
 	tools/cluster down
 
 .PHONY: quick
-quick: ## Format, lints, and the pure crates' tests but for the slow ones: a minute on a warm build
+quick: ## Format, lints, and the pure crates' tests but for the slow ones
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -- $(addprefix --skip ,$(SLOW))
