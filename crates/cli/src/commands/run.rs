@@ -52,7 +52,8 @@ pub(crate) struct RunArgs {
     until_stdin_ends: bool,
 
     /// Take the state of the network from standard input: for `quorate dev`
-    #[arg(long, hide = true, requires = "until_stdin_ends")]
+    #[cfg_attr(feature = "lab", arg(long, hide = true, requires = "until_stdin_ends"))]
+    #[cfg_attr(not(feature = "lab"), arg(skip))]
     network_from_stdin: bool,
 }
 

@@ -185,26 +185,10 @@ impl Engine {
 
     /// Whether the board may still need this vote from this node.
     pub(super) fn wants(&self, now: Now, vote: &Vote) -> bool {
-        let rules = self.board.rules();
-        let body = &vote.body;
-        if self.board.is_banned(&vote.node_id)
-            || self.board.collected(&body.tx_id).is_some()
-            || self.is_from_future(now, vote)
-        {
-            return false;
-        }
-        let ballot = self.board.ballot(&body.tx_id);
-        match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(&vote.node_id)?))) {
-            None => now.wall_ms <= body.time_ms.saturating_add(rules.vote_lifetime_ms()),
-            // A lie is one however late it is shown.
-            Some((ballot, recorded)) => {
-                // What the log never takes would be new each time, and be told on for ever.
-                recorded.vote.body.choice != body.choice
-                    && self.board.check_proposed(&body.tx_id, &body.choice).is_ok()
-                    && !ballot.second_votes.contains_key(&vote.node_id)
-                    && recorded.vote.body.time_ms.abs_diff(body.time_ms) <= rules.vote_lifetime_ms()
-            }
-        }
+        !self.is_from_future(now, vote)
+            && self
+                .board
+                .wants_vote(&vote.node_id, &vote.body, now.wall_ms)
     }
 
     /// Keeps a vote until the log has it. False when there is no room for it.

@@ -16,7 +16,13 @@ impl Board {
     /// verified.
     pub fn wants(&self, message: &LogMessage) -> bool {
         match &message.said {
-            Some(Said::Vote(vote)) => self.wants_vote(vote),
+            Some(Said::Vote(vote)) => {
+                self.counting::<VoteBody>(vote)
+                    .is_some_and(|(header, body)| {
+                        self.check_proposed(&body.tx_id, &body.choice).is_ok()
+                            && self.wants_vote(&header.node_id, &body, self.time_ms)
+                    })
+            }
             Some(Said::Decision(signed)) => {
                 let said = self.counting::<DecisionBody>(signed);
                 said.is_some_and(|(_, body)| {
@@ -87,24 +93,20 @@ impl Board {
         last < Some((head.number, head.time_ms)) || self.asks_back(head)
     }
 
-    fn wants_vote(&self, vote: &SignedStatement) -> bool {
-        let Some((header, body)) = self.counting::<VoteBody>(vote) else {
-            return false;
-        };
-        if self.is_banned(&header.node_id)
-            || self.collected(&body.tx_id).is_some()
-            || self.check_proposed(&body.tx_id, &body.choice).is_err()
-        {
+    /// The same of a trustee's vote, at a time. A first vote may come before its proposal.
+    pub fn wants_vote(&self, node_id: &NodeId, body: &VoteBody, now_ms: u64) -> bool {
+        if self.is_banned(node_id) || self.collected(&body.tx_id).is_some() {
             return false;
         }
         let ballot = self.ballot(&body.tx_id);
         let lifetime_ms = ballot.map_or(&self.rules, |b| &b.rules).vote_lifetime_ms();
-        match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(&header.node_id)?))) {
-            None => self.time_ms <= body.time_ms.saturating_add(lifetime_ms),
+        match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(node_id)?))) {
+            None => now_ms <= body.time_ms.saturating_add(lifetime_ms),
             // A lie is one however late it is shown.
             Some((ballot, first)) => {
-                !ballot.second_votes.contains_key(&header.node_id)
-                    && contradict(&first.vote.body, &body, &ballot.rules)
+                !ballot.second_votes.contains_key(node_id)
+                    && self.check_proposed(&body.tx_id, &body.choice).is_ok()
+                    && contradict(&first.vote.body, body, &ballot.rules)
             }
         }
     }

@@ -77,8 +77,7 @@ impl World {
             let stays =
                 |i: &&usize| !self.has_left(ballot.tx_id.as_str(), self.node_id(**i).as_str());
             let may_be_undone = ballot.reservation.as_ref().is_some_and(|it| {
-                ballot.state == BallotState::Confirmed
-                    && !self.mined().any(|mined| mined.payload == it.payload)
+                ballot.observed.is_some() && !self.mined().any(|mined| mined.payload == it.payload)
             });
             let is_over = is_final(ballot.state) && ballot.is_proven() && !may_be_undone;
             is_over || able.iter().filter(stays).count() >= ballot.rules.threshold()
@@ -86,7 +85,8 @@ impl World {
         let mut ballots = self.store.views[0].board().ballots();
         able.len() >= self.rules().threshold()
             && self.plan.liars.len() < self.least_threshold()
-            && (self.rules().epoch() == 1 || ballots.all(enough))
+            // With old rules a nonce that t falsely see taken ends the ballot.
+            && (self.rules().epoch() == 1 || self.sees_clearly() && ballots.all(enough))
     }
 
     pub(super) fn want_rules(&mut self, act: &Act) {

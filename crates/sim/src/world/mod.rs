@@ -57,6 +57,9 @@ pub(crate) const NOTICED_MS: u64 = 40_000;
 /// How often a world that is calm is asked whether it rests.
 const REST_MS: u64 = 250;
 
+/// More than this is due only when messages multiply without end.
+const MOST_DUE: usize = 1_000_000;
+
 /// What is due. Most of it are events, so they are in no box of their own: each lies
 /// where it was put until it is taken out.
 #[derive(Debug)]
@@ -334,6 +337,9 @@ impl World {
                 continue;
             }
             self.happen(due);
+            if self.queue.len() > MOST_DUE {
+                self.fail("bounded", format!("a storm: {MOST_DUE} events are due"));
+            }
         }
         if self.failure.is_none() && !self.split {
             self.end();
