@@ -43,14 +43,16 @@ cluster-down: ## End what `make cluster` started; what it stored stays (tools/cl
 quick: ## Format, lints, and the pure crates' tests but for the slow ones
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	cargo clippy --workspace --all-targets --locked -- -D warnings
-	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -- $(addprefix --skip ,$(SLOW))
+	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -p quorate-pbft -- $(addprefix --skip ,$(SLOW))
 
 .PHONY: test
-test: ## Run every test of the workspace, and the nodes' on etcd and PostgreSQL too
+test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and PBFT too
 	@tools/setup test
 	cargo test --workspace --locked
 	QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
+	QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
+		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces::
 
 # How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which
 # seed `make hunt` goes, a fresh one unless this is set.
@@ -84,6 +86,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	tools/check-alerts
 	tools/check-links
 	tools/mutants --check-patches
+	tools/pbft-mutants --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
 	cargo build --locked $(BUILT)
@@ -101,6 +104,7 @@ fix: ## Mend what can be mended by itself: formatting, simple lints
 mutants: ## Show that the simulator finds every deliberate defect of crates/sim/mutants
 	@tools/setup mutants
 	tools/mutants
+	tools/pbft-mutants
 
 # How long to fuzz each of the five targets, two at a time: seconds.
 FUZZ_SECONDS ?= 60
@@ -151,6 +155,12 @@ bench: ## Count ballots a second on five nodes, three etcd and PostgreSQL, besid
 	@tools/setup cluster
 	cargo build --locked --profile measure -p quorate-cli --bins --example baselines
 	tools/bench $(TARGET)/measure $(TARGET)/bench
+
+.PHONY: bench-peers
+bench-peers: ## Order notes with PBFT and with CometBFT in turns, and print the ratios (10 minutes)
+	@tools/setup peers
+	cargo build --locked --profile measure -p quorate-cli --bins --example baselines
+	tools/bench-peers $(TARGET)/measure/quorate $(TOOLS)/bin/cometbft
 
 .PHONY: bench-chain
 bench-chain: ## Count the payments a minute from one account on Ethereum, beside sending them singly (6 minutes)

@@ -22,7 +22,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&files, [&include])?;
     let builder = tonic_prost_build::configure();
     if env::var("CARGO_PKG_NAME")? == "quorate-wire" {
-        builder
+        // A batch is one buffer from the socket to the disk and to all peers.
+        let messages = descriptors.file.iter().flat_map(|file| &file.message_type);
+        let shared =
+            messages.filter(|it| it.name().starts_with("Pbft") || it.name() == "AddNotesRequest");
+        shared
+            .fold(builder, |builder, it| {
+                builder.bytes(format!(".quorate.v1.{}", it.name()))
+            })
             .build_client(false)
             .build_server(false)
             .compile_fds(descriptors)?;

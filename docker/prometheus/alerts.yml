@@ -193,6 +193,28 @@ groups:
         annotations:
           summary: "a store is older than what nodes have seen"
           runbook: docs/alerts.md#quoratestorerollback
+      - alert: QuorateLogUnavailable
+        expr: 'min by (job, instance) (quorate_store_up{store="board"}) == 0'
+        for: 10s
+        labels:
+          severity: critical
+        annotations:
+          summary: "a node cannot reach the log: no store, or no quorum of PBFT"
+          runbook: docs/alerts.md#quoratelogunavailable
+      - alert: QuorateViewChanges
+        expr: 'sum by (job, instance) (increase(quorate_consensus_view_changes_total{cause=~"slow|lie"}[10m])) >= 6'
+        labels:
+          severity: warning
+        annotations:
+          summary: "PBFT replaces its primary again and again"
+          runbook: docs/alerts.md#quorateviewchanges
+      - alert: QuorateReplicaQuiet
+        expr: 'max by (job, instance) (quorate_consensus_quiet) == 1'
+        labels:
+          severity: warning
+        annotations:
+          summary: "a node casts no vote in PBFT, for its disk is old"
+          runbook: docs/alerts.md#quoratereplicaquiet
       - alert: QuorateStoreQuota
         expr: 'max by (job, endpoint) (quorate_etcd_db_size_bytes / quorate_etcd_db_quota_bytes) > 0.8'
         for: 5m

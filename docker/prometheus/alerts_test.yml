@@ -1134,3 +1134,57 @@ tests:
             exp_annotations:
               summary: "ballots that others have opened wait for this trustee's vote"
               runbook: docs/alerts.md#quoratevotewanted
+  - interval: 5s
+    input_series:
+      - series: 'quorate_store_up{store="board",job="quorate",instance="node1"}'
+        values: '1x10 0x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateLogUnavailable
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateLogUnavailable
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "a node cannot reach the log: no store, or no quorum of PBFT"
+              runbook: docs/alerts.md#quoratelogunavailable
+  - interval: 5s
+    input_series:
+      - series: 'quorate_consensus_view_changes_total{cause="slow",job="quorate",instance="node1"}'
+        values: '0x10 0+1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateViewChanges
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateViewChanges
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "PBFT replaces its primary again and again"
+              runbook: docs/alerts.md#quorateviewchanges
+  - interval: 5s
+    input_series:
+      - series: 'quorate_consensus_quiet{job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateReplicaQuiet
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateReplicaQuiet
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "a node casts no vote in PBFT, for its disk is old"
+              runbook: docs/alerts.md#quoratereplicaquiet

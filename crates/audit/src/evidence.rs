@@ -2,20 +2,22 @@
 //! check.
 
 use prost::Message;
+use quorate_protocol::TxId;
+use quorate_protocol::detector::{accused_vote, subject};
 use quorate_protocol::statement::{AccusationBody, VoteBody, parse};
 use quorate_protocol::wire::misbehaviour::Kind;
 use quorate_protocol::wire::{
     AccusationProof, Evidence, Misbehaviour, Proof, SignedStatement, ViolationType, proof,
 };
 use quorate_protocol::words::accusation_word;
-use quorate_protocol::{RulesDigest, TxId};
 use serde_json::{Map, Value, json};
 
 use crate::lineage::Lineage;
 
 /// The transaction that proven misbehaviour is about.
 pub(crate) fn tx_of(misbehaviour: &Misbehaviour) -> Option<TxId> {
-    Some(first_vote(misbehaviour)?.1.tx_id)
+    let (_, body) = parse::<VoteBody>(&accused_vote(misbehaviour)?.statement).ok()?;
+    Some(body.tx_id)
 }
 
 /// Proven misbehaviour.
@@ -33,7 +35,7 @@ pub(crate) fn proven(misbehaviour: &Misbehaviour, lineage: &Lineage) -> Value {
             evidence.insert("majority".into(), majority);
         }
     }
-    let digest = first_vote(misbehaviour).map(|(digest, _)| digest);
+    let digest = subject(misbehaviour).map(|(header, _)| header.rules_digest);
     let proof = proof::Kind::Evidence(Evidence {
         rules: Some(lineage.chain_to(digest)),
         misbehaviour: Some(misbehaviour.clone()),
@@ -102,15 +104,6 @@ fn parts_of(proof: &Value) -> Option<(Vec<Vec<u8>>, Proof)> {
 
 fn hex_of(kind: proof::Kind) -> String {
     hex::encode(Proof { kind: Some(kind) }.encode_to_vec())
-}
-
-fn first_vote(misbehaviour: &Misbehaviour) -> Option<(RulesDigest, VoteBody)> {
-    let signed = match misbehaviour.kind.as_ref()? {
-        Kind::DoubleVote(two) => two.first.as_ref()?,
-        Kind::MinorityVote(minority) => minority.dissent.as_ref()?,
-    };
-    let (header, body) = parse::<VoteBody>(&signed.statement).ok()?;
-    Some((header.rules_digest, body))
 }
 
 fn optional_vote(signed: &Option<SignedStatement>) -> Value {

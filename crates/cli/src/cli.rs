@@ -4,8 +4,8 @@
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    audit, backup, ban, benchmark, certificate, certs, chain, completions, config, doctor, drain,
-    gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers, reconcile,
+    audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
+    drain, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers, reconcile,
     reputation, rules, run, safe, send, status, surface, trace, ui, unban, verify, version,
     violations, vote, watch,
 };
@@ -77,6 +77,7 @@ enum Command {
     Gc(gc::GcArgs),
     Reconcile(reconcile::ReconcileArgs),
     Rules(rules::RulesArgs),
+    Cluster(cluster::ClusterArgs),
     Certs(certs::CertsArgs),
     Chain(chain::ChainArgs),
     Safe(safe::SafeArgs),
@@ -123,6 +124,7 @@ impl Cli {
             Command::Gc(args) => gc::run(args, out).await,
             Command::Reconcile(args) => reconcile::run(args, out).await,
             Command::Rules(args) => rules::run(args, out).await,
+            Command::Cluster(args) => cluster::run(args, out).await,
             Command::Certs(args) => certs::run(args, out).await,
             Command::Safe(args) => safe::run(args, out).await,
             Command::Chain(args) => chain::run(args, out).await,

@@ -8,10 +8,10 @@ use clap::Args;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_wire::v1::{
     BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
-    InfoRequest, InfoResponse, PeersRequest, PeersResponse, ProposeRulesRequest,
-    ProposeRulesResponse, ReputationRequest, ReputationResponse, SendRequest, SendResponse,
-    SetLogLevelRequest, SetLogLevelResponse, UnbanRequest, UnbanResponse, ViolationsRequest,
-    ViolationsResponse,
+    InfoRequest, InfoResponse, MoveLogRequest, MoveLogResponse, PeersRequest, PeersResponse,
+    ProposeRulesRequest, ProposeRulesResponse, ReputationRequest, ReputationResponse, SendRequest,
+    SendResponse, SetLogLevelRequest, SetLogLevelResponse, UnbanRequest, UnbanResponse,
+    ViolationsRequest, ViolationsResponse,
 };
 use tonic::transport::Channel;
 
@@ -168,6 +168,8 @@ methods! {
     give_up: GiveUpRequest -> GiveUpResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
+    /// This trustee's wish for the store of the log.
+    move_log: MoveLogRequest -> MoveLogResponse;
     /// Hands a message to another node.
     send: SendRequest -> SendResponse;
     /// Changes what the process logs.

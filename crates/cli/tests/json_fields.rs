@@ -17,6 +17,7 @@ const LIST: &str = include_str!("json_fields.txt");
 /// Commands that print no JSON of their own, and why.
 const NONE: &[(&str, &str)] = &[
     ("run", "a node prints nothing but its log"),
+    ("pbft start", "its prompt prints what is asked for there"),
     ("completions", "a script for a shell, whoever asks"),
 ];
 
@@ -279,8 +280,18 @@ fn with_operators(seen: &mut Seen) {
         found.contains("DOUBLE_VOTING").then_some(())
     });
     seen.run(home, "violations", &[]);
+    seen.run(
+        home,
+        "cluster move",
+        &["--to", "embedded", "--node", "node1"],
+    );
     seen.run(home, "drain", &["--node", "node3"]);
     drop(dev);
+    seen.run(home, "pbft keygen", &[]);
+    seen.run(home, "pbft network", &["--nodes", "1", "--dir", "."]);
+    home.run(&["pbft", "network", "stop", "--dir", "."])
+        .expect(0);
+    seen.run(home, "pbft bench", &["--rate", "10", "--seconds", "1"]);
 }
 
 /// What only a cluster has that pays on Ethereum.

@@ -19,6 +19,7 @@ mod json_fields;
 mod large;
 mod manual;
 mod operator;
+mod pbft;
 mod playground;
 mod reconcile;
 mod remote;

@@ -33,3 +33,21 @@ fn a_gateway_and_curl() {
 fn the_simulator() {
     is_true(&["docs/simulator.md"]);
 }
+
+#[test]
+fn pbft_by_itself_and_under_a_cluster() {
+    is_true(&[
+        "docs/setup.md",
+        "docs/pbft.md",
+        "crates/cli/tests/hybrid.md",
+    ]);
+}
+
+#[test]
+fn five_changes_of_the_rules_with_pbft() {
+    is_true(&[
+        "QUORATE_STORAGE_COORDINATOR=pbft",
+        "docs/setup.md",
+        "docs/rules.md",
+    ]);
+}

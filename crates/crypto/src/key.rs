@@ -1,14 +1,17 @@
-//! Ed25519 signing keys and the files they live in: PKCS#8 in PEM, mode 0600.
+//! Signing keys and the files they live in: PKCS#8 in PEM, mode 0600. A hybrid key has ML-DSA-87
+//! in a second block behind its Ed25519.
 
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::Signer;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{DecodePrivateKey, EncodePrivateKey, KeypairBytes};
+use quorate_protocol::wire::SignatureScheme;
 use quorate_protocol::{Domain, PublicKey};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::file::{self, FileError};
+use crate::ml_dsa;
 
 /// Why a key could not be made, read or written.
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +25,9 @@ pub enum KeyError {
         .0.display()
     )]
     Malformed(PathBuf),
+    /// The library made no key.
+    #[error("no ML-DSA key could be made")]
+    MlDsa,
     /// The operating system gave no randomness.
     #[error("the operating system gave no randomness: {0}")]
     Randomness(getrandom::Error),
@@ -29,7 +35,7 @@ pub enum KeyError {
 
 /// A vote key or a node key. Wiped from memory when dropped; its `Debug` shows the
 /// public key only.
-pub struct SigningKey(ed25519_dalek::SigningKey);
+pub struct SigningKey(ed25519_dalek::SigningKey, Option<ml_dsa::Key>);
 
 impl SigningKey {
     /// A new key from the operating system's randomness.
@@ -39,7 +45,7 @@ impl SigningKey {
     pub fn generate() -> Result<Self, KeyError> {
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *seed).map_err(KeyError::Randomness)?;
-        Ok(Self(ed25519_dalek::SigningKey::from_bytes(&seed)))
+        Ok(Self(ed25519_dalek::SigningKey::from_bytes(&seed), None))
     }
 
     /// The key of a seed: for tests and reproducible development clusters. Whoever
@@ -47,18 +53,50 @@ impl SigningKey {
     pub fn from_seed(mut seed: [u8; 32]) -> Self {
         let key = ed25519_dalek::SigningKey::from_bytes(&seed);
         seed.zeroize();
-        Self(key)
+        Self(key, None)
+    }
+
+    /// The same with a new ML-DSA-87 key as its second half.
+    ///
+    /// # Errors
+    /// [`KeyError::Randomness`].
+    pub fn hybrid(self) -> Result<Self, KeyError> {
+        let mut seed = Zeroizing::new([0; 32]);
+        getrandom::fill(&mut *seed).map_err(KeyError::Randomness)?;
+        self.hybrid_from_seed(&seed)
+    }
+
+    /// The same from a seed, as FIPS 204 derives it.
+    ///
+    /// # Errors
+    /// [`KeyError::MlDsa`].
+    pub fn hybrid_from_seed(self, seed: &[u8; 32]) -> Result<Self, KeyError> {
+        Ok(Self(
+            self.0,
+            Some(ml_dsa::Key::from_seed(seed).ok_or(KeyError::MlDsa)?),
+        ))
     }
 
     /// Its public key.
     pub fn public_key(&self) -> PublicKey {
-        PublicKey::ed25519(self.0.verifying_key().to_bytes())
+        let first = self.0.verifying_key().to_bytes();
+        match &self.1 {
+            None => PublicKey::ed25519(first),
+            Some(second) => PublicKey {
+                scheme: SignatureScheme::Ed25519MlDsa87,
+                bytes: [&first, second.public_key()].concat().into(),
+            },
+        }
     }
 
-    /// The signature, 64 bytes, over `domain.tag() || statement`.
+    /// The signature over `domain.tag() || statement`.
     pub fn sign(&self, domain: Domain, statement: &[u8]) -> Vec<u8> {
         let message = [domain.tag(), statement].concat();
-        self.0.sign(&message).to_bytes().to_vec()
+        let mut signature = self.0.sign(&message).to_vec();
+        if let Some(second) = &self.1 {
+            signature.extend(second.sign(&message));
+        }
+        signature
     }
 
     /// Reads a key file.
@@ -70,9 +108,22 @@ impl SigningKey {
         let pem = file::read_secret(path)?;
         file::text(&pem)
             .map(Zeroizing::new)
-            .and_then(|pem| ed25519_dalek::SigningKey::from_pkcs8_pem(&pem).ok())
-            .map(Self)
+            .and_then(|pem| Self::from_pem(&pem))
             .ok_or_else(|| KeyError::Malformed(path.to_owned()))
+    }
+
+    fn from_pem(text: &str) -> Option<Self> {
+        let (first, second) = match text.match_indices("-----BEGIN").nth(1) {
+            None => (text, None),
+            Some((at, _)) => (
+                text[..at].trim_end(),
+                Some(ml_dsa::Key::from_pem(&text[at..])?),
+            ),
+        };
+        Some(Self(
+            ed25519_dalek::SigningKey::from_pkcs8_pem(first).ok()?,
+            second,
+        ))
     }
 
     /// Writes a new key file, for its owner only; never over an old one.
@@ -94,7 +145,10 @@ impl SigningKey {
         };
         let pem = pair.to_pkcs8_pem(LineEnding::LF).ok();
         pair.secret_key.zeroize();
-        pem
+        match &self.1 {
+            None => pem,
+            Some(second) => Some([pem?.as_str(), &second.pem()?].concat().into()),
+        }
     }
 }
 

@@ -16,6 +16,7 @@ pub mod file;
 pub mod genesis;
 pub mod key;
 pub mod member;
+mod ml_dsa;
 pub mod pem;
 pub mod verify;
 

@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::ids::{NameError, check_cluster_name};
 use quorate_protocol::rules::{self, Member, RulesError};
-use quorate_protocol::wire::{MemberRecord, SignatureScheme, SignedMemberRecord};
+use quorate_protocol::wire::{MemberRecord, SignedMemberRecord};
 use quorate_protocol::{Domain, NodeId};
 
 use crate::ethereum::EthereumKey;
@@ -80,7 +80,7 @@ pub fn begin_member_record(
     let record = MemberRecord {
         cluster_name: cluster_name.to_owned(),
         node_id: node_id.to_string(),
-        scheme: SignatureScheme::Ed25519.into(),
+        scheme: vote.scheme.into(),
         vote_key: vote.bytes.into(),
         node_key: node.bytes.into(),
         chain_address: chain_address.map_or_else(Vec::new, |address| address.0.into()),

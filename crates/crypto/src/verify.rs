@@ -10,6 +10,8 @@ use quorate_protocol::wire::SignatureScheme;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 use rand_core::{TryCryptoRng, TryRng};
 
+use crate::ml_dsa;
+
 /// The least number of signatures for which a batch is worth its set-up.
 const LEAST_BATCH: usize = 4;
 
@@ -26,7 +28,7 @@ pub struct VerifyItem {
     pub signature: Vec<u8>,
 }
 
-/// Verifies Ed25519 signatures by the rules of ZIP-215; any other scheme is false. Approvals
+/// Verifies Ed25519 signatures by the rules of ZIP-215, and of a hybrid key both halves. Approvals
 /// are by secp256k1, as Ethereum has them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ed25519Verifier;
@@ -34,6 +36,13 @@ pub struct Ed25519Verifier;
 impl Verifier for Ed25519Verifier {
     fn verify(&self, key: &PublicKey, domain: Domain, statement: &[u8], signature: &[u8]) -> bool {
         prepare(key, domain, statement, signature).is_some_and(|item| item.verify_single().is_ok())
+            && ItemRef {
+                key,
+                domain,
+                statement,
+                signature,
+            }
+            .second_half_verifies()
     }
 
     /// Refuses what is no point, a second encoding of a point, and every point with
@@ -107,17 +116,30 @@ impl<'a> From<&'a VerifyItem> for ItemRef<'a> {
     }
 }
 
+impl ItemRef<'_> {
+    /// For one whose first half has verified, which is the cheaper.
+    fn second_half_verifies(&self) -> bool {
+        self.key.scheme == SignatureScheme::Ed25519
+            || ml_dsa::verify(
+                &self.key.bytes[32..],
+                &[self.domain.tag(), self.statement].concat(),
+                &self.signature[64..],
+            )
+    }
+}
+
 pub(crate) fn verify_refs(items: &[ItemRef<'_>]) -> Vec<bool> {
     let prepared: Vec<Option<batch::Item>> = items
         .iter()
         .map(|item| prepare(item.key, item.domain, item.statement, item.signature))
         .collect();
-    if prepared.len() >= LEAST_BATCH && whole_batch_verifies(&prepared) {
-        return prepared.iter().map(Option::is_some).collect();
-    }
-    prepared
+    let all = prepared.len() >= LEAST_BATCH && whole_batch_verifies(&prepared);
+    let first = prepared
         .into_iter()
-        .map(|item| item.is_some_and(|item| item.verify_single().is_ok()))
+        .map(|item| item.is_some_and(|item| all || item.verify_single().is_ok()));
+    first
+        .zip(items)
+        .map(|(first, item)| first && item.second_half_verifies())
         .collect()
 }
 
@@ -134,24 +156,35 @@ fn whole_batch_verifies(items: &[Option<batch::Item>]) -> bool {
     queue.verify(randomness).is_ok()
 }
 
-/// `None` when the scheme is not Ed25519 or a length is wrong.
+/// `None` when the scheme is unknown or a length is wrong.
 fn prepare(
     key: &PublicKey,
     domain: Domain,
     statement: &[u8],
     signature: &[u8],
 ) -> Option<batch::Item> {
+    let signature = first_half(key.scheme, signature, ml_dsa::SIGNATURE_LEN)?;
     let key = VerificationKeyBytes::from(ed25519_bytes(key)?);
-    let signature = Signature::from_bytes(signature.try_into().ok()?);
+    let signature = Signature::from_bytes(signature);
     let message = [domain.tag(), statement].concat();
     Some(batch::Item::from((key, signature, &message)))
 }
 
 fn ed25519_bytes(key: &PublicKey) -> Option<[u8; 32]> {
-    if key.scheme != SignatureScheme::Ed25519 {
-        return None;
+    first_half(key.scheme, &key.bytes, ml_dsa::KEY_LEN).copied()
+}
+
+/// The Ed25519 part of a key or a signature, if the rest is as long as its scheme demands.
+fn first_half<const N: usize>(
+    scheme: SignatureScheme,
+    bytes: &[u8],
+    second: usize,
+) -> Option<&[u8; N]> {
+    match (scheme, bytes.split_first_chunk()?) {
+        (SignatureScheme::Ed25519, (first, [])) => Some(first),
+        (SignatureScheme::Ed25519MlDsa87, (first, rest)) if rest.len() == second => Some(first),
+        _ => None,
     }
-    (*key.bytes).try_into().ok()
 }
 
 /// The coefficients of a batch: a BLAKE3 stream over one seed from the operating

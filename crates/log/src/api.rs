@@ -110,7 +110,8 @@ pub struct Derived<'a> {
 #[async_trait]
 pub trait LogStore: Send + Sync + 'static {
     /// Puts a segment at this number, if none is there and the one before it is; number 1
-    /// into an empty store. Who gets an error does not know whether it is there.
+    /// into an empty store. Who gets an error does not know whether it is there. PBFT
+    /// gives the numbers itself: it orders the segment's batch, and the caller reads on.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -136,7 +137,8 @@ pub trait LogStore: Send + Sync + 'static {
     async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError>;
 
     /// The number of the last segment, linearizably; of a log that lacks one in its middle,
-    /// the last before that. 0 for an empty log.
+    /// the last before that. 0 for an empty log. With PBFT the last that this member, hearing
+    /// a quorum, knows to be committed.
     ///
     /// # Errors
     /// [`StoreError`].

@@ -1,4 +1,4 @@
-//! What keeps the replicated log: the [`LogStore`] trait, and SQLite and etcd behind it.
+//! What keeps the replicated log: the [`LogStore`] trait, and SQLite, etcd and PBFT behind it.
 //!
 //! A store does one thing, it keeps numbered segments in one order that everybody sees
 //! alike. What a segment means is the pure board's business
@@ -7,6 +7,7 @@
 mod api;
 pub mod embedded;
 pub mod etcd;
+pub mod pbft;
 #[cfg(feature = "suite")]
 pub mod suite;
 pub mod testing;
@@ -14,3 +15,4 @@ pub mod testing;
 pub use api::{Derived, LogStore, MemberStatus, StoreError};
 pub use embedded::Embedded;
 pub use etcd::Etcd;
+pub use pbft::Pbft;

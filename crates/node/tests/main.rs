@@ -22,6 +22,7 @@ mod killed;
 mod metrics;
 mod operator;
 mod payments;
+mod pbft;
 mod postgres;
 mod reconcile;
 mod restart;

@@ -20,11 +20,11 @@ use tonic::transport::Channel;
 
 type Operator = OperatorServiceClient<Channel>;
 
-fn operator(cluster: &Cluster, i: usize) -> Operator {
+pub(crate) fn operator(cluster: &Cluster, i: usize) -> Operator {
     OperatorServiceClient::new(cluster.channel(i, &cluster.person(i, "operator")))
 }
 
-async fn info(cluster: &Cluster, i: usize) -> InfoResponse {
+pub(crate) async fn info(cluster: &Cluster, i: usize) -> InfoResponse {
     let answer = operator(cluster, i).info(InfoRequest {}).await;
     answer.unwrap().into_inner()
 }

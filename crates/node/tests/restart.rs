@@ -40,6 +40,8 @@ async fn a_node_killed_in_a_ballot_comes_back_and_agrees() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sign_guard_outlives_the_process() {
     let mut cluster = Cluster::new(3, 3);
+    // With PBFT the log takes two.
+    let _other = cluster.start(1).await;
     // It crashes after its choice is durable and before anybody hears of the vote.
     let faults = Faults::crash_before(|effect| {
         matches!(effect, Effect::Sign { key, .. }
@@ -131,7 +133,7 @@ async fn parts_that_do_not_belong_together_do_not_start() {
         change(&mut parts);
         Node::start(parts).await.err().expect("refused").to_string()
     };
-    let other_key = start(&|parts| parts.node_key = cluster.node_key(1)).await;
+    let other_key = start(&|parts| parts.node_key = cluster.node_key(1).into()).await;
     assert!(
         other_key.contains("the node key is not the one"),
         "{other_key}"

@@ -318,6 +318,8 @@ async fn an_equivocation_can_be_read_in_its_trace_alone_also_when_it_is_not_samp
 async fn a_stuck_ballot_says_what_it_waits_for_and_needs_no_single_node() {
     let collector = Collector::new();
     let mut cluster = Cluster::new(5, 4);
+    // Three of five are no quorum of PBFT.
+    cluster.etcd = None;
     let mut telemetry = vec![to(&collector.endpoint()); 3];
     // The node that opens the ballot exports nothing: it might as well be dead.
     telemetry[0] = TelemetrySection::default();

@@ -8,7 +8,9 @@ use crate::ballot::Ballot;
 use crate::choice::Value;
 use crate::ids::NodeId;
 use crate::rules::Rules;
-use crate::statement::{StatementError, Vote, VoteBody, open, open_field};
+use crate::statement::{
+    Header, PbftVoteBody, StatementError, Vote, VoteBody, open, open_field, parse,
+};
 use crate::verifier::Verifier;
 use crate::wire::misbehaviour::Kind;
 use crate::wire::{self, Misbehaviour, SignedStatement, ViolationType};
@@ -34,7 +36,7 @@ pub struct Conviction {
     pub node_id: NodeId,
     /// Which.
     pub kind: ViolationType,
-    /// In which ballot.
+    /// In which ballot; of a vote of PBFT, `pbft:<view>:<segment>`.
     pub tx_id: crate::TxId,
 }
 
@@ -63,6 +65,18 @@ fn convict_double_vote(
     rules: &Rules,
     verifier: &dyn Verifier,
 ) -> Result<Conviction, DetectorError> {
+    if let Some((_, tx_id)) = proof.first.as_ref().and_then(place_in_pbft) {
+        let first = open_field::<PbftVoteBody>(&proof.first, rules, verifier)?;
+        let second = open_field::<PbftVoteBody>(&proof.second, rules, verifier)?;
+        if first.node_id != second.node_id || !first.body.contradicts(&second.body) {
+            return proves_nothing("they are not one member's votes for two segments in one place");
+        }
+        return Ok(Conviction {
+            node_id: first.node_id,
+            kind: ViolationType::DoubleVoting,
+            tx_id,
+        });
+    }
     let first: Vote = open_field(&proof.first, rules, verifier)?;
     let second: Vote = open_field(&proof.second, rules, verifier)?;
     if first.node_id != second.node_id {
@@ -254,4 +268,24 @@ pub fn accused_vote(misbehaviour: &Misbehaviour) -> Option<&SignedStatement> {
         Kind::DoubleVote(proof) => proof.first.as_ref(),
         Kind::MinorityVote(proof) => proof.dissent.as_ref(),
     }
+}
+
+/// Who is accused under which rules, and in which ballot or place of PBFT. Nothing is verified.
+pub fn subject(misbehaviour: &Misbehaviour) -> Option<(Header, crate::TxId)> {
+    let vote = accused_vote(misbehaviour)?;
+    match parse::<VoteBody>(&vote.statement) {
+        Ok((header, body)) => Some((header, body.tx_id)),
+        Err(_) => place_in_pbft(vote),
+    }
+}
+
+/// Whether misbehaviour is about the order of the log, and so about no ballot.
+pub fn is_equivocation(misbehaviour: &Misbehaviour) -> bool {
+    accused_vote(misbehaviour).and_then(place_in_pbft).is_some()
+}
+
+fn place_in_pbft(vote: &SignedStatement) -> Option<(Header, crate::TxId)> {
+    let (header, body) = parse::<PbftVoteBody>(&vote.statement).ok()?;
+    let place = crate::TxId::new(&format!("pbft:{}:{}", body.view, body.number));
+    Some((header, place.ok()?))
 }

@@ -16,6 +16,9 @@ pub const MAX_MESSAGES: usize = 4_096;
 /// only together.
 pub const MAX_BATCH_LEN: usize = 256 * 1_024;
 
+/// The most batches in one segment.
+pub const MAX_BATCHES: usize = 200;
+
 /// The most bytes in one segment: etcd takes no value of more than 1.5 MiB.
 pub const MAX_SEGMENT_LEN: usize = 1_280 * 1_024;
 
@@ -72,7 +75,7 @@ impl Head {
     }
 }
 
-/// Why a segment has no effect.
+/// Why a segment, or a batch of it, has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Void {
     /// Its bytes are no segment.
@@ -86,13 +89,9 @@ pub enum Void {
     Unsigned(#[from] StatementError),
 }
 
-/// A segment that was read: its digests fit, and a member has signed its batch.
+/// A batch that was read: a member has signed it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Read {
-    /// The log's head with it.
-    pub head: Head,
-    /// The writer's clock: milliseconds since the Unix epoch.
-    pub time_ms: u64,
     /// Who put the batch together.
     pub taker: Signed<BatchBody>,
     /// What is in it, in its order.
@@ -106,6 +105,16 @@ fn tagged(tag: &[u8], parts: &[&[u8]]) -> [u8; 32] {
         hasher.update(part);
     }
     *hasher.finalize().as_bytes()
+}
+
+/// The digest by which a header names a batch.
+pub fn batch_digest(batch: &[u8]) -> [u8; 32] {
+    tagged(b"quorate.log-batch.v1\0", &[batch])
+}
+
+/// The digest of the segment that has this header.
+pub fn header_digest(header: &[u8]) -> [u8; 32] {
+    tagged(b"quorate.segment.v1\0", &[header])
 }
 
 /// Messages as a batch holds them, and their digest, for a node to sign.
@@ -122,7 +131,7 @@ pub fn compose(head: &Head, batch: &LogBatch, time_ms: u64) -> Vec<u8> {
         number: head.number + 1,
         previous: head.digest.to_vec(),
         time_ms,
-        batches: vec![tagged(b"quorate.log-batch.v1\0", &[&batch]).to_vec()],
+        batches: vec![batch_digest(&batch).to_vec()],
     };
     let segment = Segment {
         header: header.encode_to_vec(),
@@ -131,28 +140,30 @@ pub fn compose(head: &Head, batch: &LogBatch, time_ms: u64) -> Vec<u8> {
     segment.encode_to_vec()
 }
 
-/// Reads the segment that is to stand behind `head`.
+/// Who has signed a batch, and its messages as bytes.
 ///
 /// # Errors
 /// [`Void`], the first that applies; every reader finds the same.
-pub fn read(
-    bytes: &[u8],
-    head: &Head,
+pub fn open_batch(
+    batch: &[u8],
     rules: &Rules,
     verifier: &dyn Verifier,
-) -> Result<Read, Void> {
-    let (head, time_ms, batch) = unpack(bytes, head)?;
+) -> Result<(Signed<BatchBody>, Vec<u8>), Void> {
+    let batch = LogBatch::decode(batch).map_err(unreadable)?;
     let taker = open_field::<BatchBody>(&batch.taker, rules, verifier)?;
     if taker.body.messages_digest != *blake3::hash(&batch.messages).as_bytes() {
         return Err(unreadable("the messages are not those that were signed"));
     }
-    let messages = LogMessages::decode(&*batch.messages).map_err(unreadable)?;
+    Ok((taker, batch.messages))
+}
+
+pub(crate) fn read(batch: &[u8], rules: &Rules, verifier: &dyn Verifier) -> Result<Read, Void> {
+    let (taker, messages) = open_batch(batch, rules, verifier)?;
+    let messages = LogMessages::decode(&*messages).map_err(unreadable)?;
     if messages.messages.len() > MAX_MESSAGES {
         return Err(unreadable("there are too many messages"));
     }
     Ok(Read {
-        head,
-        time_ms,
         taker,
         messages: messages.messages,
     })
@@ -162,8 +173,8 @@ fn unreadable(why: impl ToString) -> Void {
     Void::Unreadable(why.to_string())
 }
 
-/// The head with a segment, its writer's clock and its batch, if its digests fit.
-fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, u64, LogBatch), Void> {
+/// The head with a segment, and its batches, if its digests fit.
+pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, Vec<Vec<u8>>), Void> {
     if bytes.len() > MAX_SEGMENT_LEN {
         return Err(unreadable("it is too large"));
     }
@@ -176,16 +187,16 @@ fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, u64, LogBatch), Void> {
     if header.number != head.number + 1 || header.previous != head.digest {
         return Err(Void::Elsewhere);
     }
-    let ([batch], [digest]) = (&*segment.batches, &*header.batches) else {
-        return Err(unreadable("there must be one batch"));
-    };
-    if *digest != tagged(b"quorate.log-batch.v1\0", &[batch]) {
+    if !(1..=MAX_BATCHES).contains(&segment.batches.len()) {
+        return Err(unreadable("it has no batch, or too many"));
+    }
+    let digests = segment.batches.iter().map(|batch| batch_digest(batch));
+    if !header.batches.into_iter().eq(digests) {
         return Err(unreadable("the batch is not the header's"));
     }
-    let batch = LogBatch::decode(&**batch).map_err(unreadable)?;
     let head = Head {
         number: header.number,
-        digest: tagged(b"quorate.segment.v1\0", &[&segment.header]),
+        digest: header_digest(&segment.header),
     };
-    Ok((head, header.time_ms, batch))
+    Ok((head, segment.batches))
 }

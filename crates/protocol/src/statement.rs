@@ -27,7 +27,7 @@ pub use bodies::{
     VoteBody,
 };
 pub use checkpoint::CheckpointBody;
-pub use log::{BatchBody, HeadBody};
+pub use log::{BatchBody, HeadBody, PbftVoteBody};
 
 /// The most bytes a statement may have: a payload of a value of 1 KiB fits well.
 pub const MAX_STATEMENT_LEN: usize = 16 * 1024;

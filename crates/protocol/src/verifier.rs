@@ -30,6 +30,10 @@ pub enum Domain {
     Batch,
     /// Up to where a node holds the log, by a node key.
     Head,
+    /// A vote on the order of the log, by a node key.
+    Pbft,
+    /// The beginning of a stream of PBFT, by a node key.
+    PbftHello,
     /// An operator's act, by a node key.
     Act,
     /// A member record, by both keys.
@@ -53,6 +57,8 @@ impl Domain {
             Self::Checkpoint => b"quorate.checkpoint.v1\0",
             Self::Batch => b"quorate.batch.v1\0",
             Self::Head => b"quorate.head.v1\0",
+            Self::Pbft => b"quorate.pbft.vote.v1\0",
+            Self::PbftHello => b"quorate.pbft.hello.v1\0",
             Self::Act => b"quorate.act.v1\0",
             Self::Member => b"quorate.member.v1\0",
             Self::Rules => b"quorate.rules.v1\0",

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use quorate_protocol::evm::Amount;
-use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse};
+use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse, PbftStatus};
 use serde_json::json;
 
 use crate::failure::Outcome;
@@ -122,10 +122,45 @@ fn print(info: &InfoResponse, out: Out) {
         ),
         ("logs", Tone::Plain, or_none(&info.log_level)),
     ]);
+    if let Some(pbft) = &info.pbft {
+        let tone = if pbft.active { Tone::Plain } else { Tone::Bad };
+        rows.push(("pbft", tone, pbft_text(pbft)));
+    }
     if let Some(chain) = &info.chain_status {
         rows.extend(chain_rows(chain));
     }
     out.line(out.pairs(rows));
+}
+
+/// A replica, in four lines.
+pub(crate) fn pbft_text(status: &PbftStatus) -> String {
+    let PbftStatus {
+        summary,
+        number,
+        checkpoint,
+        reached,
+        quorum,
+        view_changes,
+        finality_p50_ms,
+        finality_p99_ms,
+        ..
+    } = status;
+    let total = status.peers.len() as u32 + 1;
+    let liars = match status.tolerated {
+        0 => "no liar".to_owned(),
+        1 => "1 liar".to_owned(),
+        liars => format!("{liars} liars"),
+    };
+    let keys = match status.hybrid {
+        0 => "ed25519".to_owned(),
+        hybrid => format!("{hybrid} of {total} hybrid"),
+    };
+    format!(
+        "{summary}\n\
+         segment {number}; checkpoint {checkpoint}\n\
+         {reached} of {total} reached, {quorum} needed; tolerates {liars}; {keys}\n\
+         finality {finality_p50_ms} ms, p99 {finality_p99_ms} ms; view changes: {view_changes}"
+    )
 }
 
 /// A chain that is reached over a network.

@@ -8,6 +8,7 @@ pub(crate) mod benchmark;
 pub(crate) mod certificate;
 pub(crate) mod certs;
 pub(crate) mod chain;
+pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod config_check;

@@ -8,10 +8,11 @@ use std::time::{Duration, SystemTime};
 
 use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
-use quorate_node::config::{CoordinatorKind, PeerAddress};
+use quorate_node::config::PeerAddress;
 use quorate_node::record::audit::{look_at_board, open_record};
 use quorate_node::run::rules::configured_rules;
 use quorate_protocol::Rules;
+use quorate_protocol::board::StoreKind;
 use quorate_tls::pki::{self, CertFacts, Verify};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
 use tokio::net::TcpStream;
@@ -298,11 +299,13 @@ fn reachable(addr: SocketAddr) -> SocketAddr {
 }
 
 async fn stores(config: &Config, findings: &mut Findings) {
-    let embedded = matches!(config.storage.coordinator, CoordinatorKind::Embedded);
+    let embedded = config.storage.coordinator == StoreKind::Embedded;
     let fresh = |name: &str| !config.storage.embedded_dir.join(name).exists();
     let later = "is not there yet: the node makes it at its first start";
-    if embedded && fresh("board.db") {
-        findings.good("board", "embedded", later);
+    let is_new_member = config.storage.coordinator == StoreKind::Pbft
+        && !config.node.data_dir.join("journal.db").exists();
+    if embedded && fresh("board.db") || is_new_member {
+        findings.good("board", config.storage.coordinator.name(), later);
     } else {
         match look_at_board(config.clone()).await {
             Err(error) => findings.bad(

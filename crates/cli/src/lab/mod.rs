@@ -5,6 +5,7 @@ mod byzantine;
 mod commands;
 mod demo;
 mod local;
+mod pbft;
 mod playground;
 mod simulator;
 
@@ -19,6 +20,7 @@ use crate::output::Out;
 pub(crate) enum Command {
     Demo(commands::demo::DemoArgs),
     Dev(dev::DevArgs),
+    Pbft(pbft::PbftArgs),
     Sim(sim::SimArgs),
     TestByzantine(test_byzantine::TestByzantineArgs),
 }
@@ -28,6 +30,7 @@ impl Command {
         match self {
             Self::Demo(args) => commands::demo::run(args, out).await,
             Self::Dev(args) => dev::run(args, out).await,
+            Self::Pbft(args) => pbft::run(args, out).await,
             Self::Sim(args) => sim::run(args, out).await,
             Self::TestByzantine(args) => test_byzantine::run(args, out).await,
         }

@@ -84,21 +84,27 @@ impl Trustee<'_> {
 
 #[test]
 fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
+    let etcd = Etcd::shared();
+    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
+    pay_and_hand_over(&format!(
+        "coordinator = \"etcd\"\netcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}"
+    ));
+}
+
+#[test]
+fn the_same_with_pbft() {
+    pay_and_hand_over("coordinator = \"pbft\"");
+}
+
+fn pay_and_hand_over(store: &str) {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(Duration::from_secs(1)),
         slots_in_an_epoch: 1,
         ..AnvilOptions::default()
     });
-    let (etcd, database) = (Etcd::shared(), Postgres::shared().database());
-    let common = Common {
-        anvil,
-        storage: format!(
-            "coordinator = \"etcd\"\netcd_endpoints = {:?}\netcd_prefix = {:?}\npostgres_url = {:?}",
-            etcd.endpoints(),
-            etcd.fresh_prefix(),
-            database.url()
-        ),
-    };
+    let database = Postgres::shared().database();
+    let storage = format!("{store}\npostgres_url = {:?}", database.url());
+    let common = Common { anvil, storage };
     let anvil = &common.anvil;
     let home = Home::new();
     let trustees = TRUSTEES.map(|name| Trustee {

@@ -1,5 +1,6 @@
 //! What an operator does through its own node.
 
+use quorate_protocol::board::StoreKind;
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{NodeId, TxId};
 
@@ -9,6 +10,11 @@ pub const MAX_MESSAGE: usize = 64 * 1024;
 /// An act of this node's operator.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OperatorAct {
+    /// Wishes for a store to keep the log.
+    Move {
+        /// Which.
+        store: StoreKind,
+    },
     /// Refuse a trustee's node from now on, and accuse it.
     Ban {
         /// Whom.

@@ -89,6 +89,7 @@ enum Pending {
     SignAccusation(NodeId, Vec<u8>),
     SignAct,
     SignProposal(Vec<u8>),
+    SignMove,
     SignBoot,
     SignHello(StreamId),
     SignAddress,

@@ -64,6 +64,15 @@ impl Engine {
             } => self.operator_unban(now, node_id, pardoned, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
+            OperatorAct::Move { store } => self.check_live().map(|()| {
+                let wish = self.board.wish(&self.config.node_id, store, now.wall_ms);
+                self.sign(
+                    now,
+                    |_| Pending::SignMove,
+                    &self.board.rules().clone(),
+                    &wish,
+                );
+            }),
             OperatorAct::Send { node_id, data } => {
                 match self.send_message(request, &node_id, data) {
                     // Answered when it is acknowledged.

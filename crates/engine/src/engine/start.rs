@@ -53,6 +53,21 @@ impl Engine {
         }
     }
 
+    /// Where the store before has ended says nothing about the log.
+    pub(super) fn ask_for_the_head_again(&mut self, now: Now) {
+        if matches!(self.phase, Phase::AskedHead | Phase::CatchingUp(_)) {
+            self.pending
+                .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
+            self.phase = Phase::AskedHead;
+            self.start(now);
+        }
+    }
+
+    /// Whether all that this node has kept was read: only then does it know where the log is.
+    pub fn has_replayed(&self) -> bool {
+        self.phase != Phase::Kept
+    }
+
     pub(super) fn head(&mut self, now: Now, ticket: Ticket, result: Result<u64, String>) {
         let Some(asked) = self.answered(ticket) else {
             return;

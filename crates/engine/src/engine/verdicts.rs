@@ -598,6 +598,11 @@ impl Engine {
                     self.act_signed(now, act);
                 }
             }
+            Pending::SignMove => {
+                if let Ok(act) = result {
+                    self.writer.put(now, wire::log_message::Said::Move(act));
+                }
+            }
             Pending::SignProposal(document) => {
                 if let Ok(act) = result {
                     self.proposal_signed(now, document, act);

@@ -131,9 +131,10 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::Accusation(signed)
         | Said::Act(signed)
         | Said::Boot(signed)
+        | Said::Move(signed)
         | Said::Head(signed) => Some(signed),
         Said::Proposal(proposal) => proposal.act.as_ref(),
-        Said::Note(_) => None,
+        Said::Note(_) | Said::Equivocation(_) => None,
     }
 }
 
@@ -205,7 +206,7 @@ impl Writer {
         if self.places.contains_key(&digest) {
             return;
         }
-        let alone = matches!(said, Said::Boot(_) | Said::Proposal(_));
+        let alone = matches!(said, Said::Boot(_) | Said::Proposal(_) | Said::Move(_));
         self.arrived += 1;
         self.places.insert(digest, self.arrived);
         if let Some(vote) = &vote {
@@ -394,6 +395,11 @@ impl Engine {
                 time_ms,
                 segment,
             });
+            // What follows may have to come from elsewhere.
+            if self.board.custody().base.number == number {
+                self.ask_for_the_head_again(now);
+                break;
+            }
         }
         self.look_at_unheld();
         if !believed.is_empty() {

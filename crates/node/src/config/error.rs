@@ -27,14 +27,6 @@ pub enum ConfigError {
         /// What was probably meant; empty if nothing is like it.
         suggestion: String,
     },
-    /// A key or value that only a later version knows.
-    #[error("{place}: {what} is not in this version: remove it")]
-    Later {
-        /// Where.
-        place: Place,
-        /// What was named.
-        what: String,
-    },
     /// A key that must be there and is not.
     #[error("{section}.{key} is missing: set it in the file under [{section}] or as {variable}")]
     Missing {

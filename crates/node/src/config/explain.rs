@@ -6,7 +6,7 @@ use quorate_chain::ethereum::Endpoint;
 
 use super::reader::{Reader, settings, surroundings};
 use super::source::{KEYS, Key, Raw, Settings, is_secret, long_name};
-use super::{Config, ConfigError, CoordinatorKind, Place};
+use super::{Config, ConfigError, Place};
 use crate::run::parts::default_address;
 
 /// Where a value comes from.
@@ -163,10 +163,6 @@ fn without_password(url: &str) -> String {
 
 /// What holds where nobody wrote anything.
 fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
-    let etcd = match &config.storage.coordinator {
-        CoordinatorKind::Etcd(etcd) => Some(etcd),
-        CoordinatorKind::Embedded => None,
-    };
     let network = &config.network;
     Some(match (section, key) {
         ("node", "listen_addr") => config.node.listen_addr.to_string(),
@@ -178,14 +174,11 @@ fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
         ("network", "rate_limit_burst") => network.rate_limit_burst.to_string(),
         ("network", "rate_limit_frames_per_sec") => network.rate_limit_frames_per_sec.to_string(),
         ("network", "max_unstarted_per_client") => network.max_unstarted_per_client.to_string(),
-        ("storage", "coordinator") => match etcd {
-            Some(_) => "etcd".to_owned(),
-            None => "embedded".to_owned(),
-        },
-        ("storage", "etcd_prefix") => {
-            etcd?;
+        ("storage", "coordinator") => config.storage.coordinator.to_string(),
+        ("storage", "etcd_prefix") if config.storage.etcd.is_ok() => {
             "/quorate/<cluster name>/".to_owned()
         }
+        ("pbft", "view_timeout_ms") => config.storage.pbft.view_timeout_ms.to_string(),
         ("storage", "embedded_dir") => config.storage.embedded_dir.display().to_string(),
         ("chain", "max_fee_gwei") => config.chain.max_fee_gwei.to_string(),
         ("chain", "submit") => config.chain.submit.to_string(),

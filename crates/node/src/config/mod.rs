@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use quorate_chain::ethereum::Endpoint;
+use quorate_protocol::board::StoreKind;
 use quorate_protocol::{Address, ClusterId, NodeId, PeerId, Rules};
 use quorate_telemetry::LogSettings;
 
@@ -100,13 +101,13 @@ pub struct NetworkSection {
     pub max_unstarted_per_client: u32,
 }
 
-/// What keeps the board.
-#[derive(Clone, Debug)]
-pub enum CoordinatorKind {
-    /// A file shared by the processes of one machine.
-    Embedded,
-    /// An etcd cluster.
-    Etcd(Box<EtcdSection>),
+/// `[pbft]`. What members must agree on is in the rules, not here.
+#[derive(Clone, Copy, Debug)]
+pub struct PbftSection {
+    /// How long a batch may wait before the primary is replaced.
+    pub view_timeout_ms: u64,
+    /// After a disaster: PBFT begins anew behind this segment.
+    pub restart_at: Option<u64>,
 }
 
 /// Text that no log and no message may show.
@@ -137,8 +138,12 @@ impl fmt::Debug for Secret {
 /// `[storage]`: what keeps the board and the audit record.
 #[derive(Clone, Debug)]
 pub struct StorageSection {
-    /// What keeps the board.
-    pub coordinator: CoordinatorKind,
+    /// What keeps the log, until that says otherwise.
+    pub coordinator: StoreKind,
+    /// Where etcd is, or why that is not known; needed only while it keeps the log.
+    pub etcd: Result<EtcdSection, String>,
+    /// For while PBFT keeps it.
+    pub pbft: PbftSection,
     /// Where the embedded board, audit store and ledger lie, shared by all nodes of
     /// the machine. The data directory if it is not given.
     pub embedded_dir: PathBuf,

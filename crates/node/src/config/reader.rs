@@ -12,8 +12,8 @@ use quorate_telemetry::{Format, LogSettings, otlp};
 
 use super::source::{self, Raw, Settings};
 use super::{
-    Config, ConfigError, ConsensusSection, CoordinatorKind, MtlsSection, NetworkSection,
-    NodeSection, PeerAddress, Place, Secret, StorageSection, TelemetrySection,
+    Config, ConfigError, ConsensusSection, MtlsSection, NetworkSection, NodeSection, PbftSection,
+    PeerAddress, Place, Secret, StorageSection, StoreKind, TelemetrySection,
 };
 
 /// A file's name and text, if one is named, and the process's environment.
@@ -175,20 +175,16 @@ impl Reader {
             .text("node", "data_dir")?
             .unwrap_or_else(|| "data".into());
         let chosen = self.take("storage", "coordinator", |raw| match raw {
-            Raw::Text(text) => match &*text.to_ascii_lowercase() {
-                "embedded" => Ok(Ok(false)),
-                "etcd" => Ok(Ok(true)),
-                "pbft" => Ok(Err(format!(
-                    "storage.coordinator = {text:?} (\"embedded\" and \"etcd\" are)"
-                ))),
-                _ => Err(format!("must be \"embedded\" or \"etcd\", not {text:?}")),
-            },
+            Raw::Text(text) => text
+                .to_ascii_lowercase()
+                .parse()
+                .map_err(|why| format!("{why}, not {text:?}")),
             _ => Err("must be a text".to_owned()),
         })?;
-        let coordinator = match chosen {
-            None | Some((Ok(false), _)) => CoordinatorKind::Embedded,
-            Some((Ok(true), _)) => CoordinatorKind::Etcd(Box::new(self.etcd()?)),
-            Some((Err(what), place)) => return Err(ConfigError::Later { place, what }),
+        let coordinator = chosen.map_or(StoreKind::Embedded, |(kind, _)| kind);
+        let etcd = match self.etcd() {
+            Err(error) if coordinator == StoreKind::Etcd => return Err(error),
+            etcd => etcd.map_err(|error| error.to_string()),
         };
         self.take("mtls", "tls_version", |raw| match raw {
             Raw::Text(text) if text == "1.3" => Ok(()),
@@ -225,6 +221,8 @@ impl Reader {
             },
             storage: StorageSection {
                 coordinator,
+                etcd,
+                pbft: self.pbft()?,
                 embedded_dir: self.text("storage", "embedded_dir")?.unwrap_or(data_dir),
                 postgres_url: self.secret("postgres_url", "postgres_url_path")?,
                 postgres_ca_path: self.text("storage", "postgres_ca_path")?,
@@ -243,6 +241,17 @@ impl Reader {
             telemetry: self.telemetry()?,
         };
         Ok(config)
+    }
+
+    fn pbft(&self) -> Result<PbftSection, ConfigError> {
+        let timeout = self.take("pbft", "view_timeout_ms", |raw| match raw {
+            Raw::Number(ms @ 100..=60_000) => Ok(*ms),
+            _ => Err("must be 100 to 60000".to_owned()),
+        })?;
+        Ok(PbftSection {
+            view_timeout_ms: timeout.map_or(2_000, |(ms, _)| ms),
+            restart_at: self.number("pbft", "restart_at")?.map(|(number, _)| number),
+        })
     }
 
     /// An address, or "none".

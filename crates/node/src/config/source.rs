@@ -70,6 +70,8 @@ pub(super) const KEYS: &[Key] = &[
     ("storage", "postgres_url", Kind::Text, Some("POSTGRES_URL")),
     ("storage", "postgres_url_path", Kind::Text, None),
     ("storage", "postgres_ca_path", Kind::Text, None),
+    ("pbft", "view_timeout_ms", Kind::Number, None),
+    ("pbft", "restart_at", Kind::Number, None),
     ("consensus", "cluster_id", Kind::Text, None),
     ("consensus", "rules_path", Kind::Text, None),
     (

@@ -131,7 +131,7 @@ fn broken_files_and_values_are_named_with_their_place() {
         ("[logging]\nformat = \"xml\"", "is unknown"),
         (
             "[storage]\ncoordinator = \"redis\"",
-            "must be \"embedded\" or \"etcd\"",
+            "must be \"embedded\", \"etcd\" or \"pbft\"",
         ),
     ] {
         // The default file first, so that nothing is missing but what is tested.
@@ -151,9 +151,15 @@ fn broken_files_and_values_are_named_with_their_place() {
 }
 
 #[test]
-fn what_later_versions_have_is_refused_as_such() {
-    let text = DEFAULT_TOML.replace("[storage]", "[storage]\ncoordinator = \"pbft\"");
-    assert!(failure(parse(&text)).contains("not in this version"));
+fn pbft_has_a_timeout_within_limits() {
+    let with = |ms| {
+        with_environment(&[
+            ("QUORATE_STORAGE_COORDINATOR", "pbft"),
+            ("QUORATE_PBFT_VIEW_TIMEOUT_MS", ms),
+        ])
+    };
+    assert_eq!(with("500").unwrap().storage.pbft.view_timeout_ms, 500);
+    assert!(failure(with("0")).contains("pbft.view_timeout_ms"));
 }
 
 #[test]
@@ -368,7 +374,7 @@ fn what_is_written_arrives_in_its_section() {
         (5, 5)
     );
     assert_eq!(network.rate_limit_frames_per_sec, 6);
-    let CoordinatorKind::Etcd(etcd) = &config.storage.coordinator else {
+    let Ok(etcd) = &config.storage.etcd else {
         panic!("another coordinator");
     };
     assert_eq!(etcd.endpoints, ["https://a:1", "https://b:2"]);

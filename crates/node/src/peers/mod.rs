@@ -3,3 +3,4 @@
 pub(crate) mod certificates;
 pub(crate) mod clocks;
 pub mod exchange;
+pub mod pbft;

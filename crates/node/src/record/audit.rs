@@ -365,12 +365,23 @@ impl Log {
             let applied = self.board.apply_segment(segment, self.verifier.as_ref());
             self.audit.lineage().learn(self.board.rules());
             self.entries.extend(applied.entries);
+            if self.board.custody().base == self.board.head() {
+                break;
+            }
         }
         Ok(!segments.is_empty())
     }
 
     /// The store's segments from a number on; where they have left it, this node's own.
     pub(crate) async fn segments(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        if self
+            .board
+            .custody()
+            .store
+            .is_some_and(|it| it.name() != self.store.backend())
+        {
+            return self.replica.read(from).await;
+        }
         let first = match self.store.read(from).await {
             Err(StoreError::Compacted { first }) => first,
             read => return read,

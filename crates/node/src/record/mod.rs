@@ -6,6 +6,7 @@ pub(crate) mod collector;
 pub(crate) mod compaction;
 pub(crate) mod feed;
 pub mod journal;
+pub(crate) mod own_copy;
 pub(crate) mod projector;
 pub mod reconcile;
 pub(crate) mod replica;

@@ -29,6 +29,7 @@ use crate::record::journal::SharedJournal;
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
 use crate::run::clock::Clock;
+use crate::run::custody::Switch;
 use crate::run::faults::Faults;
 use crate::run::mailbox::{Mailbox, Message, Received};
 use crate::run::prewarm::Prewarmer;
@@ -53,6 +54,7 @@ pub(crate) struct Ports {
     pub(crate) prewarmer: Prewarmer,
     pub(crate) rules: InForce,
     pub(crate) store: Arc<dyn LogStore>,
+    pub(crate) switch: Arc<Switch>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) payments: Arc<Payments>,
@@ -534,6 +536,7 @@ impl Driver {
     fn follow_rules(&mut self) {
         let board = self.engine.board();
         self.ports.rules.learn(board.rules());
+        self.ports.switch.follow(&self.engine);
         let next = board.changing().map(|change| change.rules.clone());
         let owners = Ownership {
             rules: self.ports.rules.get(),

@@ -16,12 +16,14 @@ use quorate_tls::ClientTls;
 use tokio::sync::watch;
 
 use crate::peers::clocks::Whereabouts;
+use crate::peers::pbft::Streams;
 use crate::record::compaction::fetch::{Download, TURN};
 use crate::record::feed::RECENT;
 use crate::record::journal::{JournalError, SharedJournal};
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
 use crate::run::clock::wall_ms;
+use crate::run::custody::Switch;
 use crate::run::faults::Faults;
 use crate::run::mailbox::{Gone, Mailbox, Message};
 use crate::run::prewarm::Prewarmer;
@@ -59,6 +61,8 @@ enum Ended {
 /// What feeding takes.
 pub(crate) struct Follower {
     pub(crate) store: Arc<dyn LogStore>,
+    pub(crate) switch: Arc<Switch>,
+    pub(crate) streams: Streams,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) prewarmer: Prewarmer,
     pub(crate) verifier: Arc<CachedVerifier>,
@@ -183,14 +187,32 @@ impl Follower {
 
     /// The log, as it goes on.
     async fn follow(&self) -> Result<(), Ended> {
-        let mut changes = self.store.watch();
         let mut next = self.mailbox.look(|engine, _| engine.position()).await? + 1;
-        let mut away = false;
+        let (mut away, mut fed) = (false, Instant::now());
         loop {
             self.faults.pass(Loop::Follower).await;
             self.beats.moves(Loop::Follower);
+            let mut handovers = self.switch.handovers();
+            let opened = self.switch.current().await;
+            let mut changes = self.store.watch();
             changes.borrow_and_update();
-            let segments = match self.store.read(next).await {
+            let read = match opened {
+                Ok(_) => self.store.read(next).await,
+                Err(error) => Err(error),
+            };
+            if read.as_ref().is_ok_and(|segments| !segments.is_empty()) {
+                fed = Instant::now();
+            } else if fed.elapsed() > PAUSE
+                && let Some(base) = self
+                    .switch
+                    .vouched(&self.streams.bases(), &self.streams.rules())
+                && base.number >= next
+            {
+                // The others have gone on, and the store of this node's time does not lead there.
+                (next, fed) = (self.download(next, base).await?, Instant::now());
+                continue;
+            }
+            let segments = match read {
                 Ok(segments) => segments,
                 Err(StoreError::Compacted { first }) => {
                     next = self.fetch(next, first).await?;
@@ -214,7 +236,10 @@ impl Follower {
             }
             if is_end || *changes.borrow_and_update() == next - 1 {
                 self.beats.waits(Loop::Follower, LOOK_AGAIN);
-                let changed = tokio::time::timeout(LOOK_AGAIN, changes.changed()).await;
+                let changed = tokio::select! {
+                    changed = tokio::time::timeout(LOOK_AGAIN, changes.changed()) => changed,
+                    _ = handovers.changed() => continue,
+                };
                 if matches!(changed, Ok(Err(_))) {
                     // Nobody will say when there is more; look from time to time.
                     tokio::time::sleep(PAUSE).await;
@@ -242,33 +267,39 @@ impl Follower {
 
     /// Feeds what lies before the store's `first` segment, if peers give it; gives the number
     /// that the engine wants then.
-    async fn fetch(&self, mut next: u64, first: u64) -> Result<u64, Ended> {
-        let lacks = format!(
-            "this node lacks segments {next} to {}, which have left the store",
-            first - 1
-        );
-        let tell = |how: String| {
-            let detail = format!("{lacks}: {how}");
-            if self.lacks.send_replace(Some(detail.clone())).is_none() {
-                tracing::warn!(detail, "log.fetching: /ready says how it goes");
-            }
-        };
+    async fn fetch(&self, next: u64, first: u64) -> Result<u64, Ended> {
         let begins = self.store.read(first).await.unwrap_or_default();
         let before = begins.first().and_then(|segment| Head::before(segment));
         let Some(before) = before.filter(|head| head.number == first - 1) else {
-            tell(format!(
-                "segment {first} cannot be read there; if that lasts, delete it"
-            ));
+            self.tell(
+                next,
+                first - 1,
+                &format!("segment {first} cannot be read there; if that lasts, delete it"),
+            );
             tokio::time::sleep(PAUSE).await;
             return Ok(next);
         };
+        self.download(next, before).await
+    }
+
+    fn tell(&self, first: u64, last: u64, how: &str) {
+        let detail =
+            format!("this node lacks segments {first} to {last}, which have left the store: {how}");
+        if self.lacks.send_replace(Some(detail.clone())).is_none() {
+            tracing::warn!(detail, "log.fetching: /ready says how it goes");
+        }
+    }
+
+    /// The same for the segments that lead to a head.
+    async fn download(&self, mut next: u64, before: Head) -> Result<u64, Ended> {
+        let tell = move |how: String| self.tell(next, before.number, &how);
         if self.lacks.borrow().is_none() {
             tell("it asks its peers".to_owned());
         }
         let mut download = Download::new(&self.data_dir, next, before)?;
         let all = download.left();
         while download.left() > 0 {
-            for peer in self.peers.all() {
+            for peer in [self.peers.all(), self.streams.own_words()].concat() {
                 self.beats.waits(Loop::Follower, TURN);
                 match download.ask(&self.tls, &peer).await {
                     Ok(()) => break,
@@ -284,9 +315,21 @@ impl Follower {
                 return Ok(next);
             }
         }
-        while let Some(segments) = download.pop()? {
+        if next == 1
+            && download.begins() != self.mailbox.look(|engine, _| engine.board().head()).await?
+        {
+            tell("they go on from the log of an earlier version: start this node on an empty data_dir with a copy of another node's log.db".to_owned());
+            tokio::time::sleep(LOOK_AGAIN).await;
+            return Ok(next);
+        }
+        while let Some(mut segments) = download.pop()? {
             tell(format!("it has fetched them, and reads segment {next}"));
-            next = self.feed(next, segments).await?;
+            // The engine pauses wherever the log has changed hands.
+            while !segments.is_empty() {
+                let from = next;
+                next = self.feed(from, segments.clone()).await?;
+                segments.drain(..(next - from) as usize);
+            }
         }
         tracing::info!(segments = all, "log.fetched");
         Ok(next)

@@ -7,6 +7,7 @@
 
 mod assembly;
 mod handle;
+mod pbft;
 mod threads;
 
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 
 pub(crate) mod chains;
 pub(crate) mod clock;
+pub(crate) mod custody;
 pub(crate) mod driver;
 pub(crate) mod faults;
 pub(crate) mod follower;

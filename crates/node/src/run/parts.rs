@@ -10,12 +10,13 @@ use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain, ChainError};
 use quorate_crypto::{CachedVerifier, EthereumKeyError, KeyError, SigningKey};
 use quorate_log::{LogStore, StoreError};
+use quorate_protocol::board::StoreKind;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::{Address, NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::{OutwardTls, TlsError, TlsMaterial, TlsPaths};
 
-use crate::config::{Config, ConfigError, CoordinatorKind, PeerAddress, TelemetrySection};
+use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetrySection};
 use crate::record::journal::JournalError;
 use crate::run::chains::open_chain;
 use crate::run::faults::Faults;
@@ -155,7 +156,7 @@ pub struct Parts {
     /// Signs votes; none if they are signed elsewhere.
     pub vote_key: Option<SigningKey>,
     /// Signs what the node itself says.
-    pub node_key: SigningKey,
+    pub node_key: Arc<SigningKey>,
     /// The node's certificates.
     pub tls: Arc<TlsMaterial>,
     /// The certificates for etcd, if there are any.
@@ -178,6 +179,8 @@ pub struct Parts {
     pub limits: Limits,
     /// What keeps the log.
     pub store: Arc<dyn LogStore>,
+    /// Where else the log may move.
+    pub storage: StorageSection,
     /// What keeps the record.
     pub audit: Arc<dyn AuditStore>,
     /// Where decided values go.
@@ -205,7 +208,7 @@ impl Parts {
         let verifier = Arc::new(CachedVerifier::default());
         let rules = configured_rules(config)?;
         let storage = &config.storage;
-        let embeds = matches!(storage.coordinator, CoordinatorKind::Embedded)
+        let embeds = storage.coordinator == StoreKind::Embedded
             || storage.postgres_url.is_none()
             || rules.safe().is_none();
         if embeds {
@@ -223,7 +226,7 @@ impl Parts {
             crl: config.mtls.crl_path.clone(),
         })?;
         let vote_key = config.keys.vote_key_path.as_deref().map(read_key);
-        let node_key = read_key(&config.keys.node_key_path)?;
+        let node_key = read_key(&config.keys.node_key_path)?.into();
         let bind = |addr: std::net::SocketAddr, key: &str| {
             TcpListener::bind(addr).map_err(|e| StartError::Listen {
                 addr: format!("{addr} ({key})"),
@@ -262,6 +265,7 @@ impl Parts {
                 ..Limits::default()
             },
             store,
+            storage: storage.clone(),
             audit,
             chain,
             submits: config.chain.submit,
@@ -289,7 +293,7 @@ impl Parts {
             .member(own)
             .ok_or_else(|| StartError::NotAMember(own.clone()))?;
         let keys = [
-            (KeyRole::Node, Some(&self.node_key), "node"),
+            (KeyRole::Node, Some(&*self.node_key), "node"),
             (KeyRole::Vote, self.vote_key.as_ref(), "vote"),
         ];
         for (role, key, name) in keys {

@@ -181,7 +181,7 @@ impl Found<'_> {
             Said::Act(signed) => self.signed::<OperatorActBody>(signed),
             Said::Boot(signed) => self.signed::<BootBody>(signed),
             Said::Head(signed) => self.signed::<HeadBody>(signed),
-            Said::Proposal(_) | Said::Note(_) => {}
+            Said::Proposal(_) | Said::Note(_) | Said::Move(_) | Said::Equivocation(_) => {}
         }
     }
 

@@ -61,6 +61,10 @@ impl InForce {
         self.0.borrow().clone()
     }
 
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<Rules>> {
+        self.0.subscribe()
+    }
+
     /// Takes those of the log, unless that is only read again up to what is known.
     pub(crate) fn learn(&self, rules: &Arc<Rules>) {
         if self.get().find(&rules.digest()).is_none() {

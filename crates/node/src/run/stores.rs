@@ -6,11 +6,13 @@ use quorate_audit::{AuditError, AuditStore, Lineage, PostgresAudit, SqliteAudit,
 use quorate_log::etcd::{Dial, Options, Plain, User};
 use quorate_log::{Embedded, Etcd, LogStore, StoreError, embedded};
 use quorate_protocol::Rules;
+use quorate_protocol::board::StoreKind;
 use quorate_tls::{OutwardPaths, OutwardTls};
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::config::{Config, CoordinatorKind, EtcdSection, StorageSection};
+use crate::config::{Config, EtcdSection, StorageSection};
+use crate::record::journal::SegmentReader;
 use crate::run::parts::StartError;
 
 /// What keeps the log, what keeps the record, and the certificates for etcd, if there are
@@ -50,7 +52,7 @@ pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartEr
         return Err(StartError::NetworkFileSystem(shared.clone()));
     }
     let board = shared.join("board.db");
-    if matches!(storage.coordinator, CoordinatorKind::Embedded) && board.exists() {
+    if storage.coordinator == StoreKind::Embedded && board.exists() {
         let opened = std::fs::OpenOptions::new().append(true).open(&board);
         opened.map_err(|e| StartError::ReadOnly {
             path: board,
@@ -85,40 +87,57 @@ pub(crate) fn open_stores(
     let writes = purpose == Purpose::Follow;
     let audit = open_audit(&config.storage, lineage, writes)?;
     let outward = outward(&config.storage)?;
-    let dial: Arc<dyn Dial> = match &outward {
-        Some(tls) => Arc::new(Secured(tls.clone())),
-        None => Arc::new(Plain),
+    let log = match config.storage.coordinator {
+        StoreKind::Pbft => Arc::new(SegmentReader::in_dir(&config.node.data_dir)),
+        _ => open_log(&config.storage, genesis, purpose, outward.clone())?,
     };
-    let log = open_log(&config.storage, genesis, purpose, dial)?;
     Ok((log, audit, outward))
+}
+
+/// Opens etcd or the shared file although the configuration names another store. Blocks.
+pub(crate) fn open_for_move(
+    mut storage: StorageSection,
+    kind: StoreKind,
+    genesis: &Arc<Rules>,
+) -> Result<Arc<dyn LogStore>, StartError> {
+    storage.coordinator = kind;
+    if kind == StoreKind::Embedded {
+        prepare_shared_dir(&storage)?;
+    }
+    open_log(&storage, genesis, Purpose::Follow, outward(&storage)?)
 }
 
 fn open_log(
     storage: &StorageSection,
     genesis: &Arc<Rules>,
     purpose: Purpose,
-    dial: Arc<dyn Dial>,
+    outward: Option<Arc<OutwardTls>>,
 ) -> Result<Arc<dyn LogStore>, StartError> {
     let only_looks = purpose == Purpose::Look;
-    match &storage.coordinator {
-        CoordinatorKind::Embedded => {
-            let path = storage.embedded_dir.join("board.db");
-            let options = embedded::Options {
-                only_looks,
-                ..embedded::Options::default()
-            };
-            let log = Embedded::open(path, &genesis.cluster_id(), options)?;
-            Ok(Arc::new(log))
-        }
-        CoordinatorKind::Etcd(section) => {
-            let runtime = Handle::try_current()
-                .map_err(|error| StoreError::Unavailable(error.to_string()))?;
-            let mut options = options(section, genesis);
-            options.only_looks = only_looks;
-            let etcd = runtime.block_on(Etcd::open(options, genesis, dial))?;
-            Ok(Arc::new(etcd))
-        }
+    if storage.coordinator == StoreKind::Embedded {
+        let path = storage.embedded_dir.join("board.db");
+        let options = embedded::Options {
+            only_looks,
+            ..embedded::Options::default()
+        };
+        return Ok(Arc::new(Embedded::open(
+            path,
+            &genesis.cluster_id(),
+            options,
+        )?));
     }
+    let section = storage.etcd.clone().map_err(StoreError::Unavailable)?;
+    let dial: Arc<dyn Dial> = match outward {
+        Some(tls) => Arc::new(Secured(tls)),
+        None => Arc::new(Plain),
+    };
+    let runtime =
+        Handle::try_current().map_err(|error| StoreError::Unavailable(error.to_string()))?;
+    let mut options = options(&section, genesis);
+    options.only_looks = only_looks;
+    Ok(Arc::new(
+        runtime.block_on(Etcd::open(options, genesis, dial))?,
+    ))
 }
 
 /// Opens the audit store that the configuration names. PostgreSQL is not connected to
@@ -160,7 +179,7 @@ fn options(section: &EtcdSection, genesis: &Rules) -> Options {
 }
 
 fn outward(storage: &StorageSection) -> Result<Option<Arc<OutwardTls>>, StartError> {
-    let CoordinatorKind::Etcd(section) = &storage.coordinator else {
+    let (StoreKind::Etcd, Ok(section)) = (storage.coordinator, &storage.etcd) else {
         return Ok(None);
     };
     let Some(ca_cert) = section.ca_path.clone() else {

@@ -36,6 +36,7 @@ pub(crate) async fn serve(
     readiness: watch::Receiver<Readiness>,
     stopping: CancellationToken,
 ) {
+    let pbft = operators.streams.service();
     let operators = OperatorServiceServer::new(operators).max_decoding_message_size(MAX_REQUEST);
     let (reporter, health) = tonic_health::server::health_reporter();
     // So that nobody is told SERVING before the first look.
@@ -64,6 +65,7 @@ pub(crate) async fn serve(
         .layer(GateLayer(gate))
         .add_service(Routes::new(sessions, api))
         .add_service(operators)
+        .add_service(pbft)
         .add_service(health)
         .add_optional_service(v1.ok())
         .add_optional_service(v1alpha.ok());

@@ -15,7 +15,7 @@ use super::Cluster;
 pub static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(quorate_grpc::FILE_DESCRIPTOR_SET).unwrap();
     let mut methods = Vec::new();
-    for service in pool.services() {
+    for service in pool.services().filter(|it| it.name() != "NoteService") {
         let asked = service.methods().filter(|m| !m.is_client_streaming());
         methods.extend(asked.map(|m| format!("/{}/{}", service.full_name(), m.name())));
     }

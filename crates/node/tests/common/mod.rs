@@ -51,7 +51,7 @@ pub struct Cluster {
     addrs: Vec<SocketAddr>,
     /// The audit store, if on PostgreSQL.
     pub postgres_url: Option<String>,
-    /// Lines of `[storage]` that put the board into etcd.
+    /// Lines of `[storage]` that put the log into etcd, or have PBFT keep it.
     pub etcd: Option<String>,
     /// Where nodes that pay on Ethereum ask; nobody listens there at first.
     pub endpoint: String,
@@ -273,7 +273,7 @@ impl Cluster {
 
     fn open(&self, i: usize) -> Parts {
         let config = self.config(i);
-        match self.etcd.is_some() || self.rules.safe().is_some() {
+        match self.etcd.as_ref().is_some_and(|lines| lines != PBFT) || self.rules.safe().is_some() {
             false => Parts::open(&config).unwrap(),
             // It waits for etcd or the chain, which only a thread that may block can do.
             true => tokio::task::block_in_place(|| Parts::open(&config)).unwrap(),
@@ -412,11 +412,14 @@ fn postgres_url() -> Option<String> {
 /// `QUORATE_TEST_BOARD=etcd cargo test -p quorate-node`.
 const BOARD: &str = "QUORATE_TEST_BOARD";
 
+pub const PBFT: &str = "coordinator = \"pbft\"";
+
 fn etcd() -> Option<String> {
     match std::env::var(BOARD).ok()?.as_str() {
         "" | "embedded" => None,
         "etcd" => Some(in_etcd(Etcd::shared())),
-        other => panic!("{BOARD} is embedded or etcd, not {other}"),
+        "pbft" => Some(PBFT.to_owned()),
+        other => panic!("{BOARD} is embedded, etcd or pbft, not {other}"),
     }
 }
 
@@ -512,7 +515,7 @@ fn no_connection(error: &RawError) -> bool {
 }
 
 /// Tries until it works, fails in another way than these, or has failed for long.
-async fn again_while<T, E>(
+pub async fn again_while<T, E>(
     passes: impl Fn(&E) -> bool,
     mut attempt: impl AsyncFnMut() -> Result<T, E>,
 ) -> Result<T, E> {

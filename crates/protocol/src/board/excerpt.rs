@@ -64,6 +64,7 @@ impl Board {
             ahead: BTreeMap::new(),
             proposals: BTreeMap::new(),
             changing: None,
+            wishes: BTreeMap::new(),
             ..*self
         }
     }

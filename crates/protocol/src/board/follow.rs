@@ -5,11 +5,12 @@ use crate::ballot::Ballot;
 use crate::board::{Board, SILENT_REPUTATION};
 use crate::detector;
 use crate::ids::NodeId;
+use crate::statement::{PbftVoteBody, parse};
 use crate::wire::ban_proof::Kind;
 use crate::wire::board_op::Op;
 use crate::wire::{
-    Accusations, AdvanceOp, BallotState, BanOp, BanProof, ExpireOp, MarkSilentOp, ReserveOp,
-    Silence, SilencePolicy, SupersedeOp,
+    Accusations, AdvanceOp, BallotState, BanOp, BanProof, DoubleVote, ExpireOp, MarkSilentOp,
+    Misbehaviour, ReserveOp, Silence, SilencePolicy, SupersedeOp, misbehaviour,
 };
 
 /// What a ballot gives cause for.
@@ -105,6 +106,13 @@ impl Board {
         let silent =
             self.rules.silence() == SilencePolicy::Ban && member.reputation < SILENT_REPUTATION;
         silent.then(|| self.ban_by(node_id, Kind::Silence(Silence {})))?
+    }
+
+    /// The ban that two votes of PBFT give cause for, if they hold.
+    pub(super) fn ban_for_equivocation(&self, votes: &DoubleVote) -> Option<BanOp> {
+        let (header, _) = parse::<PbftVoteBody>(&votes.first.as_ref()?.statement).ok()?;
+        let kind = Some(misbehaviour::Kind::DoubleVote(votes.clone()));
+        self.ban_by(&header.node_id, Kind::Misbehaviour(Misbehaviour { kind }))
     }
 
     /// None where that was pardoned.

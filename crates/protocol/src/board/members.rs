@@ -119,9 +119,11 @@ impl Board {
                     return Ok(Effect::None);
                 };
                 let tx_id = &conviction.tx_id;
+                let is_equivocation = detector::is_equivocation(evidence);
                 let evidence = Some(evidence.clone());
                 let is_collected = self.ballots.collected(tx_id).is_some();
                 match self.ballots.get_mut(tx_id).map(Arc::make_mut) {
+                    _ if is_equivocation => step.violation(None, member, &node_id, kind, evidence),
                     Some(ballot) if is_noted(ballot, &node_id, kind) => {}
                     Some(ballot) => step.note(ballot, member, &node_id, kind, evidence),
                     // A collected ballot's lies were noted before.
@@ -169,6 +171,9 @@ impl Board {
         }
         if !detector::bans(conviction.kind, rules) {
             return unproven("under these rules this misbehaviour marks and does not ban");
+        }
+        if detector::is_equivocation(misbehaviour) {
+            return Ok(conviction);
         }
         // The ban would turn the liar's dissent into none and keep its second vote
         // away, so the ballot's own move comes first.
@@ -345,9 +350,7 @@ fn violation_of(kind: AccusationKind) -> ViolationType {
 
 /// Who lied, and about which transaction; nothing is verified.
 fn lie_in(misbehaviour: &Misbehaviour) -> Option<(NodeId, TxId)> {
-    let vote = accused_vote(misbehaviour)?;
-    let (header, body) = parse::<VoteBody>(&vote.statement).ok()?;
-    Some((header.node_id, body.tx_id))
+    detector::subject(misbehaviour).map(|(header, tx_id)| (header.node_id, tx_id))
 }
 
 fn digest_of(signed: &SignedStatement) -> [u8; 32] {

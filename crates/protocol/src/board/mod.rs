@@ -12,6 +12,7 @@
 
 mod ballots;
 mod clocks;
+mod custody;
 mod epochs;
 mod excerpt;
 mod follow;
@@ -44,6 +45,7 @@ use crate::wire::{
 
 use ballots::Ballots;
 pub use ballots::{Archive, Archived, Place, Whole};
+pub use custody::{Custody, StoreKind};
 pub use epochs::Proposal;
 pub use excerpt::subject;
 pub use follow::Due;
@@ -192,6 +194,9 @@ pub struct Board {
     proposals: BTreeMap<NodeId, Proposal>,
     /// The change of rules that is decided, and neither in force nor failed.
     changing: Option<TxId>,
+    custody: Custody,
+    /// When each member last wished for which store.
+    wishes: BTreeMap<NodeId, (u64, StoreKind)>,
 }
 
 impl Board {
@@ -207,6 +212,11 @@ impl Board {
             ahead: BTreeMap::new(),
             proposals: BTreeMap::new(),
             changing: None,
+            custody: Custody {
+                store: None,
+                base: Head::first(rules.cluster_id()),
+            },
+            wishes: BTreeMap::new(),
             rules,
             revision: 0,
             time_ms: 0,

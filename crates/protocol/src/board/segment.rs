@@ -9,7 +9,7 @@ use crate::ballot::{Ballot, abort_reason, is_final};
 use crate::board::clocks::Clocks;
 use crate::board::{Board, MAX_LEASE_MS, RETENTION_MS};
 use crate::ids::{NodeId, TxId};
-use crate::segment::{Head, Read, Void, read};
+use crate::segment::{Head, Read, Void, read, unpack};
 use crate::statement::{
     AbortBody, Body, DecisionBody, HeadBody, ObservationBody, OperatorActBody, Signed, VoteBody,
     open, open_parsed, parse,
@@ -29,9 +29,9 @@ use crate::wire::{
 pub struct Applied {
     /// What it has changed, entry by entry.
     pub entries: Vec<BoardEntry>,
-    /// Who put its batch together; none when it has no effect.
+    /// Who put its last batch together; none when it has no effect.
     pub taker: Option<NodeId>,
-    /// Why it has no effect, if that is so.
+    /// Why it, or a batch of it, has no effect, if that is so.
     pub void: Option<Void>,
     /// What stood in it.
     pub messages: Vec<LogMessage>,
@@ -47,7 +47,7 @@ enum Matter {
     Pardoned(NodeId),
 }
 
-/// One segment under way.
+/// One batch under way.
 struct Step<'a> {
     verifier: &'a dyn Verifier,
     taker: &'a NodeId,
@@ -72,6 +72,7 @@ impl Board {
     /// behind this digest of them.
     pub fn goes_on_behind(&mut self, entries: &[u8; 32]) {
         self.head = Head::behind(entries);
+        self.custody.base = self.head;
     }
 
     /// Applies the segment that stands behind [`Board::head`].
@@ -82,29 +83,38 @@ impl Board {
                 self.ballots.alarms.set(tx_id, Some(0));
             }
         }
-        let segment = match read(bytes, &self.head, &self.rules, verifier) {
-            Ok(segment) => segment,
-            Err(void) => {
-                self.head = self.head.next(bytes);
-                return Applied {
-                    void: Some(void),
-                    ..Applied::default()
-                };
+        let mut applied = Applied::default();
+        let batches;
+        (self.head, batches) = unpack(bytes, &self.head).unwrap_or_else(|void| {
+            applied.void = Some(void);
+            (self.head.next(bytes), Vec::new())
+        });
+        for batch in batches {
+            match read(&batch, &self.rules, verifier) {
+                Ok(batch) => self.apply_batch(batch, verifier, &mut applied),
+                Err(void) => applied.void = Some(void),
             }
-        };
-        self.head = segment.head;
+            // The rest was meant for the rules or the store before: it is written again.
+            if self.custody.base == self.head {
+                break;
+            }
+        }
+        applied
+    }
+
+    fn apply_batch(&mut self, batch: Read, verifier: &dyn Verifier, applied: &mut Applied) {
         let mut step = Step {
             verifier,
-            taker: &segment.taker.node_id,
-            written_ms: segment.time_ms,
-            submits: segment.taker.body.submits,
+            taker: &batch.taker.node_id,
+            written_ms: batch.taker.body.time_ms,
+            submits: batch.taker.body.submits,
             said: BTreeMap::new(),
-            entries: Vec::new(),
+            entries: std::mem::take(&mut applied.entries),
             touched: BTreeSet::new(),
             members: false,
         };
-        self.tell_time(&segment, &mut step);
-        for message in &segment.messages {
+        self.tell_time(&batch, &mut step);
+        for message in &batch.messages {
             if let Some(said) = &message.said {
                 self.take(said, &mut step);
             }
@@ -115,17 +125,15 @@ impl Board {
             let tx_id = change.tx_id.to_string();
             self.order(Op::Enact(EnactOp { tx_id }), &mut step);
             self.follow(&mut step);
+            self.hand_over(self.custody.store);
         }
-        Applied {
-            entries: step.entries,
-            taker: Some(segment.taker.node_id),
-            void: None,
-            messages: segment.messages,
-        }
+        applied.entries = step.entries;
+        applied.taker = Some(batch.taker.node_id);
+        applied.messages.extend(batch.messages);
     }
 
-    fn tell_time(&mut self, segment: &Read, step: &mut Step<'_>) {
-        let heads: Vec<Signed<HeadBody>> = segment
+    fn tell_time(&mut self, batch: &Read, step: &mut Step<'_>) {
+        let heads: Vec<Signed<HeadBody>> = batch
             .messages
             .iter()
             .filter_map(|message| match &message.said {
@@ -133,10 +141,10 @@ impl Board {
                 _ => None,
             })
             .collect();
-        let number = segment.head.number;
+        let number = self.head.number;
         let now_ms = self
             .clocks
-            .tell(number, self.time_ms, segment.time_ms, &heads, &self.rules);
+            .tell(number, self.time_ms, step.written_ms, &heads, &self.rules);
         if now_ms < self.time_ms {
             self.ballots.recall_until(u64::MAX);
             self.turn_back(now_ms);
@@ -146,7 +154,7 @@ impl Board {
         self.ballots.recall_until(now_ms);
         // Votes that came when the log's time was far behind are held against the next
         // clock: what is dated behind that was not said then.
-        let latest_ms = now_ms.max(segment.time_ms);
+        let latest_ms = now_ms.max(step.written_ms);
         let others = |_: &TxId, taker: &mut NodeId| taker != step.taker;
         for (tx_id, _) in self.ahead.extract_if(.., others) {
             if let Some(ballot) = self.ballots.get_mut(&tx_id) {
@@ -205,6 +213,12 @@ impl Board {
             Said::Proposal(proposal) => {
                 self.order(Op::Propose(proposal.clone()), step);
             }
+            Said::Equivocation(votes) => {
+                if let Some(ban) = self.ban_for_equivocation(votes) {
+                    self.order(Op::Ban(ban), step);
+                }
+            }
+            Said::Move(act) => self.take_wish(act, step.verifier),
             // Heads were taken with the time.
             Said::Head(_) | Said::Note(_) => {}
         }

@@ -10,6 +10,7 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::ballots::Ballots;
 use super::clocks::Clocks;
+use super::custody::{Custody, StoreKind};
 use super::{Ban, Board, MemberState, Proposal};
 use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
 use crate::choice::Value;
@@ -24,7 +25,7 @@ use crate::wire;
 
 /// Changes with any list of fields below. No migration is needed: a node that cannot read its
 /// snapshot reads its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v2\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v3\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -219,6 +220,7 @@ macro_rules! converted {
 }
 
 converted! {
+    StoreKind => String: |it| it.to_string(), it.parse().ok();
     bool => u64: |it| u64::from(*it), Some(it != 0);
     u32, usize => u64: |it| *it as u64, it.try_into().ok();
     [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
@@ -272,7 +274,8 @@ macro_rules! structures {
 
 structures! {
     Board: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
-        head, clocks, ahead, proposals, changing;
+        head, clocks, ahead, proposals, changing, custody, wishes;
+    Custody: store, base;
     Head: number, digest;
     Clocks: heads, moved;
     MemberState: ban, reputation, generation, total_votes, latest_vote_ms, violations, absences,

@@ -73,6 +73,10 @@ impl Board {
                 let said = self.counting::<HeadBody>(signed);
                 said.is_some_and(|(header, body)| self.wants_head(&header.node_id, &body))
             }
+            Some(Said::Move(signed)) => {
+                let said = self.counting::<OperatorActBody>(signed);
+                said.is_some_and(|(header, body)| self.new_wish(&header.node_id, &body).is_some())
+            }
             Some(Said::Proposal(proposal)) => {
                 let said = proposal
                     .act
@@ -82,7 +86,7 @@ impl Board {
                     self.may_propose(&header.node_id, body.time_ms).is_ok()
                 })
             }
-            Some(Said::Note(_)) => true,
+            Some(Said::Note(_) | Said::Equivocation(_)) => true,
             None => false,
         }
     }

@@ -74,7 +74,7 @@ pub(super) fn digest(name: &'static str, bytes: &[u8]) -> Result<[u8; 32], State
     field(name, bytes.try_into().map_err(|_| "must be 32 bytes"))
 }
 
-fn enumeration<E: TryFrom<i32> + PartialEq + Default>(
+pub(super) fn enumeration<E: TryFrom<i32> + PartialEq + Default>(
     name: &'static str,
     number: i32,
 ) -> Result<E, StatementError> {

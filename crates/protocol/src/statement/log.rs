@@ -1,7 +1,7 @@
-//! What nodes say of the replicated log: who put a batch together, and up to where
-//! somebody holds it.
+//! What nodes say of the replicated log: who put a batch together, up to where
+//! somebody holds it, and with PBFT what its order is.
 
-use super::bodies::{digest, header};
+use super::bodies::{digest, enumeration, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::verifier::Domain;
 use crate::wire;
@@ -78,6 +78,68 @@ impl Body for HeadBody {
             time_ms: self.time_ms,
             number: self.number,
             segment_digest: self.segment_digest.to_vec(),
+        }
+    }
+}
+
+/// A vote of PBFT.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PbftVoteBody {
+    /// Digest of the segment behind which its instance orders.
+    pub base: [u8; 32],
+    /// What it says.
+    pub phase: wire::PbftPhase,
+    /// The view.
+    pub view: u64,
+    /// The segment's number.
+    pub number: u64,
+    /// The segment's digest.
+    pub digest: [u8; 32],
+    /// In a VIEW-CHANGE, the view in which that segment was certified.
+    pub lock_view: u64,
+}
+
+impl PbftVoteBody {
+    /// Whether no honest member signs both.
+    pub fn contradicts(&self, other: &Self) -> bool {
+        let place = |it: &Self| (it.base, it.phase, it.view, it.number);
+        matches!(
+            self.phase,
+            wire::PbftPhase::Prepare | wire::PbftPhase::Commit
+        ) && place(self) == place(other)
+            && self.digest != other.digest
+    }
+}
+
+impl Body for PbftVoteBody {
+    type Wire = wire::PbftVoteStatement;
+    const DOMAIN: Domain = Domain::Pbft;
+    const KEY: KeyRole = KeyRole::Node;
+
+    fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
+        let body = Self {
+            base: digest("base", &wire.base)?,
+            phase: enumeration("phase", wire.phase)?,
+            view: wire.view,
+            number: wire.number,
+            digest: digest("digest", &wire.digest)?,
+            lock_view: wire.lock_view,
+        };
+        let header = header(&wire.cluster_id, &wire.rules_digest, &wire.node_id)?;
+        Ok((header, body))
+    }
+
+    fn to_wire(&self, header: &Header) -> Self::Wire {
+        wire::PbftVoteStatement {
+            cluster_id: header.cluster_id.0.to_vec().into(),
+            rules_digest: header.rules_digest.0.to_vec().into(),
+            node_id: header.node_id.to_string(),
+            phase: self.phase.into(),
+            view: self.view,
+            number: self.number,
+            digest: self.digest.to_vec().into(),
+            lock_view: self.lock_view,
+            base: self.base.to_vec().into(),
         }
     }
 }

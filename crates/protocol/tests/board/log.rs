@@ -1,5 +1,6 @@
 //! What segments of the log mean: time, votes, what t say together, and what has no effect.
 
+mod custody;
 mod epochs;
 
 use proptest::prelude::*;

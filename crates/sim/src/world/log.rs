@@ -244,7 +244,15 @@ impl World {
             .to_vec();
         if !segments.is_empty() {
             let from = read as u64 + 1;
+            let custody = engine.board().custody();
             self.feed(index, Event::Segments { from, segments });
+            // An engine reads no further than to the end of an epoch at once.
+            if self.places[index]
+                .engine()
+                .is_some_and(|it| it.board().custody() != custody)
+            {
+                self.log_feed(index, life);
+            }
         }
     }
 

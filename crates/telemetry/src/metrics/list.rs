@@ -30,6 +30,11 @@ const SETTLED: &[f64] = &[
     1800.0, 3600.0,
 ];
 
+/// Upper bounds of PBFT's finality, in milliseconds.
+const FINALITY: &[f64] = &[
+    1.0, 2.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 2500.0, 5000.0,
+];
+
 /// Upper bounds of batches.
 const SIZES: &[f64] = &[
     1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0,
@@ -300,6 +305,38 @@ list! {
         "Seconds until the first revocation list runs out; absent lists count as a year";
     certificate_reload_failures: Counter = ()
         "Times that certificates could not be read again";
+
+    // PBFT. A vertex and a sequence are a segment and its number.
+    consensus_proposals_sent: Counter = ()
+        "Segments that this node proposed";
+    consensus_prepares_sent: Counter = ()
+        "PREPAREs that it sent";
+    consensus_commits_sent: Counter = ()
+        "COMMITs that it sent";
+    consensus_vertices_finalized: Counter = ()
+        "Segments that it delivered";
+    consensus_finality_time_ms: Histogram {FINALITY} = ()
+        "From taking a batch to delivering it, in milliseconds";
+    consensus_phase_duration: Many<Histogram, 1> [seconds] {SECONDS} = ("phase")
+        "The same by phase: spread, prepare, commit";
+    consensus_byzantine_violations: Many<Counter, 1> = ("type")
+        "Proven lies about the order";
+    consensus_banned_nodes: Gauge = ()
+        "Banned members, who lead no view";
+    consensus_view_changes: Many<Counter, 1> = ("cause")
+        "Views left: slow, turn, lie, followed";
+    consensus_current_view: Gauge = ()
+        "The view of this node";
+    consensus_current_sequence: Gauge = ()
+        "Its last delivered segment";
+    consensus_stable_sequence: Gauge = ()
+        "The last multiple of 100 that a quorum has delivered";
+    consensus_lag: Gauge = ()
+        "Segments that are committed and not delivered here";
+    consensus_quiet: Gauge = ()
+        "1 while it does not vote, for its disk is old";
+    consensus_fetched: Counter [bytes] = ()
+        "Bytes fetched to catch up";
 
     // Alerts.
     alerts: Many<Counter, 1> = ("alert")

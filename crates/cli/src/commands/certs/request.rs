@@ -51,6 +51,10 @@ pub(super) struct RequestArgs {
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
+    /// Make post-quantum keys: Ed25519 and ML-DSA-87 together
+    #[arg(long)]
+    hybrid: bool,
+
     /// Where the cluster pays: on Ethereum each trustee approves payments with a chain key
     #[arg(long, value_enum, default_value_t = ChainArg::Ledger)]
     chain: ChainArg,
@@ -159,7 +163,11 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
 }
 
 async fn make(args: &RequestArgs, chain: Option<&ChainKey>) -> Outcome<Requested> {
-    let key = || SigningKey::generate().map_err(Failure::failed);
+    let key = || {
+        SigningKey::generate()
+            .and_then(|key| if args.hybrid { key.hybrid() } else { Ok(key) })
+            .map_err(Failure::failed)
+    };
     let (vote_key, node_key) = (key()?, key()?);
     let (cluster, node_id) = (&args.cluster, &args.node_id);
     let address = chain.map(|chain| chain.signer.address());

@@ -45,6 +45,11 @@ impl Download {
         })
     }
 
+    /// The head that what has come stands behind.
+    pub(crate) fn begins(&self) -> Head {
+        self.missing
+    }
+
     /// How many segments are still missing.
     pub(crate) fn left(&self) -> u64 {
         (self.missing.number + 1).saturating_sub(self.first)

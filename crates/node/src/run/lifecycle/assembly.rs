@@ -18,10 +18,12 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::Running;
+use super::pbft;
 use super::threads::Life;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::exchange::{Admission, Dialler, Roster, Sessions};
+use crate::peers::pbft::{Streams, Surroundings};
 use crate::record::collector::Collector;
 use crate::record::compaction::{compact, serve::History};
 use crate::record::feed::Feed;
@@ -31,6 +33,7 @@ use crate::record::replica::{Replica, keep};
 use crate::record::seen::SeenAudit;
 use crate::record::shown;
 use crate::run::clock::{Clock, wall_ms};
+use crate::run::custody::Switch;
 use crate::run::driver::{Driver, Ports, Pulse};
 use crate::run::faults::Faults;
 use crate::run::follower::Follower;
@@ -71,6 +74,8 @@ pub(super) async fn assemble(
     let (mailbox, inbox) = Mailbox::new();
     let registry = Registry::new();
     let meter = Arc::new(Meter::new(&parts.node_id, engine.board().rules()));
+    let (switch, pbft) = pbft::switch(&parts, &meter);
+    parts.store = switch.clone();
     parts.store = Distant::over(parts.store, parts.faults.network.as_ref());
     meter.resume(engine.board());
     measure(&mut parts, &meter);
@@ -99,6 +104,17 @@ pub(super) async fn assemble(
         peers.clone(),
         &stopping,
     );
+    let ending = CancellationToken::new();
+    let surroundings = Surroundings {
+        rules: in_force.watch(),
+        address: parts.advertised(),
+        tls: client.clone(),
+        registry: registry.clone(),
+        addresses: pbft::addresses(switch.clone(), peers.clone()),
+        network: parts.faults.network.clone(),
+        ending: ending.clone(),
+    };
+    let streams = Streams::start(pbft, surroundings);
     let listener = listen(parts.listener, &parts.tls, &registry)?;
     let addr = listener
         .local_addr()
@@ -128,6 +144,7 @@ pub(super) async fn assemble(
         alerts.clone(),
         (clock, rules.clock_skew_ms()),
     ));
+    let shares_files = parts.storage.embedded_dir != parts.data_dir;
     let common = Common {
         node_id: parts.node_id,
         feed: Arc::new(Feed::new(rules.cluster_id(), kept.clone())),
@@ -162,11 +179,13 @@ pub(super) async fn assemble(
         faults: parts.faults,
         shows_values: parts.telemetry.trace_values,
         stopping,
-        ending: CancellationToken::new(),
+        ending,
+        switch,
+        streams,
+        shares_files,
         drain: CancellationToken::new(),
     };
-    let node_key = Arc::new(parts.node_key);
-    let keys = (parts.vote_key, node_key);
+    let keys = (parts.vote_key, parts.node_key);
     let driver = common.driver(engine, journal.clone(), inbox, keys, traces, beat);
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
@@ -235,6 +254,9 @@ struct Common {
     tls: Arc<TlsMaterial>,
     outward: Option<Arc<OutwardTls>>,
     store: Arc<dyn LogStore>,
+    switch: Arc<Switch>,
+    streams: Streams,
+    shares_files: bool,
     audit: Arc<SeenAudit>,
     chain: Arc<dyn Chain>,
     payments: Arc<Payments>,
@@ -267,6 +289,7 @@ impl Common {
         beat: watch::Sender<Pulse>,
     ) -> Driver {
         let ports = Ports {
+            switch: self.switch.clone(),
             prewarmer: self.prewarmer.clone(),
             rules: self.rules.clone(),
             store: self.store.clone(),
@@ -401,7 +424,9 @@ impl Common {
             started_ms: wall_ms(),
             alerts: self.alerts.clone(),
             clocks: self.clocks.clone(),
-            coordinator: self.store.backend(),
+            switch: self.switch.clone(),
+            streams: self.streams.clone(),
+            shares_files: self.shares_files,
             chain: self.chain.clone(),
             log,
             drain: self.drain.clone(),
@@ -467,6 +492,8 @@ impl Common {
     fn follow(&self, journal: SharedJournal, rows: Rows) {
         let (beats, faults) = self.watched();
         let follower = Follower {
+            switch: self.switch.clone(),
+            streams: self.streams.clone(),
             store: self.store.clone(),
             audit: self.audit.clone(),
             prewarmer: self.prewarmer.clone(),

@@ -24,7 +24,7 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Operators {
     /// Hands an act to the engine and waits for its word.
-    async fn act(&self, act: OperatorAct, limit: Duration) -> Result<(), ApiError> {
+    pub(super) async fn act(&self, act: OperatorAct, limit: Duration) -> Result<(), ApiError> {
         let request = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
         let asked = self
             .mailbox

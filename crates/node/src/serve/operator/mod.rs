@@ -4,6 +4,7 @@
 mod acts;
 mod info;
 mod members;
+mod moving;
 mod process;
 mod violations;
 
@@ -29,7 +30,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use crate::peers::clocks::PeerClocks;
+use crate::peers::pbft::Streams;
 use crate::record::seen::SeenAudit;
+use crate::run::custody::Switch;
 use crate::run::driver::Pulse;
 use crate::run::mailbox::Mailbox;
 use crate::run::rules::InForce;
@@ -55,7 +58,10 @@ pub(crate) struct Operators {
     pub(crate) health_addr: Option<SocketAddr>,
     /// Milliseconds since the Unix epoch.
     pub(crate) started_ms: u64,
-    pub(crate) coordinator: &'static str,
+    pub(crate) switch: Arc<Switch>,
+    pub(crate) streams: Streams,
+    /// Its `embedded_dir` is not its own data directory.
+    pub(crate) shares_files: bool,
     pub(crate) chain: Arc<dyn Chain>,
     /// The log of the process, if it may be changed from here.
     pub(crate) log: Option<LogHandle>,
@@ -147,6 +153,15 @@ impl OperatorService for Operators {
         let proposal =
             Some(acts::propose(self, &caller(&request), request.into_inner().document).await?);
         Ok(Response::new(wire::ProposeRulesResponse { proposal }))
+    }
+
+    async fn move_log(
+        &self,
+        request: Request<wire::MoveLogRequest>,
+    ) -> Result<Response<wire::MoveLogResponse>, Status> {
+        let answer =
+            moving::move_log(self, &caller(&request), &request.get_ref().coordinator).await?;
+        Ok(Response::new(answer))
     }
 
     async fn unban(

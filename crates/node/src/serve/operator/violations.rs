@@ -7,8 +7,8 @@ use std::sync::Arc;
 use prost::Message as _;
 use quorate_audit::rows::{Filter, ViolationRow};
 use quorate_engine::Engine;
-use quorate_protocol::detector::{accused_vote, proof_digest};
-use quorate_protocol::statement::{AccusationBody, Body, VoteBody, parse};
+use quorate_protocol::detector::{proof_digest, subject};
+use quorate_protocol::statement::{AccusationBody, Body, parse};
 use quorate_protocol::wire::{
     self, AccusationProof, AccusationRecord, BanProof, BanRecord, Evidence, Proof, RulesChain,
     ViolationRecord, ViolationsRequest, ViolationsResponse, ban_proof, proof::Kind,
@@ -76,8 +76,10 @@ pub(super) async fn violations(
         if let Some(Kind::Evidence(evidence)) =
             violation.proof.as_mut().and_then(|p| p.kind.as_mut())
         {
-            let vote = evidence.misbehaviour.as_ref().and_then(accused_vote);
-            evidence.rules = signed_under::<VoteBody>(vote, &node.rules.get());
+            evidence.rules = evidence
+                .misbehaviour
+                .as_ref()
+                .and_then(|lie| told_under(lie, &node.rules.get()));
         }
     }
     let rows = in_time(node.audit.store().violations(&filter)).await;
@@ -179,11 +181,15 @@ fn signed_under<B: Body>(
     Some(rules.find(&header.rules_digest)?.proof())
 }
 
+fn told_under(lie: &wire::Misbehaviour, rules: &Arc<Rules>) -> Option<RulesChain> {
+    Some(rules.find(&subject(lie)?.0.rules_digest)?.proof())
+}
+
 /// What a stranger can check of a ban.
 fn ban_evidence(ban: &BanProof, rules: &Arc<Rules>) -> Option<Proof> {
     match ban.kind.clone()? {
         ban_proof::Kind::Misbehaviour(misbehaviour) => Some(proof(Kind::Evidence(Evidence {
-            rules: signed_under::<VoteBody>(accused_vote(&misbehaviour), rules),
+            rules: told_under(&misbehaviour, rules),
             misbehaviour: Some(misbehaviour),
         }))),
         ban_proof::Kind::Accusations(wire::Accusations { accusations }) => {

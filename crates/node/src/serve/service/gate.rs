@@ -39,7 +39,8 @@ enum Allowed {
     OwnPeople,
     /// Operators of this node.
     OwnOperators,
-    /// Whoever has a certificate: health and reflection, and what does not exist.
+    /// Whoever has a certificate: health and reflection, what does not exist, and PBFT, which
+    /// knows its members itself.
     Anybody,
 }
 
@@ -258,7 +259,9 @@ where
 }
 
 /// The methods that are measured by name; whatever else is called is one.
-const METHODS: [&str; 20] = [
+const METHODS: [&str; 22] = [
+    "Replicate",
+    "MoveLog",
     "Exchange",
     "ReadLog",
     "Submit",

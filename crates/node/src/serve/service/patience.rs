@@ -11,7 +11,7 @@ use tonic::body::Body;
 use crate::serve::status::ApiError;
 
 /// The only methods whose callers may go on speaking.
-const STREAMS: [&str; 2] = ["Exchange", "ServerReflectionInfo"];
+const STREAMS: [&str; 3] = ["Exchange", "Replicate", "ServerReflectionInfo"];
 
 /// Ends the request with an error if it is not whole in time.
 pub(super) fn within(patience: Duration, request: http::Request<Body>) -> http::Request<Body> {

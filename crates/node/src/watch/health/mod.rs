@@ -74,7 +74,7 @@ causes! {
     FollowerStalled, "follower_stalled", "It does not read the board any more: look at what keeps the board, then restart the node.";
     ProjectorStalled, "projector_stalled", "It does not project into the audit store any more: look at that store, then restart the node.";
     CertificatesStalled, "certificates_stalled", "It does not read its certificates again: restart the node.";
-    BoardUnavailable, "board_unavailable", "If the detail says so, start this node again; else look at etcd (or the disk of embedded_dir). Votes are not taken until then.";
+    BoardUnavailable, "board_unavailable", "If the detail says so, start this node again; else look at etcd, the disk of embedded_dir, or with PBFT the other nodes. Votes are not taken until then.";
     AuditUnavailable, "audit_unavailable", "Look at PostgreSQL (or the disk of embedded_dir); votes are taken, submissions wait.";
     ChainUnavailable, "chain_unavailable", "Look at the chain's endpoint; votes are taken, submissions wait.";
     FinalityBroken, "finality_broken", "Nobody should rely on the chain now: look at it by other means, then run quorate reconcile; votes are taken, and this node approves, sends and confirms no payment until then.";

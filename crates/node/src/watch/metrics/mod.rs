@@ -3,6 +3,7 @@
 //! [`sample`] looks around when somebody asks for the metrics.
 
 mod board;
+mod pbft;
 pub(crate) mod sample;
 pub(crate) mod stores;
 

@@ -1,0 +1,221 @@
+//! `quorate pbft start`: one node.
+
+use std::fs::File;
+use std::io::{IsTerminal as _, Write as _};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use clap::Args;
+use prost::Message as _;
+use quorate_crypto::{Ed25519Verifier, SigningKey};
+use quorate_grpc::v1::note_service_server::{NoteService, NoteServiceServer};
+use quorate_log::StoreError;
+use quorate_log::pbft::{Options, Pbft};
+use quorate_node::config::PeerAddress;
+use quorate_node::peers::pbft::{Streams, Surroundings};
+use quorate_protocol::Address;
+use quorate_protocol::segment::{Head, MAX_BATCH_LEN, MAX_MESSAGES};
+use quorate_protocol::wire::{
+    AddNotesRequest, AddNotesResponse, GetReplicaRequest, GetReplicaResponse,
+};
+use quorate_telemetry::log::LogSettings;
+use quorate_tls::{Listener, ListenerOptions, Registry};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+
+use super::home::HomeArgs;
+use super::prompt;
+use crate::failure::{Failure, Outcome};
+use crate::output::Out;
+use crate::signals;
+
+/// While so many of its batches wait for their segment, a node goes on collecting.
+const UNDER_WAY: usize = 2;
+
+#[derive(Debug, Args)]
+pub(super) struct StartArgs {
+    /// Where to listen; 0 takes a free port
+    #[arg(short, long, default_value_t = 8000)]
+    port: u16,
+
+    /// Which node this is, from 0
+    #[arg(short, long, default_value_t = 0)]
+    index: usize,
+
+    /// Another node; it tells where the rest are
+    #[arg(short, long, value_name = "HOST:PORT", value_delimiter = ',')]
+    bootstrap: Vec<PeerAddress>,
+
+    /// End when standard input does: for a parent that may be killed
+    #[arg(long, hide = true)]
+    until_stdin_ends: bool,
+
+    #[command(flatten)]
+    home: HomeArgs,
+}
+
+pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
+    let home = args.home.make()?;
+    let (own, told_to_stop) = (home.id(args.index)?, signals::until_told_to_stop());
+    let level = if std::io::stdin().is_terminal() {
+        "warn"
+    } else {
+        "info"
+    };
+    quorate_telemetry::init(&LogSettings {
+        level: level.to_owned(),
+        ..LogSettings::default()
+    })
+    .map_err(Failure::failed)?;
+    let key = SigningKey::read(&home.files(own).node_key).map_err(Failure::failed)?;
+    let pbft = Arc::new(Pbft::new(Options {
+        dir: home.path(own, "data"),
+        own: own.clone(),
+        signer: Arc::new(move |domain, statement| key.sign(domain, statement)),
+        verifier: Arc::new(Ed25519Verifier),
+        view_timeout_ms: 2_000,
+        observer: Arc::new(|_, _| ()),
+    }));
+    pbft.enter(&home.rules, Head::first(home.rules.cluster_id()), 0)
+        .map_err(Failure::failed)?;
+    let socket = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
+    let socket = socket.map_err(|error| {
+        Failure::failed(format!("cannot listen on port {}: {error}", args.port))
+            .hint("give another --port")
+    })?;
+    let address = socket.local_addr().map_err(Failure::failed)?.to_string();
+    let mut runs = File::create(home.path(own, "addr")).map_err(Failure::failed)?;
+    runs.write_all(address.as_bytes())
+        .and_then(|()| runs.lock())
+        .map_err(Failure::failed)?;
+
+    let (tls, registry, ending, rules) = (
+        home.tls(own)?,
+        Registry::new(),
+        CancellationToken::new(),
+        home.rules.clone(),
+    );
+    let surroundings = Surroundings {
+        rules: tokio::sync::watch::channel(rules).1,
+        address: Address::new(&address).ok(),
+        tls: tls.client(),
+        registry: registry.clone(),
+        addresses: Box::new(move || Some(args.bootstrap.clone())),
+        network: None,
+        ending: ending.clone(),
+    };
+    let (streams, (queue, queued)) = (
+        Streams::start(pbft.clone(), surroundings),
+        mpsc::channel(256),
+    );
+    tokio::spawn(collect(pbft.clone(), queued));
+    let server = tonic::transport::Server::builder()
+        .max_concurrent_streams(1_024)
+        .add_service(streams.service())
+        .add_service(NoteServiceServer::new(Notes { streams, queue }));
+    tokio::spawn(server.serve_with_incoming(
+        Listener::over(socket, tls, registry, ListenerOptions::default()).incoming(ending),
+    ));
+    out.note(format!("{own} listens at {address}"));
+    let typed = async {
+        if !prompt::run(&home, own, out).await.quit && !args.until_stdin_ends {
+            std::future::pending().await
+        }
+    };
+    tokio::select! { _ = told_to_stop => {}, () = typed => {} }
+    pbft.leave(None);
+    Ok(())
+}
+
+type Queued = (Vec<Bytes>, oneshot::Sender<Result<u64, StoreError>>);
+
+struct Notes {
+    streams: Streams,
+    queue: mpsc::Sender<Queued>,
+}
+
+fn fit<'a>(notes: impl Iterator<Item = &'a Bytes>, (count, len): &mut (usize, usize)) -> bool {
+    notes.for_each(|note| (*count, *len) = (*count + 1, *len + note.len() + 8));
+    *count <= MAX_MESSAGES && *len <= MAX_BATCH_LEN
+}
+
+/// A `LogMessage` that is a note, without a copy of its bytes.
+#[derive(prost::Message)]
+struct Note {
+    #[prost(bytes = "bytes", optional, tag = "10")]
+    note: Option<Bytes>,
+}
+
+/// `LogMessages` of such.
+#[derive(prost::Message)]
+struct Batch {
+    #[prost(message, repeated, tag = "1")]
+    messages: Vec<Note>,
+}
+
+async fn collect(pbft: Arc<Pbft>, mut queue: mpsc::Receiver<Queued>) {
+    let (places, mut left) = (Arc::new(Semaphore::new(UNDER_WAY)), None);
+    while let Ok(place) = places.clone().acquire_owned().await {
+        if left.is_none() {
+            left = queue.recv().await;
+        }
+        let (mut batch, mut answers, mut size, began) =
+            (Batch::default(), Vec::new(), (0, 0), Instant::now());
+        while let Some((notes, answer)) = left.take_if(|(notes, _)| fit(notes.iter(), &mut size)) {
+            batch
+                .messages
+                .extend(notes.into_iter().map(|it| Note { note: Some(it) }));
+            answers.push(answer);
+            left = queue.try_recv().ok();
+        }
+        if answers.is_empty() {
+            return;
+        }
+        let pbft = pbft.clone();
+        tokio::spawn(async move {
+            let (ordered, _place) = (pbft.order(batch.encode_to_vec()).await, place);
+            answers
+                .into_iter()
+                .for_each(|answer| drop(answer.send(ordered.clone())));
+        });
+        tokio::time::sleep_until((began + Duration::from_millis(2)).into()).await;
+    }
+}
+
+#[tonic::async_trait]
+impl NoteService for Notes {
+    async fn add_notes(
+        &self,
+        request: Request<AddNotesRequest>,
+    ) -> Result<Response<AddNotesResponse>, Status> {
+        let (notes, (answer, answered)) = (request.into_inner().notes, oneshot::channel());
+        if !fit(notes.iter(), &mut (0, 0)) {
+            return Err(Status::invalid_argument(
+                "a batch takes 4,096 notes and 256 KiB at most",
+            ));
+        }
+        let _ = self.queue.send((notes, answer)).await;
+        let number =
+            answered
+                .await
+                .unwrap_or(Err(StoreError::Closed))
+                .map_err(|error| match error {
+                    StoreError::Unavailable(why) => Status::unavailable(why),
+                    error => Status::unavailable(error.to_string()),
+                })?;
+        Ok(Response::new(AddNotesResponse { number }))
+    }
+
+    async fn get_replica(
+        &self,
+        _: Request<GetReplicaRequest>,
+    ) -> Result<Response<GetReplicaResponse>, Status> {
+        Ok(Response::new(GetReplicaResponse {
+            status: self.streams.status(),
+            pid: std::process::id(),
+        }))
+    }
+}

@@ -1,0 +1,258 @@
+//! Processes of `quorate pbft`, killed, paused and left behind.
+
+use std::io::Write as _;
+use std::process::Stdio;
+
+use quorate_grpc::v1::note_service_client::NoteServiceClient;
+use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, connect};
+use quorate_wire::v1::AddNotesRequest;
+use serde_json::Value;
+
+use crate::common::{Home, signal, until, until_gone};
+
+/// Its nodes end with it.
+struct Network(Home);
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        self.0.run(&["pbft", "network", "stop", "--dir", "."]);
+    }
+}
+
+impl Network {
+    fn start() -> Self {
+        let network = Self(Home::new());
+        network.run(&["start"]);
+        network
+    }
+
+    fn run(&self, args: &[&str]) {
+        self.0
+            .run(&[&["pbft", "network", "--dir", "."], args].concat())
+            .expect(0);
+    }
+
+    fn nodes(&self) -> Value {
+        self.0
+            .run(&["pbft", "network", "status", "--dir", ".", "--json"])
+            .json()["nodes"]
+            .take()
+    }
+
+    fn pid(&self, index: usize) -> u64 {
+        until("a pid", || self.nodes()[index]["pid"].as_u64())
+    }
+
+    /// Hands a node one note after the other, while `goes_on` likes the last one's segment.
+    #[tokio::main(flavor = "current_thread")]
+    async fn submit(&self, index: usize, size: usize, mut goes_on: impl FnMut(u64) -> bool) {
+        let path = |name: &str| self.0.path().join("quorate-pbft").join(name);
+        let paths = ClientPaths {
+            ca_cert: path("keys/ca.crt"),
+            cert: path("keys/node0.crt"),
+            key: path("keys/node0.key"),
+        };
+        let address = std::fs::read_to_string(path(&format!("node{index}.addr"))).unwrap();
+        let channel = connect(
+            &ClientTls::load(&paths).unwrap(),
+            &address,
+            ExpectedPeer::any(),
+            DialOptions::default(),
+        );
+        let (mut client, mut refused) = (NoteServiceClient::new(channel.unwrap()), 0);
+        loop {
+            let answer = client.add_notes(AddNotesRequest {
+                notes: vec![vec![7; size].into()],
+            });
+            match tokio::time::timeout(std::time::Duration::from_secs(120), answer)
+                .await
+                .unwrap()
+            {
+                Ok(answer) if !goes_on(answer.get_ref().number) => return,
+                Ok(_) => refused = 0,
+                Err(status) => {
+                    refused += 1;
+                    assert!(refused < 60, "{status}");
+                }
+            }
+        }
+    }
+
+    /// Waits until all four hold one log of at least this length, and none has had to doubt its disk.
+    fn agree(&self, least: u64) {
+        until("one log", || {
+            let nodes = self.nodes();
+            let all = [0, 1, 2, 3].map(|it| &nodes[it]["status"]);
+            assert!(all.iter().all(|it| it["quiet"] != true), "{nodes}");
+            (all[0]["number"].as_u64()? >= least
+                && all.iter().all(|it| it["digest"] == all[0]["digest"]))
+            .then_some(())
+        });
+    }
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_to_a_paused_primary_kills_or_the_end_of_all() {
+    let network = Network::start();
+    let primary = network.pid(0);
+    signal(primary, "STOP");
+    network.submit(3, 10, |_| false);
+    signal(primary, "CONT");
+    let kill = |index| {
+        let pid = network.pid(index);
+        signal(pid, "KILL");
+        until_gone(pid);
+    };
+    kill(1);
+    network.submit(3, 10, |_| false);
+    let mut last = 0;
+    std::thread::scope(|scope| {
+        let killer = scope.spawn(|| {
+            for round in 0..15 {
+                network.run(&["start"]);
+                kill(round % 3);
+            }
+        });
+        network.submit(3, 1_000, |number| {
+            assert!(number > std::mem::replace(&mut last, number));
+            !killer.is_finished()
+        });
+    });
+    [0, 1, 3].into_iter().for_each(kill);
+    network.run(&["start"]);
+    network.agree(last);
+    network.submit(0, 10, |_| false);
+    network.agree(last + 1);
+    network.run(&["wipe", "3"]);
+    network.run(&["start"]);
+    until("a lost disk to be noticed", || {
+        (network.nodes()[3]["status"]["quiet"] == true).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "needs --release, and the machine to itself"]
+fn a_member_comes_back_after_ten_thousand_segments_within_64_mib() {
+    let network = Network::start();
+    network.run(&["stop", "3"]);
+    network.submit(0, 12_000, |number| number < 10_000);
+    network.run(&["start"]);
+    network.agree(10_000);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", network.pid(3))).unwrap();
+    let kib = |name| {
+        status
+            .split(name)
+            .nth(1)
+            .unwrap()
+            .split_whitespace()
+            .next()
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+    };
+    // Without the pages of the program itself, which a debug build has many of.
+    let most = (kib("VmHWM:") - kib("RssFile:")) / 1_024;
+    println!("{most} MiB, and {} of the program", kib("RssFile:") / 1_024);
+    assert!(most < 64);
+}
+
+#[test]
+#[ignore = "needs --release, and the machine to itself"]
+fn ten_thousand_notes_a_second_are_ordered_within_half_a_second() {
+    let measured = Home::new()
+        .run(&[
+            "pbft",
+            "bench",
+            "--rate",
+            "10000",
+            "--size",
+            "200",
+            "--seconds",
+            "10",
+            "--json",
+        ])
+        .expect(0)
+        .json();
+    println!("{measured}");
+    assert!(measured["failed"] == 0 && measured["p99_ms"].as_u64().unwrap() < 500);
+}
+
+#[test]
+fn hybrid_members_replace_a_killed_primary() {
+    let measured = Home::new()
+        .run(&[
+            "pbft",
+            "bench",
+            "--rate",
+            "10",
+            "--seconds",
+            "3",
+            "--hybrid",
+            "--fault",
+            "kill-primary",
+            "--json",
+        ])
+        .expect(0)
+        .json();
+    assert!(
+        measured["failed"] == 0 && measured["p99_ms"].as_u64().unwrap() >= 1_000,
+        "{measured}"
+    );
+}
+
+#[test]
+fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
+    let home = Home::new();
+    let made = home.run(&["pbft", "keygen", "--json"]).json();
+    let mut command = home.command();
+    command.args([
+        "pbft",
+        "start",
+        "-p",
+        "0",
+        "-n",
+        "1",
+        "--hybrid",
+        "--dir",
+        ".",
+        "--until-stdin-ends",
+        "-s",
+        made["seed"].as_str().unwrap(),
+    ]);
+    let mut node = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let typed = format!(
+        "\u{feff}h\r\ns same\ns same\ns\nnonsense\ns {}\nst\np\nq\ns never\n",
+        "x".repeat(300_000)
+    );
+    node.stdin
+        .take()
+        .unwrap()
+        .write_all(typed.as_bytes())
+        .unwrap();
+    let ended = node.wait_with_output().unwrap();
+    let said = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
+    for words in [
+        "quit ",
+        "segment 2, ",
+        "submit what?",
+        "no command \"nonsense\"",
+        "256 KiB",
+        "tolerates no liar; 1 of 1 hybrid",
+    ] {
+        assert!(
+            said.contains(words) && !said.contains("segment 3"),
+            "{words}: {said}"
+        );
+    }
+    home.run(&["pbft", "start", "--dir", ".", "-i", "1"])
+        .expect(2);
+    home.run(&["pbft", "network", "--dir", ".", "--nodes", "4", "--hybrid"])
+        .expect(2);
+    home.run(&["pbft", "network", "--dir", ".", "--seed", &"00".repeat(32)])
+        .expect(2);
+}

@@ -1,0 +1,229 @@
+//! The thread around one replica: it takes all that has come, steps, syncs once, and then sends.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_pbft::{Config, Digest, Message, Notice, Replica, To};
+use quorate_protocol::NodeId;
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::PbftStatus;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+
+use super::links::Links;
+use super::wal::{Reader, Writer};
+use super::{MAX_FRAME, Observer, lock};
+
+/// The most inputs before a step.
+const TOGETHER: usize = 256;
+
+/// So many times of finality are kept.
+const TIMES: usize = 1_000;
+
+pub(super) enum Input {
+    Message(usize, Box<Message>, OwnedSemaphorePermit),
+    /// A signed batch, and who wants to know its segment.
+    Batch(Bytes, oneshot::Sender<u64>),
+    /// The same for messages that the replica is to sign.
+    Messages(Vec<u8>, oneshot::Sender<u64>),
+    Connected(usize),
+    Banned(BTreeSet<usize>),
+    Stop,
+}
+
+/// What others see of the replica.
+#[derive(Default)]
+pub(super) struct Shown {
+    pub(super) status: PbftStatus,
+    pub(super) is_current: bool,
+    pub(super) finality_ms: VecDeque<u64>,
+}
+
+pub(super) struct Instance {
+    pub(super) base: Head,
+    /// The last segment that the node had at the start.
+    pub(super) held: u64,
+    pub(super) members: Vec<NodeId>,
+    /// Bytes that each member may have in the inbox.
+    pub(super) room: Vec<Arc<Semaphore>>,
+    pub(super) reader: Arc<Reader>,
+    pub(super) shown: watch::Receiver<Shown>,
+    inbox: mpsc::Sender<Input>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// What outlives an instance.
+#[derive(Clone)]
+pub(super) struct Ports {
+    pub(super) links: Arc<Links>,
+    pub(super) heads: watch::Sender<u64>,
+    pub(super) observer: Observer,
+}
+
+impl Instance {
+    /// `held` is the last segment that the node has elsewhere: if that is not here, this disk is old.
+    pub(super) fn start(dir: &Path, config: Config, held: u64, ports: Ports) -> io::Result<Self> {
+        let members: Vec<_> = config
+            .rules
+            .members()
+            .map(|it| it.node_id.clone())
+            .collect();
+        let (base, mut replica) = (config.base, Replica::new(config));
+        let wal = Writer::open(dir, &mut replica)?;
+        if held > replica.head().number {
+            replica.distrust_disk();
+        }
+        let ((inbox, inputs), reader) = (mpsc::channel(), wal.reader.clone());
+        let (show, shown) = watch::channel(Shown {
+            status: replica.status(),
+            ..Shown::default()
+        });
+        let mut host = Host {
+            replica,
+            wal,
+            base,
+            members: members.clone(),
+            ports,
+            show,
+            waiting: HashMap::new(),
+        };
+        let thread = std::thread::Builder::new().name("quorate-pbft".to_owned()).spawn(move || {
+            if let Err(error) = host.run(&inputs) {
+                tracing::error!(%error, "pbft.stopped: the disk takes no writes");
+                host.show.send_modify(|shown| {
+                    (shown.is_current, shown.status.active) = (false, false);
+                    shown.status.summary = format!("stopped: the disk takes no writes ({error}); mend that, and start this node again");
+                    (host.ports.observer)(&[], &shown.status);
+                });
+            }
+        })?;
+        let room = members
+            .iter()
+            .map(|_| Semaphore::new(2 * MAX_FRAME).into())
+            .collect();
+        Ok(Self {
+            held,
+            base,
+            members,
+            room,
+            reader,
+            shown,
+            inbox,
+            thread: Mutex::new(Some(thread)),
+        })
+    }
+
+    pub(super) fn place(&self, member: &NodeId) -> Option<usize> {
+        self.members.iter().position(|it| it == member)
+    }
+
+    /// A replica that has stopped says so in its status.
+    pub(super) fn tell(&self, input: Input) {
+        let _ = self.inbox.send(input);
+    }
+
+    /// Its files are free when this returns.
+    pub(super) fn stop(&self) {
+        self.tell(Input::Stop);
+        let _ = lock(&self.thread).take().map(JoinHandle::join);
+    }
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+struct Host {
+    replica: Replica,
+    wal: Writer,
+    base: Head,
+    members: Vec<NodeId>,
+    ports: Ports,
+    show: watch::Sender<Shown>,
+    waiting: HashMap<Digest, oneshot::Sender<u64>>,
+}
+
+impl Host {
+    fn run(&mut self, inputs: &mpsc::Receiver<Input>) -> io::Result<()> {
+        let began = Instant::now();
+        loop {
+            let wait =
+                Duration::from_millis(self.replica.wake_ms()).saturating_sub(began.elapsed());
+            let first = inputs.recv_timeout(wait).ok();
+            let now_ms = began.elapsed().as_millis() as u64;
+            for input in first.into_iter().chain(inputs.try_iter()).take(TOGETHER) {
+                match input {
+                    Input::Message(from, message, _room) => {
+                        self.replica.receive(now_ms, from, *message)
+                    }
+                    Input::Batch(batch, answer) => self.submit(now_ms, batch, answer),
+                    Input::Messages(messages, answer) => {
+                        self.submit(now_ms, self.replica.seal(now_ms, messages), answer)
+                    }
+                    Input::Connected(member) => self.replica.connected(member),
+                    Input::Banned(members) => self.replica.set_banned(&members),
+                    Input::Stop => return Ok(()),
+                }
+            }
+            let output = self.replica.step(now_ms);
+            self.send(output.at_once);
+            if !output.records.is_empty() {
+                self.wal.write(output.records, &self.replica)?;
+            }
+            self.send(output.messages);
+            self.publish(&output.notices);
+        }
+    }
+
+    fn submit(&mut self, now_ms: u64, batch: Bytes, answer: oneshot::Sender<u64>) {
+        self.waiting.extend(
+            self.replica
+                .submit(now_ms, batch)
+                .map(|digest| (digest, answer)),
+        );
+    }
+
+    fn send(&self, messages: Vec<(To, Message)>) {
+        for (to, message) in messages {
+            let peers = match to {
+                To::All => &self.members[..],
+                To::Member(member) => &self.members[member..=member],
+            };
+            peers
+                .iter()
+                .for_each(|peer| self.ports.links.send(peer, self.base, message.clone()));
+        }
+    }
+
+    fn publish(&mut self, notices: &[Notice]) {
+        let (status, proven) = (self.replica.status(), self.wal.reader.proven());
+        (self.ports.observer)(notices, &status);
+        self.show.send_modify(|shown| {
+            if (status.view, status.active) != (shown.status.view, shown.status.active) {
+                tracing::info!(status = status.summary, "pbft.status");
+            }
+            (shown.status, shown.is_current) = (status, self.replica.is_current());
+            for notice in notices {
+                match notice {
+                    Notice::Ordered { batch, number, phases_ms } => {
+                        shown.finality_ms.truncate(TIMES - 1);
+                        shown.finality_ms.push_front(phases_ms.iter().sum());
+                        let _ = self.waiting.remove(batch).map(|answer| answer.send(*number));
+                    }
+                    Notice::Equivocation(member) => tracing::error!(node_id = %self.members[*member], "pbft.equivocation: the evidence goes into the log"),
+                    Notice::Left(cause) => tracing::info!(cause = cause.word(), "pbft.view_left"),
+                    _ => {}
+                }
+            }
+        });
+        self.ports
+            .heads
+            .send_if_modified(|head| std::mem::replace(head, proven) != proven);
+    }
+}

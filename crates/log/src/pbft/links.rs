@@ -1,0 +1,93 @@
+//! The queues to other members. Nobody waits for one: what does not fit is dropped, and sent again
+//! if it matters.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_pbft::Message;
+use quorate_protocol::NodeId;
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::{PbftFrame, PbftMessage};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+use super::lock;
+
+/// Bytes that may wait for one stream: of batches, and of all else.
+const ROOM: [usize; 2] = [12 << 20, 2 << 20];
+
+/// What a frame takes in memory beside its bytes.
+pub(super) const OVERHEAD: usize = 1_024;
+
+type Queued = (PbftFrame, OwnedSemaphorePermit);
+
+struct Queue {
+    sender: mpsc::UnboundedSender<Queued>,
+    room: [Arc<Semaphore>; 2],
+}
+
+/// What is to be sent on one stream.
+pub struct Outbox(mpsc::UnboundedReceiver<Queued>);
+
+impl Outbox {
+    /// The next frame; none when later streams have replaced this one.
+    pub async fn next(&mut self) -> Option<PbftFrame> {
+        self.0.recv().await.map(|(frame, _)| frame)
+    }
+}
+
+/// Two for each member at most, for both ends may dial at once. The later one is used.
+#[derive(Default)]
+pub(super) struct Links(Mutex<BTreeMap<NodeId, Vec<Queue>>>);
+
+pub(super) fn frame(base: Head, message: Option<Message>) -> PbftFrame {
+    PbftFrame {
+        base_number: base.number,
+        base: Bytes::copy_from_slice(&base.digest),
+        message: message.map(|it| PbftMessage { kind: Some(it) }),
+        ..PbftFrame::default()
+    }
+}
+
+impl Links {
+    pub(super) fn add(&self, peer: &NodeId) -> Outbox {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let mut links = lock(&self.0);
+        let queues = links.entry(peer.clone()).or_default();
+        queues.retain(|it| !it.sender.is_closed());
+        queues.truncate(1);
+        queues.insert(
+            0,
+            Queue {
+                sender,
+                room: ROOM.map(|bytes| Semaphore::new(bytes).into()),
+            },
+        );
+        Outbox(receiver)
+    }
+
+    pub(super) fn has(&self, peer: &NodeId) -> bool {
+        lock(&self.0)
+            .get(peer)
+            .into_iter()
+            .flatten()
+            .any(|it| !it.sender.is_closed())
+    }
+
+    pub(super) fn send(&self, peer: &NodeId, base: Head, message: Message) {
+        let kind = usize::from(!matches!(message, Message::Batch(_)));
+        let (frame, links) = (frame(base, Some(message)), lock(&self.0));
+        if let Some(queue) = links
+            .get(peer)
+            .into_iter()
+            .flatten()
+            .find(|it| !it.sender.is_closed())
+            && let Ok(room) = queue.room[kind]
+                .clone()
+                .try_acquire_many_owned((frame.encoded_len() + OVERHEAD) as u32)
+        {
+            let _ = queue.sender.send((frame, room));
+        }
+    }
+}

@@ -1,0 +1,380 @@
+//! The members' own nodes as the log's store: files and a thread around `quorate_pbft`. Streams
+//! are the caller's, and so is the word on where one instance ends and the next begins.
+
+mod instance;
+mod links;
+mod wal;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use async_trait::async_trait;
+use prost::Message as _;
+use quorate_engine::Written;
+use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice, Signer};
+use quorate_protocol::segment::{Head, MAX_SEGMENT_LEN};
+use quorate_protocol::wire::{BoardEntry, PbftFetch, PbftFrame, PbftMessage, PbftStatus, Segment};
+use quorate_protocol::{NodeId, Rules, Verifier};
+use tokio::sync::{oneshot, watch};
+
+use crate::{Derived, LogStore, StoreError};
+use instance::{Input, Instance, Ports};
+pub use links::Outbox;
+use wal::Reader;
+
+/// The most bytes in a frame.
+pub const MAX_FRAME: usize = MAX_SEGMENT_LEN;
+
+/// How long a quorum is waited for before its lack is an error.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Is told of each step of the replica, on its thread.
+pub type Observer = Arc<dyn Fn(&[Notice], &PbftStatus) + Send + Sync>;
+
+/// Who this member is.
+pub struct Options {
+    /// Gets a directory for each instance.
+    pub dir: PathBuf,
+    /// The member.
+    pub own: NodeId,
+    /// Its node key.
+    pub signer: Signer,
+    /// Checks the others' signatures.
+    pub verifier: Arc<dyn Verifier>,
+    /// How long a batch may wait before the primary is replaced.
+    pub view_timeout_ms: u64,
+    /// For metrics.
+    pub observer: Observer,
+}
+
+/// One member's part in PBFT. It runs one instance at most, and serves what earlier ones have ordered.
+pub struct Pbft {
+    options: Options,
+    ports: Ports,
+    instance: Mutex<Option<Arc<Instance>>>,
+    /// Where the log last changed hands.
+    base: Mutex<Option<Head>>,
+    /// The earlier instance that was last asked for.
+    earlier: Mutex<Option<Arc<Reader>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn failed(dir: &Path, error: &io::Error) -> StoreError {
+    StoreError::Unavailable(format!("{}: {error}", dir.display()))
+}
+
+/// The base that a frame names.
+pub fn base_of(frame: &PbftFrame) -> Option<Head> {
+    Some(Head {
+        number: frame.base_number,
+        digest: frame.base[..].try_into().ok()?,
+    })
+}
+
+impl Pbft {
+    /// Does nothing yet.
+    pub fn new(options: Options) -> Self {
+        let ports = Ports {
+            links: Arc::default(),
+            heads: watch::Sender::new(0),
+            observer: options.observer.clone(),
+        };
+        Self {
+            options,
+            ports,
+            instance: Mutex::default(),
+            base: Mutex::default(),
+            earlier: Mutex::default(),
+        }
+    }
+
+    /// Who this member is.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    fn dir(&self, base: Head) -> PathBuf {
+        self.options
+            .dir
+            .join(format!("{}-{}", base.number, hex::encode(base.digest)))
+    }
+
+    /// Takes part in ordering what follows `base`. The node holds the log up to `held`. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`] names the file that cannot be used.
+    pub fn enter(&self, rules: &Arc<Rules>, base: Head, held: u64) -> Result<(), StoreError> {
+        self.leave(Some(base));
+        let (dir, options) = (self.dir(base), &self.options);
+        let own = rules.members().position(|it| it.node_id == options.own);
+        let Some(own) = own.filter(|_| rules.epoch() > 1 || rules.total() <= MAX_MEMBERS) else {
+            return Err(StoreError::Unavailable(format!(
+                "PBFT is for members only, and for {MAX_MEMBERS} at most"
+            )));
+        };
+        let mut challenge = [0; 32];
+        getrandom::fill(&mut challenge)
+            .map_err(|error| StoreError::Unavailable(error.to_string()))?;
+        let config = Config {
+            rules: rules.clone(),
+            base,
+            own,
+            signer: options.signer.clone(),
+            verifier: options.verifier.clone(),
+            view_timeout_ms: options.view_timeout_ms,
+            challenge,
+            started_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+        };
+        // Held, so that no answer to its first words finds nobody.
+        let mut instance = lock(&self.instance);
+        *instance = Some(
+            Instance::start(&dir, config, held, self.ports.clone())
+                .map_err(|error| failed(&dir, &error))?
+                .into(),
+        );
+        Ok(())
+    }
+
+    /// Orders no more; others keep the log behind `base`. Blocks.
+    pub fn leave(&self, base: Option<Head>) {
+        let mut instance = lock(&self.instance);
+        instance.take().inspect(|it| it.stop());
+        (*lock(&self.base), *lock(&self.earlier)) = (base, None);
+    }
+
+    fn instance(&self) -> Result<Arc<Instance>, StoreError> {
+        let why = || {
+            StoreError::Unavailable("this node takes no part in PBFT where its log ends".to_owned())
+        };
+        lock(&self.instance).clone().ok_or_else(why)
+    }
+
+    /// The instance, while it hears a quorum and is up to date.
+    async fn current(&self) -> Result<Arc<Instance>, StoreError> {
+        let instance = self.instance()?;
+        let mut shown = instance.shown.clone();
+        let is_current = tokio::time::timeout(PATIENCE, shown.wait_for(|it| it.is_current))
+            .await
+            .is_ok_and(|it| it.is_ok());
+        match is_current {
+            true => Ok(instance),
+            false => Err(StoreError::Unavailable(format!(
+                "PBFT: {}",
+                shown.borrow().status.summary
+            ))),
+        }
+    }
+
+    /// How the replica is, if one runs.
+    pub fn status(&self) -> Option<PbftStatus> {
+        let instance = self.instance().ok()?;
+        let shown = instance.shown.borrow();
+        let mut times = Vec::from(shown.finality_ms.clone());
+        times.sort_unstable();
+        let [finality_p50_ms, finality_p99_ms] =
+            [50, 99].map(|it| times.get(times.len() * it / 100).copied().unwrap_or(0));
+        Some(PbftStatus {
+            finality_p50_ms,
+            finality_p99_ms,
+            ..shown.status.clone()
+        })
+    }
+
+    /// These members lead no view.
+    pub fn set_banned(&self, banned: &[NodeId]) {
+        if let Ok(instance) = self.instance() {
+            instance.tell(Input::Banned(
+                banned.iter().filter_map(|it| instance.place(it)).collect(),
+            ));
+        }
+    }
+
+    /// Signs encoded `LogMessages`, and gives the number of their segment when they have one.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`] says what the replica waits for.
+    pub async fn order(&self, messages: Vec<u8>) -> Result<u64, StoreError> {
+        self.submit(|answer| Input::Messages(messages, answer))
+            .await
+    }
+
+    async fn submit(
+        &self,
+        input: impl FnOnce(oneshot::Sender<u64>) -> Input,
+    ) -> Result<u64, StoreError> {
+        let (answer, answered) = oneshot::channel();
+        self.current().await?.tell(input(answer));
+        answered.await.map_err(|_| {
+            StoreError::Unavailable(
+                "PBFT: too much waits, or the log has just changed hands".to_owned(),
+            )
+        })
+    }
+
+    /// A stream to another node has come up.
+    pub fn connect(&self, peer: &NodeId) -> Outbox {
+        let outbox = self.ports.links.add(peer);
+        if let Ok(instance) = self.instance()
+            && let Some(member) = instance.place(peer)
+        {
+            instance.tell(Input::Connected(member));
+        }
+        outbox
+    }
+
+    /// Whether a stream to a node stands.
+    pub fn is_connected(&self, peer: &NodeId) -> bool {
+        self.ports.links.has(peer)
+    }
+
+    /// A frame that only says where the log last changed hands.
+    pub fn heartbeat(&self) -> PbftFrame {
+        lock(&self.base)
+            .map(|base| links::frame(base, None))
+            .unwrap_or_default()
+    }
+
+    /// Takes a frame; waits while too much of this peer's is not dealt with.
+    pub async fn receive(&self, peer: &NodeId, frame: PbftFrame) {
+        let (Some(base), Some(message)) = (base_of(&frame), frame.message.and_then(detached))
+        else {
+            return;
+        };
+        let Some(instance) = self.instance().ok().filter(|it| it.base == base) else {
+            // It has not seen the end of an earlier instance yet.
+            let fetch = match message {
+                Message::Fetch(fetch) => fetch,
+                Message::Progress(it) => PbftFetch {
+                    number: it.number.saturating_add(1),
+                    digests: Vec::new(),
+                },
+                _ => return,
+            };
+            if let Some(reader) = self.archive(base) {
+                self.serve(peer, base, reader, fetch).await;
+            }
+            return;
+        };
+        let Some(member) = instance.place(peer) else {
+            return;
+        };
+        if let Message::Fetch(fetch) = &message {
+            self.serve(peer, base, instance.reader.clone(), fetch.clone())
+                .await;
+        }
+        let len = (message.encoded_len() + links::OVERHEAD).min(MAX_FRAME);
+        if let Ok(room) = instance.room[member]
+            .clone()
+            .acquire_many_owned(len as u32)
+            .await
+        {
+            instance.tell(Input::Message(member, message.into(), room));
+        }
+    }
+
+    fn archive(&self, base: Head) -> Option<Arc<Reader>> {
+        let dir = Some(self.dir(base)).filter(|dir| dir.exists())?;
+        let mut earlier = lock(&self.earlier);
+        earlier.take_if(|it| it.dir != dir);
+        Some(
+            earlier
+                .get_or_insert_with(|| Reader::new(dir).into())
+                .clone(),
+        )
+    }
+
+    async fn serve(&self, peer: &NodeId, base: Head, reader: Arc<Reader>, fetch: PbftFetch) {
+        let began = Instant::now();
+        match blocking(reader, move |reader| reader.serve(&fetch)).await {
+            Ok(messages) => messages
+                .into_iter()
+                .for_each(|it| self.ports.links.send(peer, base, it)),
+            Err(error) => tracing::warn!(%error, %peer, "pbft.not_served"),
+        }
+        // Who has whole files read again and again gets half of a thread.
+        if began.elapsed() > Duration::from_millis(10) {
+            tokio::time::sleep(began.elapsed()).await;
+        }
+    }
+}
+
+/// A message that shares no memory with its frame, which one kept vote would hold whole.
+fn detached(message: PbftMessage) -> Option<Message> {
+    match message.kind {
+        Some(Message::Batch(batch)) if batch.len() > MAX_FRAME / 32 => Some(Message::Batch(batch)),
+        _ => PbftMessage::decode(&*message.encode_to_vec()).ok()?.kind,
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    reader: Arc<Reader>,
+    read: impl FnOnce(&Reader) -> io::Result<T> + Send + 'static,
+) -> Result<T, StoreError> {
+    let read = tokio::task::spawn_blocking(move || {
+        read(&reader).map_err(|error| failed(&reader.dir, &error))
+    });
+    read.await.unwrap_or(Err(StoreError::Closed))
+}
+
+#[async_trait]
+impl LogStore for Pbft {
+    async fn append(&self, _number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
+        for batch in Segment::decode(&*segment).unwrap_or_default().batches {
+            self.submit(|answer| Input::Batch(batch.into(), answer))
+                .await?;
+        }
+        Ok(Written::Here)
+    }
+
+    async fn put_back(&self, _: u64, _: Vec<Vec<u8>>) -> Result<(), StoreError> {
+        Err(StoreError::ReadOnly(
+            "PBFT takes a segment from a quorum only".to_owned(),
+        ))
+    }
+
+    /// Certificates are how members catch up, and they are nowhere else.
+    async fn compact(&self, _first: u64) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        let instance = self.instance()?;
+        let (first, last) = (instance.base.number + 1, instance.reader.proven());
+        match from {
+            _ if from < first => Err(StoreError::Compacted { first }),
+            _ if from > last => Ok(Vec::new()),
+            _ => blocking(instance.reader.clone(), move |reader| reader.segments(from)).await,
+        }
+    }
+
+    async fn last(&self) -> Result<u64, StoreError> {
+        let instance = self.current().await?;
+        let (proven, shown) = (instance.reader.proven(), instance.shown.borrow());
+        match (
+            proven.max(shown.status.number + shown.status.lag),
+            instance.held,
+        ) {
+            (last, held) if last < held => Err(StoreError::Unavailable(format!(
+                "PBFT ends at segment {last}, and this node holds the log up to segment {held}: a log gets there by `quorate cluster move`, or after lost disks by pbft.restart_at"
+            ))),
+            (last, _) => Ok(last),
+        }
+    }
+
+    fn watch(&self) -> watch::Receiver<u64> {
+        self.ports.heads.subscribe()
+    }
+
+    async fn earlier(&self, _: Derived<'_>) -> Result<Vec<BoardEntry>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    fn backend(&self) -> &'static str {
+        "pbft"
+    }
+}

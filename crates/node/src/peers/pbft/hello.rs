@@ -1,0 +1,92 @@
+//! How a stream begins. Votes are signed anyway; but whoever has only a member's certificate must
+//! not take its stream away, nor say where the log has gone.
+
+use futures_util::stream::{self, StreamExt as _};
+use prost::Message as _;
+use quorate_log::pbft::MAX_FRAME;
+use quorate_protocol::proof::verify_successor;
+use quorate_protocol::wire::{PbftFrame, PbftHello};
+use quorate_protocol::{Domain, Rules};
+use quorate_tls::PeerInfo;
+use std::sync::Arc;
+use tonic::Streaming;
+
+use super::{Error, Say, Streams};
+
+async fn exchange(
+    hello: PbftHello,
+    incoming: &mut Streaming<PbftFrame>,
+    say: &Say,
+) -> Result<PbftHello, Error> {
+    let _ = say.send(
+        stream::iter([PbftFrame {
+            hello: Some(hello),
+            ..PbftFrame::default()
+        }])
+        .boxed(),
+    );
+    Ok(incoming
+        .message()
+        .await?
+        .and_then(|it| it.hello)
+        .ok_or("it has not said hello")?)
+}
+
+impl Streams {
+    /// Gives the rules under which the peer has shown its key.
+    pub(super) async fn greet(
+        &self,
+        info: &PeerInfo,
+        incoming: &mut Streaming<PbftFrame>,
+        say: &Say,
+    ) -> Result<Arc<Rules>, Error> {
+        let (peer, options, mut known) =
+            (&info.identity.node_id, self.pbft.options(), self.rules());
+        let (challenge, cluster) = (rand::random::<[u8; 32]>(), known.cluster_id().0);
+        let (ours, theirs) = (info.local_certificate_digest, info.certificate_digest);
+        let first = PbftHello {
+            challenge: challenge.to_vec().into(),
+            epoch: known.epoch(),
+            ..PbftHello::default()
+        };
+        let asked = exchange(first, incoming, say).await?;
+
+        let signature = (options.signer)(
+            Domain::PbftHello,
+            [cluster, ours, theirs, asked.challenge[..].try_into()?].as_flattened(),
+        );
+        let mut second = PbftHello {
+            signature: signature.into(),
+            ..PbftHello::default()
+        };
+        // What does not fit comes with the next stream.
+        for link in known.proof().links.into_iter().skip(asked.epoch as usize) {
+            if second.encoded_len() < MAX_FRAME / 2 {
+                second.rules.push(link);
+            }
+        }
+        let answer = exchange(second, incoming, say).await?;
+
+        for link in &answer.rules {
+            known = verify_successor(&known, link, &*options.verifier)?.into();
+        }
+        if known.epoch() > self.rules().epoch() {
+            self.proven.send_replace(known);
+        }
+        let signed = [cluster, theirs, ours, challenge];
+        let has_signed = |rules: &Arc<Rules>| {
+            rules.member(peer).is_some_and(|it| {
+                options.verifier.verify(
+                    &it.node_key,
+                    Domain::PbftHello,
+                    signed.as_flattened(),
+                    &answer.signature,
+                )
+            })
+        };
+        Ok(self
+            .rules_of(peer)
+            .filter(|it| self.admits(peer) && has_signed(it))
+            .ok_or("it has not the node key of a member")?)
+    }
+}

@@ -1,0 +1,101 @@
+//! `MoveLog`: this trustee's wish for the store of the log.
+
+use std::time::{Duration, Instant};
+
+use quorate_engine::{Engine, OperatorAct};
+use quorate_pbft::{MAX_MEMBERS, quorum};
+use quorate_protocol::board::StoreKind;
+use quorate_protocol::wire::MoveLogResponse;
+
+use super::Operators;
+use crate::serve::status::ApiError;
+
+/// How long the log is given to show a wish.
+const SHOWN_WITHIN: Duration = Duration::from_secs(4);
+
+fn refused(detail: impl ToString) -> ApiError {
+    ApiError::Invalid {
+        field: "coordinator",
+        detail: detail.to_string(),
+    }
+}
+
+pub(super) async fn move_log(
+    node: &Operators,
+    by: &str,
+    name: &str,
+) -> Result<MoveLogResponse, ApiError> {
+    let store: StoreKind = name.parse().map_err(refused)?;
+    let before = node.look(|engine| engine.board().custody()).await?;
+    let moves = store != node.switch.kind();
+    if moves {
+        check(node, store).await?;
+    }
+    node.act(OperatorAct::Move { store }, SHOWN_WITHIN).await?;
+    tracing::warn!(operator = by, coordinator = %store, "operator.move_log");
+    let shown = move |engine: &Engine| {
+        let (custody, agreed) = (engine.board().custody(), engine.board().wishing(store));
+        let agreed: Vec<_> = agreed.map(ToString::to_string).collect();
+        (custody != before || agreed.contains(&engine.node_id().to_string()))
+            .then_some((custody, agreed))
+    };
+    let (custody, agreed) =
+        node.until(SHOWN_WITHIN, shown)
+            .await?
+            .ok_or_else(|| ApiError::Unavailable {
+                reason: "COORDINATOR_UNAVAILABLE",
+                why: "the log does not show the wish yet; repeating it is safe".to_owned(),
+                retry: Duration::from_secs(1),
+            })?;
+    let in_use = custody.store.unwrap_or(node.switch.kind());
+    let mut answer = MoveLogResponse {
+        coordinator: in_use.to_string(),
+        threshold: node.rules.get().threshold() as u32,
+        ..MoveLogResponse::default()
+    };
+    if in_use != store {
+        answer.agreed = agreed;
+    } else if moves {
+        let (paused, last) = (Instant::now(), custody.base.number);
+        // Changes nothing, but gives an idle cluster something to write.
+        node.act(OperatorAct::Move { store }, SHOWN_WITHIN).await?;
+        let goes_on = node
+            .until(SHOWN_WITHIN, move |engine| {
+                (engine.position() > last).then_some(())
+            })
+            .await?;
+        (answer.last_segment, answer.pause_ms) =
+            (last, goes_on.map(|()| paused.elapsed().as_millis() as u64));
+    }
+    Ok(answer)
+}
+
+/// A log that has moved to where nobody can write cannot move back.
+async fn check(node: &Operators, store: StoreKind) -> Result<(), ApiError> {
+    let rules = node.rules.get();
+    let (total, reached) = (
+        rules.total(),
+        node.look(|engine| engine.connected().count() + 1).await?,
+    );
+    match store {
+        StoreKind::Pbft if total > MAX_MEMBERS => Err(refused(format!(
+            "PBFT is for {MAX_MEMBERS} members at most"
+        ))),
+        StoreKind::Pbft if reached < quorum(total) => Err(ApiError::Unavailable {
+            reason: "PEER_AWAY",
+            why: format!(
+                "PBFT needs {} of {total} nodes, and this one reaches {reached}",
+                quorum(total)
+            ),
+            retry: Duration::from_secs(1),
+        }),
+        StoreKind::Pbft => Ok(()),
+        StoreKind::Embedded if total > 1 && !node.shares_files => Err(refused(
+            "all nodes must share one storage.embedded_dir, and this one has none",
+        )),
+        _ => {
+            let store = node.switch.open(store, &rules).await.map_err(refused)?;
+            store.last().await.map(drop).map_err(refused)
+        }
+    }
+}

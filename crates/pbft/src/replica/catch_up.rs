@@ -1,0 +1,280 @@
+//! Delivers what is committed, and fetches what that and the next votes lack. Headers come a page
+//! at a time under one certificate, so whatever is taken is proven and memory is bounded.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use prost::bytes::Bytes;
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::{PbftDelivered, PbftFetch, PbftHeaders, PbftPhase, PbftVotes};
+
+use super::{BEAT_MS, OPEN, Replica, WINDOW};
+use crate::archive::{PAGE, parts_of};
+use crate::committee::Point;
+use crate::parts::Header;
+use crate::{Digest, Message, Notice, Record};
+
+/// A batch often comes a moment after the header that names it.
+const GRACE_MS: u64 = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Want {
+    Page(u64),
+    Header(Head),
+    Batches(Head),
+}
+
+#[derive(Default)]
+pub(super) struct CatchUp {
+    /// The COMMITs that are being delivered, or were last.
+    pub(super) goal: Option<PbftVotes>,
+    /// What is left of the way there.
+    path: VecDeque<Head>,
+    /// When to ask next, and who was asked last.
+    wants: BTreeMap<Want, (u64, Option<usize>)>,
+    /// Who is asked first for what is committed.
+    source: usize,
+}
+
+impl CatchUp {
+    pub(super) fn next_ms(&self) -> Option<u64> {
+        self.wants.values().map(|(at, _)| *at).min()
+    }
+}
+
+pub(super) fn delivery<'a>(head: Head, batches: impl IntoIterator<Item = &'a Digest>) -> Record {
+    Record::Delivered(PbftDelivered {
+        number: head.number,
+        digest: Bytes::copy_from_slice(&head.digest),
+        batches: batches
+            .into_iter()
+            .map(|it| Bytes::copy_from_slice(it))
+            .collect(),
+    })
+}
+
+impl Replica {
+    /// Delivers one segment.
+    pub(super) fn deliver(&mut self) -> bool {
+        let goal = self.committee.point(self.catch_up.goal.as_ref());
+        if self.catch_up.path.is_empty() {
+            if goal.head.number > self.head.number {
+                // After a start.
+                self.catch_up.path = self.parts.path(self.head, goal.head).unwrap_or_default();
+            } else if let Some(commits) = self
+                .committed
+                .as_ref()
+                .filter(|it| Point::of(it) > goal && self.lag() <= PAGE)
+            {
+                self.aim_at(commits.clone());
+            }
+        }
+        let Some(next) = self
+            .catch_up
+            .path
+            .pop_front_if(|next| self.parts.is_whole(next))
+        else {
+            return false;
+        };
+        self.parts.write(&next, &mut self.out.records);
+        let header = self.parts.headers[&next].clone();
+        self.out.records.push(delivery(next, &header.batches));
+        self.tell_delivered(&header);
+        if self
+            .probe
+            .take_if(|probe| header.batches.contains(probe))
+            .is_some()
+        {
+            self.probe_is_back();
+        }
+        self.head = next;
+        self.parts.delivered(next.number, &header.batches);
+        self.timers.delivered(self.now_ms, next.number);
+        self.forget_what_is_over();
+        true
+    }
+
+    fn aim_at(&mut self, commits: PbftVotes) {
+        let Ok(path) = self.parts.path(self.head, Point::of(&commits).head) else {
+            return;
+        };
+        for head in &path {
+            self.parts.write(head, &mut self.out.records);
+        }
+        self.out.records.push(Record::Goal(commits.clone()));
+        (self.catch_up.goal, self.catch_up.path) = (Some(commits), path);
+        self.forget_what_is_over();
+    }
+
+    fn tell_delivered(&mut self, header: &Header) {
+        self.out.notices.push(Notice::Delivered);
+        let own = self.parts.waiting.iter().filter(|it| it.from == self.own);
+        for batch in own.filter(|it| header.batches.contains(&it.digest)) {
+            let locked = header.locked_ms.unwrap_or(self.now_ms).max(batch.since_ms);
+            let prepared = header
+                .prepared_ms
+                .unwrap_or(locked)
+                .clamp(batch.since_ms, locked);
+            self.out.notices.push(Notice::Ordered {
+                batch: batch.digest,
+                number: header.head.number,
+                phases_ms: [
+                    prepared - batch.since_ms,
+                    locked - prepared,
+                    self.now_ms - locked,
+                ],
+            });
+        }
+    }
+
+    /// Own votes go only for a certificate that is on the disk: after a power cut they make it anew.
+    pub(super) fn forget_what_is_over(&mut self) {
+        let goal = self.committee.point(self.catch_up.goal.as_ref());
+        let (view, changing) = (self.promises.view, self.promises.changing);
+        self.said.retain(|(point, _, message)| {
+            point.view == view
+                && match message {
+                    Message::ViewChange(_) => changing,
+                    _ => (point.view, point.head.number) > (goal.view, goal.head.number),
+                }
+        });
+        let head = self.head.number;
+        self.votes
+            .retain(|(number, of, _), _| *number >= head && of.saturating_add(1) >= view);
+    }
+
+    /// The segments whose batches are needed next.
+    fn upcoming(&self) -> impl Iterator<Item = &Header> {
+        let numbers = self.promises.accepted.number + 1..=self.head.number + OPEN;
+        let proposed = numbers.filter_map(|number| self.proposed(self.promises.view, number));
+        let committed = self.catch_up.path.iter().take(OPEN as usize).copied();
+        committed
+            .chain(proposed)
+            .filter_map(|head| self.parts.headers.get(&head))
+    }
+
+    pub(super) fn is_wanted(&self, batch: &Digest) -> bool {
+        self.upcoming()
+            .filter_map(|header| self.parts.lacks(header))
+            .flatten()
+            .any(|it| it == batch)
+    }
+
+    pub(super) fn count_fetched(&mut self, batch: &Digest, len: usize) {
+        let was_asked = |it: &Header| {
+            matches!(
+                self.catch_up.wants.get(&Want::Batches(it.head)),
+                Some((_, Some(_)))
+            )
+        };
+        if self
+            .upcoming()
+            .any(|it| was_asked(it) && it.batches.contains(batch))
+        {
+            self.out.notices.push(Notice::Fetched(len));
+        }
+    }
+
+    pub(super) fn fetch(&mut self) {
+        let partial = self.upcoming().filter(|it| {
+            self.parts
+                .lacks(it)
+                .is_some_and(|mut it| it.next().is_some())
+        });
+        let mut wants: Vec<_> = partial.map(|it| Want::Batches(it.head)).collect();
+        if self.catch_up.path.is_empty() && self.lag() > 0 {
+            wants.push(Want::Page(self.head.number + 1));
+            // Perhaps nobody has delivered it yet.
+            if self.lag() <= WINDOW {
+                wants.extend(
+                    self.parts
+                        .path(self.head, self.committed().head)
+                        .err()
+                        .map(Want::Header),
+                );
+            }
+        }
+        self.catch_up.wants.retain(|want, _| wants.contains(want));
+        let first_ms = self.now_ms + if self.lag() > OPEN { 0 } else { GRACE_MS };
+        for want in wants {
+            let (at, last) = *self.catch_up.wants.entry(want).or_insert((first_ms, None));
+            if at <= self.now_ms {
+                self.ask(want, last);
+            }
+        }
+    }
+
+    fn ask(&mut self, want: Want, last: Option<usize>) {
+        let (number, digests) = match want {
+            Want::Page(number) => (number, Vec::new()),
+            Want::Header(head) => (head.number, vec![head.digest]),
+            Want::Batches(head) => {
+                let lacks = self.parts.lacks(&self.parts.headers[&head]);
+                (head.number, lacks.into_iter().flatten().copied().collect())
+            }
+        };
+        let first = match last {
+            Some(last) => last + 1,
+            None if number > self.committed().head.number => self.primary(),
+            None => self.catch_up.source,
+        };
+        let mut turns = (first..)
+            .take(self.peers.len())
+            .map(|it| it % self.peers.len());
+        let member = turns.find(|it| *it != self.own && self.reaches(*it));
+        self.catch_up
+            .wants
+            .insert(want, (self.now_ms + BEAT_MS, member.or(last)));
+        if let Some(member) = member {
+            self.catch_up.source = member;
+            let digests = digests
+                .iter()
+                .map(|it| Bytes::copy_from_slice(it))
+                .collect();
+            self.send(member, Message::Fetch(PbftFetch { number, digests }));
+        }
+    }
+
+    /// Serves what is not delivered; for the rest see [`crate::serve`].
+    pub(super) fn on_fetch(&mut self, from: usize, fetch: &PbftFetch) {
+        let headers = self
+            .parts
+            .headers
+            .values()
+            .filter(|it| it.head.number == fetch.number);
+        let parts =
+            headers.flat_map(|header| parts_of(header, fetch, |it| self.parts.batch(it).cloned()));
+        for message in parts.collect::<Vec<_>>() {
+            self.send(from, message);
+        }
+    }
+
+    pub(super) fn on_headers(&mut self, page: PbftHeaders) {
+        let headers = page
+            .headers
+            .iter()
+            .take(PAGE as usize)
+            .filter_map(|it| Header::read(it));
+        let mut headers: Vec<_> = headers
+            .filter(|it| it.head.number > self.head.number)
+            .collect();
+        let follows = |last, next: &Header| (next.previous == last).then_some(next.head);
+        let commits = page.commits.filter(|commits| {
+            commits.phase() == PbftPhase::Commit
+                && self.catch_up.path.is_empty()
+                && !headers.is_empty()
+                && headers.iter().try_fold(self.head, follows) == Some(Point::of(commits).head)
+                && self.committee.is_certificate(commits)
+        });
+        headers.retain(|it| {
+            commits.is_some() || self.catch_up.wants.contains_key(&Want::Header(it.head))
+        });
+        commits
+            .iter()
+            .for_each(|commits| self.certified(commits.clone()));
+        for header in headers {
+            self.out.notices.push(Notice::Fetched(header.bytes.len()));
+            self.parts.add_header(header, false);
+        }
+        commits.into_iter().for_each(|commits| self.aim_at(commits));
+    }
+}

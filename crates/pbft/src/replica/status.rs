@@ -1,0 +1,101 @@
+//! How a replica is, for its host and for people.
+
+use prost::bytes::Bytes;
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::{PbftPeer, PbftStatus, SignatureScheme};
+
+use super::view_change::CHECKPOINT;
+use super::{OPEN, Replica};
+use crate::tolerated;
+
+impl Replica {
+    /// The last delivered segment.
+    pub fn head(&self) -> Head {
+        self.head
+    }
+
+    /// Whether it hears a quorum and is about as far as they are.
+    pub fn is_current(&self) -> bool {
+        self.lag() <= OPEN && self.is_welcome() && self.reached() >= self.committee.quorum
+    }
+
+    /// How many votes, headers and batches are in its memory.
+    pub fn load(&self) -> usize {
+        self.votes
+            .values()
+            .map(|slot| slot.votes.len())
+            .sum::<usize>()
+            + self.said.len()
+            + self.parts.count()
+    }
+
+    fn trouble(&self) -> Option<String> {
+        let (total, quorum) = (self.peers.len(), self.committee.quorum);
+        let (view, reached) = (self.promises.view, self.reached().min(self.welcomed()));
+        Some(if reached < quorum {
+            format!(
+                "waits for {} more: {reached} of {total} members reached, {quorum} needed",
+                quorum - reached
+            )
+        } else if self.lag() > OPEN {
+            format!(
+                "catching up: {} of {}",
+                self.head.number,
+                self.committed().head.number
+            )
+        } else if !self.may_vote() {
+            "quiet: this disk lacks votes that this member may have cast; it votes again when the others have changed their view".to_owned()
+        } else if self.promises.changing {
+            format!(
+                "changing to view {view}: {} of {quorum} ask for it",
+                self.asking().min(quorum)
+            )
+        } else {
+            return None;
+        })
+    }
+
+    /// How it is; times of finality and addresses are its host's to add.
+    pub fn status(&self) -> PbftStatus {
+        let (members, view) = (&self.committee.members, self.promises.view);
+        let name = |member: usize| members[member].node_id.to_string();
+        let peer = |member: usize| PbftPeer {
+            node_id: name(member),
+            view: self.peers[member].progress.view,
+            number: self.peers[member].progress.number,
+            heard_ms: self.peers[member].heard_ms.map(|at| self.now_ms - at),
+            address: String::new(),
+        };
+        let peers: Vec<_> = self.others().map(peer).collect();
+        let mut heads: Vec<_> = peers
+            .iter()
+            .map(|it| it.number)
+            .chain([self.head.number])
+            .collect();
+        heads.sort_unstable();
+        let (trouble, primary) = (self.trouble(), name(self.primary()));
+        PbftStatus {
+            node_id: name(self.own),
+            active: trouble.is_none(),
+            quiet: self.promises.quiet_until > 0,
+            summary: trouble.unwrap_or_else(|| format!("active in view {view}, primary {primary}")),
+            view,
+            primary,
+            number: self.head.number,
+            digest: Bytes::copy_from_slice(&self.head.digest),
+            checkpoint: heads[heads.len() - self.committee.quorum] / CHECKPOINT * CHECKPOINT,
+            lag: self.lag(),
+            reached: self.reached() as u32,
+            quorum: self.committee.quorum as u32,
+            tolerated: tolerated(members.len()) as u32,
+            hybrid: members
+                .iter()
+                .filter(|it| it.node_key.scheme != SignatureScheme::Ed25519)
+                .count() as u32,
+            banned: self.peers.iter().filter(|it| it.banned).count() as u32,
+            view_changes: self.timers.left,
+            peers,
+            ..PbftStatus::default()
+        }
+    }
+}
