@@ -53,6 +53,7 @@ fn domain(tag: &str) -> Domain {
         Domain::Act,
         Domain::Batch,
         Domain::Head,
+        Domain::Pbft,
     ];
     let found = all.into_iter().find(|d| d.tag() == tag.as_bytes());
     found.expect("a known tag")

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 158] = messages![
+const MESSAGES: [(&str, Again); 183] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,

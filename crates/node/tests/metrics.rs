@@ -161,7 +161,13 @@ async fn a_ballot_that_nobody_submits_grows_old() {
 }
 
 /// What one node on embedded stores cannot show, and why.
-const NOT_HERE: [(&str, &str); 6] = [
+const NOT_HERE: &[(&str, &str)] = &[
+    ("quorate_consensus_phase_duration_seconds", "only with PBFT"),
+    (
+        "quorate_consensus_byzantine_violations_total",
+        "only with PBFT",
+    ),
+    ("quorate_consensus_view_changes_total", "only with PBFT"),
     ("quorate_etcd_member_up", "there is no etcd"),
     ("quorate_etcd_db_size_bytes", "there is no etcd"),
     ("quorate_etcd_db_quota_bytes", "there is no etcd"),

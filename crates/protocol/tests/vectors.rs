@@ -7,11 +7,11 @@ use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, BatchBody, Body, BootBody, CheckpointBody,
-    DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, VoteBody,
-    bytes_to_sign, parse,
+    DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, PbftVoteBody,
+    VoteBody, bytes_to_sign, parse,
 };
 use quorate_protocol::wire::{
-    AbortReason, AccusationKind, ChainOutcome, OperatorActKind, Reservation,
+    AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, Reservation,
 };
 use quorate_protocol::{Address, Choice, Domain, NodeId, PublicKey, Rules, TxId, Value, Verifier};
 use quorate_testkit::{NOW, data, number, tx};
@@ -281,6 +281,15 @@ fn every_statement() {
         segment_digest: [9; 32],
     };
     walk.next("carol", &head);
+    let change = PbftVoteBody {
+        base: [8; 32],
+        phase: PbftPhase::ViewChange,
+        view: 5,
+        number: 1234,
+        digest: [9; 32],
+        lock_view: 4,
+    };
+    walk.next("carol", &change);
 
     assert_eq!(walk.left.len(), 0, "vectors that nobody checks");
 }

@@ -212,7 +212,7 @@ fn a_record_with_a_wrong_field() {
         change_record(d, 0, |r| r.node_id = "Node1".into())
     });
     wrong("node_id", |d| change_record(d, 0, |r| r.node_id.clear()));
-    for scheme in [0, 2, -1] {
+    for scheme in [0, 3, -1] {
         wrong("scheme", |d| change_record(d, 0, |r| r.scheme = scheme));
     }
     assert_eq!(SignatureScheme::Ed25519 as i32, 1);
