@@ -192,8 +192,9 @@ fn failed(
             used.payload == reservation.payload && !used.succeeded || is_paid()
         }
         ChainOutcome::Cancelled => used.foreign && used.payload.is_empty(),
-        // While the rules change, nothing gets another nonce.
-        ChainOutcome::NonceTaken => used.foreign && world.rules().epoch() > 1,
+        // While the rules change, nothing gets another nonce; and an endpoint without events
+        // cannot tell a payment that has failed from a stranger's.
+        ChainOutcome::NonceTaken => (used.foreign || !used.succeeded) && world.rules().epoch() > 1,
         _ => false,
     })
 }
