@@ -41,6 +41,7 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
         &[
             "alerts",
             "node_id",
+            "pbft",
             "peer_id",
             "version",
             "cluster_name",
