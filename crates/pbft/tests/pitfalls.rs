@@ -198,7 +198,8 @@ fn new_view_during_fetch() {
     world.submit(1);
     world.run(3_000);
     assert_eq!((world.status(3).number, world.status(3).view), (0, 1));
-    world.heal();
+    // The primary's repeats would hide that it was dropped.
+    world.let_pass(|_, _, it| !matches!(it, Message::NewView(_)));
     assert!(world.orders(1, 2_000));
     assert_eq!(world.status(1).view, 1);
 }
