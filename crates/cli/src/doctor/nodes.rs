@@ -96,6 +96,10 @@ fn one(node: &Seen, findings: &mut Findings) {
         }
         _ => {}
     }
+    if let Some(pbft) = info.pbft.as_ref().filter(|it| !it.active) {
+        let advice = "it counts as down: stop no other node meanwhile (docs/pbft.md)";
+        findings.warn("pbft", (name, &pbft.summary), advice);
+    }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
     let cluster_id = hex::encode(&info.cluster_id);
     if let Some(pinned) = node.pinned.as_ref().filter(|pinned| **pinned != cluster_id) {

@@ -18,7 +18,7 @@ use super::lock;
 const ROOM: [usize; 2] = [12 << 20, 2 << 20];
 
 /// What a frame takes in memory beside its bytes.
-pub(super) const OVERHEAD: usize = 1_024;
+const OVERHEAD: usize = 1_024;
 
 type Queued = (PbftFrame, OwnedSemaphorePermit);
 

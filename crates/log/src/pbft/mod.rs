@@ -30,7 +30,7 @@ pub const MAX_FRAME: usize = MAX_SEGMENT_LEN;
 /// How long a quorum is waited for before its lack is an error.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Is told of each step of the replica, on its thread.
+/// Is told of each step of the replica, on its thread; and of an empty status when it has ended.
 pub type Observer = Arc<dyn Fn(&[Notice], &PbftStatus) + Send + Sync>;
 
 /// Who this member is.
@@ -143,7 +143,10 @@ impl Pbft {
     /// Orders no more; others keep the log behind `base`. Blocks.
     pub fn leave(&self, base: Option<Head>) {
         let mut instance = lock(&self.instance);
-        instance.take().inspect(|it| it.stop());
+        if let Some(instance) = instance.take() {
+            instance.stop();
+            (self.ports.observer)(&[], &PbftStatus::default());
+        }
         (*lock(&self.base), *lock(&self.earlier)) = (base, None);
     }
 
@@ -267,7 +270,8 @@ impl Pbft {
             self.serve(peer, base, instance.reader.clone(), fetch.clone())
                 .await;
         }
-        let len = (message.encoded_len() + links::OVERHEAD).min(MAX_FRAME);
+        // A small one costs a signature all the same: others wait behind 64 of a liar's at most.
+        let len = message.encoded_len().clamp(MAX_FRAME / 32, MAX_FRAME);
         if let Ok(room) = instance.room[member]
             .clone()
             .acquire_many_owned(len as u32)

@@ -23,7 +23,7 @@ const MAGIC: &[u8] = b"quorate.pbft.wal.v1\n";
 const GROUP_HEAD: usize = 12;
 
 /// Beyond this size the next file is begun.
-const FILE_LEN: u64 = 32 << 20;
+const FILE_LEN: u64 = 64 << 20;
 
 /// Where things are in one file.
 struct Index {

@@ -40,7 +40,7 @@ fn segments_are_read_and_served_across_files_and_starts() {
     for _ in 0..2 {
         let mut member = open(dir.path()).unwrap();
         assert!(open(dir.path()).is_err(), "it runs once");
-        (0..20).for_each(|_| order(&mut member, 1 << 20));
+        (0..35).for_each(|_| order(&mut member, 1 << 20));
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     let (replica, writer) = open(dir.path()).unwrap();
@@ -58,7 +58,7 @@ fn segments_are_read_and_served_across_files_and_starts() {
             );
             head.next(&reader.segments(number).unwrap()[0])
         };
-        assert_eq!((8..48).fold(BASE, next), replica.head());
+        assert_eq!((8..78).fold(BASE, next), replica.head());
     }
 }
 
