@@ -1,6 +1,7 @@
 //! Processes of `quorate pbft`, killed, paused and left behind.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use quorate_grpc::v1::note_service_client::NoteServiceClient;
@@ -41,6 +42,14 @@ impl Network {
 
     fn pid(&self, index: usize) -> u64 {
         until("a pid", || self.nodes()[index]["pid"].as_u64())
+    }
+
+    /// A node's first file.
+    fn wal(&self, index: usize) -> PathBuf {
+        let within = |dir: PathBuf| dir.read_dir().unwrap().next().unwrap().unwrap().path();
+        within(within(
+            self.0.path().join(format!("quorate-pbft/node{index}.data")),
+        ))
     }
 
     /// Hands a node one note after the other, while `goes_on` likes the last one's segment.
@@ -128,6 +137,56 @@ fn nothing_acknowledged_is_lost_to_a_paused_primary_kills_or_the_end_of_all() {
     until("a lost disk to be noticed", || {
         (network.nodes()[3]["status"]["quiet"] == true).then_some(())
     });
+}
+
+/// The kernel ends a process that writes beyond its limit: so in each of a segment's writes in turn,
+/// when all that followed from the one before is out.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_process_that_dies_at_every_write_keeps_its_word() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    let network = Network::start();
+    // The limit holds for its event log too.
+    network.submit(3, 200_000, |_| false);
+    let mut last = 1;
+    for (index, more) in (0..2_400)
+        .step_by(200)
+        .flat_map(|more| [(0, more), (1, more)])
+    {
+        network.agree(last);
+        let (pid, len) = (
+            network.pid(index),
+            network.wal(index).metadata().unwrap().len(),
+        );
+        for (resource, most) in [
+            (Resource::Core, Some(0)),
+            (Resource::Fsize, Some(len + more)),
+        ] {
+            prlimit(
+                Pid::from_raw(pid as i32),
+                resource,
+                Rlimit {
+                    current: most,
+                    maximum: most,
+                },
+            )
+            .unwrap();
+        }
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                until_gone(pid);
+                network.run(&["start"]);
+            });
+            let until = last + 3;
+            network.submit(3, 10, |number| {
+                // Evidence against anybody would take a segment.
+                assert_eq!(number, std::mem::replace(&mut last, number) + 1);
+                number < until
+            });
+        });
+    }
+    network.agree(last);
 }
 
 #[test]

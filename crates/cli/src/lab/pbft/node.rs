@@ -4,7 +4,6 @@ use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Args;
@@ -32,8 +31,9 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::signals;
 
-/// While so many of its batches wait for their segment, a node goes on collecting.
-const UNDER_WAY: usize = 2;
+/// So many full batches of a node may wait for their segment. One that is not full counts for half
+/// of them: it gains by staying, as long as others are under way.
+const UNDER_WAY: u32 = 8;
 
 #[derive(Debug, Args)]
 pub(super) struct StartArgs {
@@ -157,23 +157,24 @@ struct Batch {
 }
 
 async fn collect(pbft: Arc<Pbft>, mut queue: mpsc::Receiver<Queued>) {
-    let (places, mut left) = (Arc::new(Semaphore::new(UNDER_WAY)), None);
-    while let Ok(place) = places.clone().acquire_owned().await {
-        if left.is_none() {
-            left = queue.recv().await;
-        }
-        let (mut batch, mut answers, mut size, began) =
-            (Batch::default(), Vec::new(), (0, 0), Instant::now());
-        while let Some((notes, answer)) = left.take_if(|(notes, _)| fit(notes.iter(), &mut size)) {
-            batch
-                .messages
-                .extend(notes.into_iter().map(|it| Note { note: Some(it) }));
-            answers.push(answer);
-            left = queue.try_recv().ok();
-        }
-        if answers.is_empty() {
-            return;
-        }
+    let (places, mut left) = (Arc::new(Semaphore::new(UNDER_WAY as usize)), None::<Queued>);
+    loop {
+        let (mut batch, mut answers, mut size) = (Batch::default(), Vec::new(), (0, 0));
+        let place = loop {
+            if let Some((notes, answer)) = left.take_if(|(notes, _)| fit(notes.iter(), &mut size)) {
+                batch
+                    .messages
+                    .extend(notes.into_iter().map(|it| Note { note: Some(it) }));
+                answers.push(answer);
+            }
+            let needs = if left.is_some() { 1 } else { UNDER_WAY / 2 };
+            tokio::select! {
+                biased;
+                Some(next) = queue.recv(), if left.is_none() => left = Some(next),
+                place = places.clone().acquire_many_owned(needs), if !answers.is_empty() => break place,
+                else => return,
+            }
+        };
         let pbft = pbft.clone();
         tokio::spawn(async move {
             let (ordered, _place) = (pbft.order(batch.encode_to_vec()).await, place);
@@ -181,7 +182,6 @@ async fn collect(pbft: Arc<Pbft>, mut queue: mpsc::Receiver<Queued>) {
                 .into_iter()
                 .for_each(|answer| drop(answer.send(ordered.clone())));
         });
-        tokio::time::sleep_until((began + Duration::from_millis(2)).into()).await;
     }
 }
 
