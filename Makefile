@@ -82,6 +82,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	@tools/setup verify
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	tools/check-arrows
+	tools/check-circles
 	tools/check-protos
 	tools/check-alerts
 	tools/check-links

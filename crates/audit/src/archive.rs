@@ -4,8 +4,6 @@
 
 use std::ops::AddAssign;
 
-use crate::store::{AuditError, AuditStore};
-
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// Confirmed submissions stay 30 days.
@@ -44,39 +42,10 @@ pub struct Archived {
     pub votes: u64,
 }
 
-/// Transactions archived in one SQL transaction, so that a projection never waits long.
-const BATCH: u32 = 500;
-
 impl AddAssign for Archived {
     fn add_assign(&mut self, more: Self) {
         self.submissions += more.submissions;
         self.votes += more.votes;
-    }
-}
-
-/// Archives some of what is beyond the horizon; none when there is no more.
-///
-/// # Errors
-/// [`AuditError::Unavailable`].
-pub async fn archive_some(
-    store: &dyn AuditStore,
-    horizon: Horizon,
-) -> Result<Archived, AuditError> {
-    store.archive(horizon, BATCH).await
-}
-
-/// Archives everything beyond the horizon, some at a time.
-///
-/// # Errors
-/// [`AuditError::Unavailable`]; what was archived until then is.
-pub async fn archive_all(store: &dyn AuditStore, horizon: Horizon) -> Result<Archived, AuditError> {
-    let mut sum = Archived::default();
-    loop {
-        let some = archive_some(store, horizon).await?;
-        if some == Archived::default() {
-            return Ok(sum);
-        }
-        sum += some;
     }
 }
 

@@ -6,15 +6,19 @@
 //! nothing.
 
 pub mod archive;
+mod batch;
 mod change;
+pub mod divergence;
+mod error;
 mod evidence;
 mod fence;
+pub mod fork;
 mod lineage;
 pub mod mark;
 mod page;
-pub mod parting;
 pub mod postgres;
 mod quarantine;
+pub mod retention;
 pub mod rows;
 pub mod seal;
 pub mod sqlite;
@@ -24,9 +28,11 @@ pub mod suite;
 mod time;
 pub mod verify;
 
+pub use crate::error::AuditError;
+pub use error::VerifyError;
 pub use lineage::Lineage;
 pub use mark::Mark;
 pub use postgres::PostgresAudit;
 pub use rows::SubmissionCounts;
 pub use sqlite::SqliteAudit;
-pub use store::{AuditError, AuditStore};
+pub use store::AuditStore;

@@ -4,7 +4,7 @@
 
 pub use quorate_protocol::log::{first, next};
 
-use crate::store::AuditError;
+use crate::error::AuditError;
 
 /// A place in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

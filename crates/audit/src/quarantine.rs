@@ -10,11 +10,11 @@ use quorate_protocol::wire::{Reservation, SignedStatement};
 use quorate_protocol::{Choice, TxId, Value};
 use serde_json::{Value as Json, json};
 
-use crate::page::{KeyRow, Page};
-use crate::parting::{
+use crate::fork::{
     ACCUSATIONS, BANS, Contradicted, DECISIONS, KEYS, LostPast, LostRow, MEMBERS, Parting,
     SUBMISSIONS, VIOLATIONS, VOTES,
 };
+use crate::page::{KeyRow, Page};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, ReputationRow, SubmissionRow, SubmissionState,
     ViolationRow, VoteRow,

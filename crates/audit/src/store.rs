@@ -6,93 +6,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::wire::{BallotState, BoardEntry};
-use quorate_protocol::{ClusterId, NodeId, TxId};
+use quorate_protocol::{NodeId, TxId};
 
 use crate::archive::{Archived, Horizon};
+use crate::error::AuditError;
+use crate::fork::{Losses, LostPast, Parting};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
-use crate::parting::{Losses, LostPast, Parting};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
     SubmissionState, ViolationRow, VoteRow,
 };
 use crate::seal::Head;
-
-/// Why the audit store did not do what it was asked.
-#[derive(Debug, thiserror::Error)]
-pub enum AuditError {
-    /// Somebody else projected meanwhile; nothing was written. Read the log on from
-    /// here.
-    #[error("the audit cursor stands at revision {found}, not where the projection began")]
-    CursorMoved {
-        /// Where it stands.
-        found: u64,
-    },
-    /// The log is not the one that the store is a projection of; nothing was written.
-    /// What was projected and is not in the log has to be set aside first.
-    #[error(
-        "the audit record is of another log than the board's: they part at revision {revision} or before"
-    )]
-    OtherPast {
-        /// Where the store stands.
-        revision: u64,
-    },
-    /// The entries are not the ones that follow the cursor; nothing was written.
-    #[error("entry {found} does not follow revision {revision}")]
-    Gap {
-        /// The revision before it.
-        revision: u64,
-        /// The entry's.
-        found: u64,
-    },
-    /// The log and the rows contradict each other; nothing was written. Somebody wrote
-    /// to the store past all nodes, or an engine for a reservation that the board has lost:
-    /// see [`contradicted`](crate::parting::contradicted).
-    #[error(
-        "the audit record contradicts the board's log: {0}; quorate audit verify names the rows"
-    )]
-    Contradiction(String),
-    /// The store is another cluster's.
-    #[error("the audit store belongs to cluster {found}, not to {own}: give this cluster its own")]
-    OtherCluster {
-        /// The store's.
-        found: String,
-        /// This node's.
-        own: ClusterId,
-    },
-    /// A newer version of the software made the tables.
-    #[error("the audit store has schema version {found}; this software knows {known}: upgrade it")]
-    NewerSchema {
-        /// The store's.
-        found: u32,
-        /// The newest known here.
-        known: u32,
-    },
-    /// The tables are older than this software needs, and this role may not change
-    /// them.
-    #[error(
-        "the audit store has schema version {found}, and {known} is needed: let its owner run quorate audit migrate --node-role ROLE, with the role of this node's URL"
-    )]
-    OldSchema {
-        /// The store's; 0 for none.
-        found: u32,
-        /// The one needed.
-        known: u32,
-    },
-    /// How to reach the store is not said right.
-    #[error("{0}")]
-    Settings(String),
-    /// A row holds what it must not.
-    #[error("the audit store holds a bad row: {0}")]
-    Corrupt(String),
-    /// The store answers, and will not do it, however often it is asked: the role may
-    /// not, or the database is not there. Somebody has to mend that.
-    #[error("the audit store refuses: {0}")]
-    Refused(String),
-    /// The store is away or busy; unknown whether it took effect. Ask again.
-    #[error("the audit store is away: {0}")]
-    Unavailable(String),
-}
 
 /// The durable SQL record. Every handle may be used by many tasks at once, and many
 /// handles (in many processes) may share one store.
@@ -172,7 +97,7 @@ pub trait AuditStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`AuditError::CursorMoved`] unless the store stands where it was when
-    /// [`find`](crate::parting::find) or [`contradicted`](crate::parting::contradicted)
+    /// [`find`](crate::divergence::find) or [`contradicted`](crate::divergence::contradicted)
     /// looked at it; [`AuditError::Unavailable`].
     async fn set_aside(&self, parting: Arc<Parting>) -> Result<LostPast, AuditError>;
 

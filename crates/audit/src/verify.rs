@@ -12,16 +12,17 @@ use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{TxId, log};
 
-use crate::change::Batch;
-use crate::evidence;
+use crate::batch::Batch;
+use crate::error::AuditError;
+use crate::fork::{DECISIONS, KEYS, Losses, SUBMISSIONS, VIOLATIONS};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::page::Page;
-use crate::parting::{DECISIONS, KEYS, Losses, SUBMISSIONS, VIOLATIONS};
 use crate::quarantine::said;
 use crate::rows::{DecisionRow, Filter, SubmissionRow, SubmissionState, ViolationRow};
 use crate::seal::{Head, seal};
-use crate::store::{AuditError, AuditStore};
+use crate::store::AuditStore;
+use crate::{VerifyError, evidence};
 
 #[cfg(test)]
 mod tests;
@@ -94,35 +95,6 @@ pub struct Report {
     /// The violations that were not compared with the log, by their numbers: `losses`
     /// names them. Whoever may set a past aside can name what he likes.
     pub exempt: BTreeSet<u64>,
-}
-
-/// Why nothing can be said.
-#[derive(Debug, thiserror::Error)]
-pub enum VerifyError {
-    /// The audit store.
-    #[error(transparent)]
-    Audit(#[from] AuditError),
-    /// The log cannot be read.
-    #[error("the board's log: {0}")]
-    Log(String),
-    /// The store has seen more of the log than there is.
-    #[error(
-        "the audit store stands at revision {cursor}, and the board's log ends at {head}: the log is an older one, or another"
-    )]
-    LogEnds {
-        /// The store's cursor.
-        cursor: u64,
-        /// The log's last revision.
-        head: u64,
-    },
-    /// What the store has projected is not in the log.
-    #[error(
-        "the audit store stands at revision {cursor} of a past that the board's log does not have: a node that runs sets that aside; repeat it then"
-    )]
-    OtherPast {
-        /// The store's cursor.
-        cursor: u64,
-    },
 }
 
 /// So often rows that differ are looked at again while the projection goes on.

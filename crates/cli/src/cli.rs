@@ -1,7 +1,7 @@
 //! The command line: one variant per command, each with its own file under
 //! `commands`.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
@@ -130,9 +130,9 @@ impl Cli {
             Command::Chain(args) => chain::run(args, out).await,
             Command::Keygen(args) => keygen::run(args, out),
             Command::Config(args) => config::run(args, out),
-            Command::Completions(args) => completions::run(args, out),
-            Command::Man(args) => man::run(args, out),
-            Command::Surface(args) => surface::run(args, out),
+            Command::Completions(args) => completions::run(args, Self::command(), out),
+            Command::Man(args) => man::run(args, Self::command(), out),
+            Command::Surface(args) => surface::run(args, Self::command(), out),
             Command::Version(args) => version::run(args, out),
         }
     }

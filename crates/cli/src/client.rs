@@ -1,8 +1,10 @@
 //! A node as its client sees it: mutual TLS, one call per method, failures in words.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::{ClusterId, Rules};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
 use quorate_wire::v1::{
     Ballot, GetCertificateRequest, GetCertificateResponse, GetRulesRequest, GetRulesResponse,
@@ -158,4 +160,20 @@ pub(crate) fn channel(context: &Context) -> Outcome<Channel> {
     quorate_tls::connect_any(&tls, &endpoints, any, options).map_err(|e| {
         Failure::usage(e).hint("give it as with --endpoint localhost:9001, several with commas")
     })
+}
+
+/// The document in force, checked from the genesis on.
+pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
+    let bad = |why: String| Failure::failed(format!("the node's rules do not hold: {why}"));
+    let cluster_id = ClusterId::try_from(&*answer.cluster_id).map_err(|e| bad(e.to_string()))?;
+    let chain = answer.rules.clone().unwrap_or_default();
+    let all = quorate_protocol::proof::verify_rules(
+        &chain,
+        &cluster_id,
+        &quorate_crypto::Ed25519Verifier,
+    )
+    .map_err(|e| bad(e.to_string()))?;
+    all.last()
+        .cloned()
+        .ok_or_else(|| bad("there are none".into()))
 }

@@ -4,6 +4,7 @@
 // Some helpers serve the lab alone.
 #![cfg_attr(not(feature = "lab"), allow(dead_code))]
 
+mod args;
 mod calls;
 mod cli;
 mod client;
@@ -14,6 +15,8 @@ mod failure;
 mod files;
 #[cfg(feature = "lab")]
 mod lab;
+#[cfg(feature = "lab")]
+mod network_line;
 mod operator;
 mod output;
 mod remote;

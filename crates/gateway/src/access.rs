@@ -9,7 +9,7 @@ use axum::Form;
 use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, IntoResponse as _, Redirect, Response};
 use blake3::{Hash, hash};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -17,7 +17,6 @@ use serde::Deserialize;
 
 use crate::error::Problem;
 use crate::node::Node;
-use crate::server::Site;
 
 /// A token has at least so many characters, for nothing limits guessing.
 pub const LEAST_TOKEN_LEN: usize = 32;
@@ -198,4 +197,19 @@ pub(crate) async fn enter_by_token(
         .by_token(token)
         .ok_or_else(|| unknown("this token is not known here"))?;
     Ok(signed_in(&site, token))
+}
+
+/// What all requests share.
+pub(crate) struct Site {
+    pub(crate) access: Access,
+    pub(crate) is_tls: bool,
+    pub(crate) jaeger_url: Option<String>,
+    /// Named after the port: browsers keep cookies by host.
+    pub(crate) cookie: String,
+}
+
+impl Site {
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.is_tls { "https" } else { "http" }
+    }
 }

@@ -1,6 +1,9 @@
 //! `/v1`: each route is one method of the node, in protobuf's own JSON mapping. Path, query and
 //! body fill the fields of its request.
 
+mod events;
+mod openapi;
+
 use std::sync::{Arc, LazyLock};
 
 use axum::body::Bytes;
@@ -17,10 +20,9 @@ use quorate_protocol::wire::{GetCertificateRequest, GetCertificateResponse, Proo
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::access::Site;
 use crate::error::Problem;
 use crate::node::Node;
-use crate::server::Site;
-use crate::{events, openapi};
 
 /// HTTP method, path, and the node's method.
 pub(crate) const ROUTES: [(&str, &str, &str); 12] = [

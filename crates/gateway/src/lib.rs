@@ -7,9 +7,7 @@
 mod access;
 mod api;
 mod error;
-mod events;
 mod node;
-mod openapi;
 mod pages;
 mod server;
 

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tower::Layer as _;
 
-use crate::access::{self, Access, Shown};
+use crate::access::{self, Access, Shown, Site};
 use crate::error::Problem;
 use crate::{api, pages};
 
@@ -94,21 +94,6 @@ pub struct Gateway {
     pub tls: Option<Tls>,
     /// Where Jaeger's pages are.
     pub jaeger_url: Option<String>,
-}
-
-/// What all requests share.
-pub(crate) struct Site {
-    pub(crate) access: Access,
-    pub(crate) is_tls: bool,
-    pub(crate) jaeger_url: Option<String>,
-    /// Named after the port: browsers keep cookies by host.
-    pub(crate) cookie: String,
-}
-
-impl Site {
-    pub(crate) fn scheme(&self) -> &'static str {
-        if self.is_tls { "https" } else { "http" }
-    }
 }
 
 impl Gateway {

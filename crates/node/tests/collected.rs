@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use crate::common::*;
 use prost::Message as _;
 use quorate_audit::rows::Filter;
 use quorate_crypto::CachedVerifier;
-use quorate_node::record::audit::collectable;
+use quorate_node::offline::audit::collectable;
 use quorate_node::{Faults, NodeHandle};
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::proof;
 use quorate_protocol::wire::{BallotState, GetCertificateRequest, StatusRequest};
+use quorate_protocol::{TxId, proof};
 use tonic::Code;
+
+use crate::common::*;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

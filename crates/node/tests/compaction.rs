@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use crate::common::*;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
-use quorate_node::record::audit::check_record;
+use quorate_node::offline::audit::check_record;
 use quorate_node::{Faults, NodeHandle};
 use quorate_protocol::TxId;
 use quorate_protocol::rules::digest_of;
-use quorate_protocol::wire::{
-    BallotState, ProposeRulesRequest, SubmitRequest, submit_request::Vote,
-};
+use quorate_protocol::wire::submit_request::Vote;
+use quorate_protocol::wire::{BallotState, ProposeRulesRequest, SubmitRequest};
 use quorate_testkit::servers::Etcd;
 use tonic::Code;
+
+use crate::common::*;
 
 /// A day and some hours.
 const LATER_MS: i64 = 30 * 3_600_000;

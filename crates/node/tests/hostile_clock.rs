@@ -1,12 +1,13 @@
 //! A machine whose clock is wrong: a few seconds are nothing, minutes keep it from
 //! voting and from holding up the others, and it says why.
 
-use crate::common::*;
 use quorate_node::Faults;
 use quorate_node::watch::health::Cause;
 use quorate_protocol::wire::BallotState;
 use tonic::Code;
 use tonic_types::StatusExt as _;
+
+use crate::common::*;
 
 fn ahead(clock_ahead_ms: i64) -> Faults {
     Faults {
@@ -110,7 +111,7 @@ async fn a_board_that_is_ahead_says_until_when() {
         "{detail}"
     );
     let config = cluster.config(1);
-    let look = quorate_node::record::audit::look_at_board(config)
+    let look = quorate_node::offline::audit::look_at_board(config)
         .await
         .unwrap();
     assert!(look.ahead.is_some_and(|ahead| ahead.contains("until 20")));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prost::Message as _;
 use quorate_crypto::{Ed25519Verifier, SigningKey};
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
-use quorate_node::record::audit::check_record;
+use quorate_node::offline::audit::check_record;
 use quorate_node::{Cause, NodeHandle};
 use quorate_protocol::statement::{PbftVoteBody, bytes_to_sign};
 use quorate_protocol::wire::pbft_message::Kind;

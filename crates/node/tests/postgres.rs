@@ -1,17 +1,18 @@
 //! Real nodes whose audit record is on a real PostgreSQL server, which is stopped,
 //! killed, and put back to an older backup under them.
 
-use crate::common::scrape::Samples;
-use crate::common::{Cluster, ballot_in, connected, soon, vote_at};
 use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;
 use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_node::record::audit::check_record;
+use quorate_node::offline::audit::check_record;
 use quorate_node::{NodeHandle, StartError};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::{Database, Durability, Postgres};
+
+use crate::common::scrape::Samples;
+use crate::common::{Cluster, ballot_in, connected, soon, vote_at};
 
 /// A cluster of four, three of whom decide, on a database.
 fn cluster_on(database: &Database) -> Cluster {

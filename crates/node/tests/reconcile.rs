@@ -3,17 +3,18 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::common::*;
 use quorate_audit::AuditStore;
 use quorate_audit::rows::SubmissionState;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_node::record::audit::check_record;
-use quorate_node::record::reconcile::{Fate, Options, ReconcileError, Reconciliation, reconcile};
+use quorate_node::offline::audit::check_record;
+use quorate_node::offline::reconcile::{Fate, Options, ReconcileError, Reconciliation, reconcile};
 use quorate_node::{NodeHandle, StartError};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::BallotState;
 use quorate_testkit::servers::Postgres;
 use rusqlite::Connection;
+
+use crate::common::*;
 
 const DRY_RUN: Options = Options {
     dry_run: true,

@@ -1,15 +1,16 @@
 //! What is over leaves a node's memory, and nobody can tell: not after a kill, and not after a
 //! start from a backup.
 
-use crate::common::scrape::Samples;
-use crate::common::*;
 use futures_util::StreamExt as _;
-use quorate_node::record::audit::check_record;
-use quorate_node::record::backup::back_up;
+use quorate_node::offline::audit::check_record;
+use quorate_node::offline::backup::back_up;
 use quorate_protocol::wire::{
     Ballot, BallotState, GetCertificateRequest, ListRequest, SubmitRequest, WaitFor, WatchRequest,
 };
 use tonic::Code;
+
+use crate::common::scrape::Samples;
+use crate::common::*;
 
 /// Enough for a snapshot.
 const BALLOTS: usize = 1_000;

@@ -12,9 +12,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use quorate_sim::hunt::Runner;
-use quorate_sim::plan::draw::Family;
-use quorate_sim::plan::shrink::shrink;
-use quorate_sim::plan::{Plan, draw};
+use quorate_sim::hunt::shrink::shrink;
+use quorate_sim::plan::Plan;
+use quorate_sim::plan::draw::{self, Family};
 
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);

@@ -4,7 +4,7 @@
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::{Choice, Rules, TxId, Value};
 
-use crate::plan::Tx;
+use crate::tx::Tx;
 
 /// Whom a ballot pays.
 pub(crate) fn payee(tx_id: &TxId) -> ChainAddress {

@@ -7,5 +7,5 @@ pub mod hunt;
 pub mod invariants;
 pub mod liars;
 pub mod plan;
-pub mod story;
+pub mod tx;
 pub mod world;

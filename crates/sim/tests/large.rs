@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex};
 use quorate_engine::{Effect, Event};
 use quorate_protocol::wire::{BallotState, frame};
 use quorate_sim::hunt::Runner;
-use quorate_sim::invariants::{Happening, Invariant, Sort};
 use quorate_sim::plan::Plan;
 use quorate_sim::world::World;
+use quorate_sim::world::happening::{Happening, Invariant, Sort};
 
 /// What was sent, and who had which vote when.
 #[derive(Clone, Debug, Default)]

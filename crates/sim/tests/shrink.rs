@@ -6,10 +6,10 @@ use std::sync::Arc;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 use quorate_sim::hunt::Runner;
-use quorate_sim::invariants::{Happening, Invariant, Sort};
-use quorate_sim::plan::shrink::{shrink, shrink_while};
+use quorate_sim::hunt::shrink::{shrink, shrink_while};
 use quorate_sim::plan::{Act, Disk, Noise, Plan, draw};
 use quorate_sim::world::World;
+use quorate_sim::world::happening::{Happening, Invariant, Sort};
 
 /// A planted fault: it "must never be" that tx-3 is confirmed.
 struct NeverConfirmed;

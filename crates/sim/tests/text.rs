@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
-use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, Step, Tx, Way, draw};
+use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, Step, Way, draw};
+use quorate_sim::tx::Tx;
 use quorate_testkit::Cluster;
 
 fn read(text: &str) -> Plan {

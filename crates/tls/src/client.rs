@@ -1,102 +1,28 @@
 //! Dialling a node: as another node, or as one of its clients or operators.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
 use quorate_protocol::NodeId;
-use rustls::pki_types::{ServerName, UnixTime};
-use rustls::{AlertDescription, ClientConfig};
+use rustls::AlertDescription;
+use rustls::pki_types::ServerName;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::connection::{Connection, PeerInfo};
-use crate::error::TlsError;
+use crate::connection::Connection;
 use crate::identity::{Identity, IdentityError};
-use crate::material::{H2, OwnCertificate, OwnLeaf, client_side};
+use crate::own::{ClientTls, H2};
 use crate::refused::{Refusal, story, words_of};
-use crate::registry::{NewConnection, Registry};
+use crate::registry::{NewConnection, PeerInfo, Registry};
 
 /// How long a server may keep silent after the handshake before it is taken to have
 /// accepted us.
 const FIRST_WORD: Duration = Duration::from_secs(1);
-
-/// `--cacert --cert --key`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientPaths {
-    /// The cluster CA's certificate.
-    pub ca_cert: PathBuf,
-    /// Our certificate.
-    pub cert: PathBuf,
-    /// Its key.
-    pub key: PathBuf,
-}
-
-/// What we dial with. Every new connection takes what is current.
-pub struct ClientTls {
-    current: ArcSwap<Side>,
-}
-
-struct Side {
-    config: Arc<ClientConfig>,
-    own: OwnCertificate,
-    /// Our own certificate is revoked: nobody is bothered with it.
-    revoked: bool,
-}
-
-impl ClientTls {
-    /// Loads a client's or operator's certificate; one past its time is refused here,
-    /// where that can be said clearly. A node takes
-    /// [`TlsMaterial::client`](crate::TlsMaterial::client).
-    ///
-    /// # Errors
-    /// [`TlsError`], naming the file.
-    pub fn load(paths: &ClientPaths) -> Result<Arc<Self>, TlsError> {
-        let cas = quorate_crypto::pem::certificates(&paths.ca_cert)?;
-        let leaf = OwnLeaf::read(&paths.cert, &paths.key)?;
-        if leaf.own.not_after_ms < UnixTime::now().as_secs().saturating_mul(1000) {
-            return Err(TlsError::OwnCertificate {
-                path: paths.cert.clone(),
-                reason: "it has expired".into(),
-            });
-        }
-        Ok(Arc::new(client_side(&cas, &[], &leaf, false)?))
-    }
-
-    pub(crate) fn new(config: Arc<ClientConfig>, own: OwnCertificate, revoked: bool) -> Self {
-        let side = Side {
-            config,
-            own,
-            revoked,
-        };
-        Self {
-            current: ArcSwap::from_pointee(side),
-        }
-    }
-
-    pub(crate) fn replace(&self, with: Self) {
-        self.current.store(with.current.load_full());
-    }
-
-    /// What our own certificate says.
-    pub fn own(&self) -> OwnCertificate {
-        self.current.load().own.clone()
-    }
-}
-
-impl std::fmt::Debug for ClientTls {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ClientTls")
-            .field("own", &self.own())
-            .finish_non_exhaustive()
-    }
-}
 
 /// Who should answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

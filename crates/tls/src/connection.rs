@@ -1,7 +1,6 @@
 //! One authenticated connection, incoming or outgoing, that can be ended from outside.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,40 +9,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 use tokio_rustls::TlsStream;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::transport::server::Connected;
 
-use crate::identity::{Identity, Serial};
-use crate::registry::Registration;
+use crate::registry::{PeerInfo, Registration};
 
 /// The bytes that every client of HTTP/2 begins with: its preface, and the head of its
 /// settings. Once they are here, the server's pings find out who has fallen silent.
 const FIRST_WORDS: usize = 24 + 9;
-
-/// Who is at the other end. In a handler: `request.extensions().get::<PeerInfo>()`.
-#[derive(Clone, Debug)]
-pub struct PeerInfo {
-    /// Tells the connections of this process apart.
-    pub connection_id: u64,
-    /// Whom the other end's certificate names.
-    pub identity: Identity,
-    /// BLAKE3-256 of the other end's certificate (DER).
-    pub certificate_digest: [u8; 32],
-    /// The other end's certificate's serial number.
-    pub serial: Serial,
-    /// When that certificate ends: milliseconds since the Unix epoch.
-    pub not_after_ms: u64,
-    /// BLAKE3-256 of the certificate (DER) that this end showed.
-    pub local_certificate_digest: [u8; 32],
-    /// Where the other end is.
-    pub remote_addr: SocketAddr,
-    /// Whether this end dialled.
-    pub outgoing: bool,
-    /// How the keys were agreed: "X25519MLKEM768" or "X25519".
-    pub key_exchange: String,
-    /// Ends the connection.
-    pub cancel: CancellationToken,
-}
 
 /// An authenticated TLS connection. It ends, with an error, when its
 /// [`cancel`](PeerInfo::cancel) token is cancelled.

@@ -6,6 +6,7 @@
 //! in files, [`material`] is a node's certificates in use, [`listener`] accepts,
 //! [`client`] dials, [`outward`] dials servers that are none of ours, [`registry`] ends
 //! what must end.
+
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
@@ -18,22 +19,26 @@ pub mod identity;
 pub mod listener;
 pub mod material;
 pub mod outward;
+mod own;
 pub mod pki;
 mod places;
 mod refused;
 pub mod registry;
 mod stamps;
+mod trust;
 mod verifier;
 
+pub use crate::own::{ClientPaths, ClientTls};
+pub use crate::registry::PeerInfo;
 pub use client::{
-    ClientPaths, ClientTls, DialError, DialOptions, Dialled, ExpectedPeer, connect, connect_any,
-    dial, explain,
+    DialError, DialOptions, Dialled, ExpectedPeer, connect, connect_any, dial, explain,
 };
-pub use connection::{Connection, PeerInfo};
+pub use connection::Connection;
 pub use error::TlsError;
 pub use identity::{Identity, IdentityError, Role, Serial};
 pub use listener::{Counters, Listener, ListenerOptions};
 pub use material::{Expiries, TlsMaterial, TlsPaths};
 pub use outward::{OutwardExpiries, OutwardPaths, OutwardTls};
+pub use own::OwnCertificate;
 pub use refused::{Refusal, Refused};
 pub use registry::Registry;

@@ -15,7 +15,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::Connection;
-use crate::material::{H2, TlsMaterial};
+use crate::material::TlsMaterial;
+use crate::own::H2;
 use crate::places::Places;
 use crate::refused::{Refusal, Refused, story};
 use crate::registry::{NewConnection, Registry, Share};

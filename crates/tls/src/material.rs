@@ -1,32 +1,26 @@
 //! A node's certificates in use: loaded from files, checked as the others will check
 //! them, and exchanged while running.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use quorate_crypto::pem;
-use rustls::client::Resumption;
-use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CertificateError, ServerConfig};
 
-use crate::client::ClientTls;
 use crate::error::TlsError;
-use crate::identity::{self, Identity, IdentityError, Role, Serial};
+use crate::identity::{self, Identity, Role};
+use crate::own::{ClientTls, H2, OwnCertificate, OwnLeaf, client_side};
 use crate::pki::authority::{AuthorityKind, AuthorityName};
-use crate::pki::inspect::{millis, serial};
+use crate::pki::inspect::millis;
 use crate::refused::words_of;
 use crate::stamps::{Stamps, stamps};
-use crate::verifier::{PeerVerifier, ServerVerifier};
-
-/// HTTP/2, as ALPN names it.
-pub(crate) const H2: &[u8] = b"h2";
+use crate::trust::{ambiguous, chain_verifier, provider, read_crls, stray};
+use crate::verifier::PeerVerifier;
 
 /// The files of a node's certificates; the `[mtls]` section of its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,19 +83,6 @@ pub struct Expiries {
     /// The first of the revocation lists; none without a list, or when none names a
     /// time.
     pub crl_ms: Option<u64>,
-}
-
-/// What our own certificate says.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnCertificate {
-    /// Whom it names.
-    pub identity: Identity,
-    /// BLAKE3-256 of its DER form.
-    pub digest: [u8; 32],
-    /// Its serial number.
-    pub serial: Serial,
-    /// Valid until: milliseconds since the Unix epoch.
-    pub not_after_ms: u64,
 }
 
 impl TlsMaterial {
@@ -317,194 +298,4 @@ fn check_authorities(
         return Err(wrong(path, wanted.into()));
     }
     Ok(())
-}
-
-/// Our own certificate chain with its key.
-pub(crate) struct OwnLeaf {
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-    pub(crate) own: OwnCertificate,
-}
-
-impl OwnLeaf {
-    pub(crate) fn read(cert_path: &Path, key_path: &Path) -> Result<Self, TlsError> {
-        let chain = pem::certificates(cert_path)?;
-        let key = pem::private_key(key_path)?;
-        let refuse = |source| TlsError::Identity {
-            path: cert_path.to_owned(),
-            source,
-        };
-        let leaf = chain
-            .first()
-            .ok_or_else(|| refuse(IdentityError::Unreadable))?;
-        let parsed = identity::parse(leaf).map_err(refuse)?;
-        let own = OwnCertificate {
-            identity: Identity::of_parsed(&parsed).map_err(refuse)?,
-            digest: *blake3::hash(leaf).as_bytes(),
-            serial: serial(&parsed),
-            not_after_ms: millis(parsed.validity().not_after.timestamp()),
-        };
-        rustls::sign::CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider()).map_err(
-            |_| TlsError::OtherKey {
-                key: key_path.to_owned(),
-                cert: cert_path.to_owned(),
-            },
-        )?;
-        Ok(Self { chain, key, own })
-    }
-
-    fn parts(&self) -> (&CertificateDer<'static>, &[CertificateDer<'static>]) {
-        // `read` refuses an empty chain.
-        (&self.chain[0], &self.chain[1..])
-    }
-}
-
-/// What to dial with: trusts nodes certified by these CAs.
-pub(crate) fn client_side(
-    cluster_cas: &[CertificateDer<'_>],
-    crls: &[CertificateRevocationListDer<'static>],
-    leaf: &OwnLeaf,
-    own_revoked: bool,
-) -> Result<ClientTls, TlsError> {
-    let mut builder = WebPkiServerVerifier::builder_with_provider(roots(cluster_cas)?, provider());
-    let crls = issued_by(crls, cluster_cas);
-    if !crls.is_empty() {
-        builder = builder
-            .with_crls(crls)
-            .allow_unknown_revocation_status()
-            .enforce_revocation_expiration();
-    }
-    let chain = builder
-        .build()
-        .map_err(|e| TlsError::Rustls(e.to_string()))?;
-    let verifier = ServerVerifier::new(leaf.own.identity.cluster.clone(), chain);
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_auth_cert(leaf.chain.clone(), leaf.key.clone_key())?;
-    config.alpn_protocols = vec![H2.to_vec()];
-    config.resumption = Resumption::disabled();
-    let (config, own) = (Arc::new(config), leaf.own.clone());
-    Ok(ClientTls::new(config, own, own_revoked))
-}
-
-/// The cryptography of every connection: TLS 1.3's suites, and key exchange that a
-/// quantum computer of the future cannot undo, where the other end has it too.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(CryptoProvider {
-        kx_groups: vec![
-            aws_lc_rs::kx_group::X25519MLKEM768,
-            aws_lc_rs::kx_group::X25519,
-        ],
-        ..aws_lc_rs::default_provider()
-    })
-}
-
-/// Verifies chains to exactly these CAs.
-pub(crate) fn chain_verifier(
-    cas: &[CertificateDer<'_>],
-    crls: &[CertificateRevocationListDer<'static>],
-) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let mut builder = WebPkiClientVerifier::builder_with_provider(roots(cas)?, provider());
-    let crls = issued_by(crls, cas);
-    if !crls.is_empty() {
-        builder = builder
-            .with_crls(crls)
-            .allow_unknown_revocation_status()
-            .enforce_revocation_expiration();
-    }
-    builder.build().map_err(|e| TlsError::Rustls(e.to_string()))
-}
-
-pub(crate) fn roots(cas: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for ca in cas {
-        roots.add(ca.clone())?;
-    }
-    Ok(Arc::new(roots))
-}
-
-/// The revocation lists of a file, the newest of each CA: TLS asks only one. None without
-/// a file.
-pub(crate) fn read_crls(
-    path: Option<&Path>,
-) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    let Some(path) = path else {
-        return Ok(Vec::new());
-    };
-    let mut newest = BTreeMap::new();
-    for list in pem::revocation_lists(path)? {
-        let unreadable = |_| TlsError::UnreadableCrl(path.to_owned());
-        let (_, parsed) = x509_parser::parse_x509_crl(&list).map_err(unreadable)?;
-        let issuer = parsed.issuer().as_raw().to_vec();
-        let number = parsed.crl_number().cloned();
-        match newest.get(&issuer) {
-            Some((known, other)) if *known == number && *other != list => {
-                return Err(TlsError::TwoCrls {
-                    path: path.to_owned(),
-                    issuer: parsed.issuer().to_string(),
-                });
-            }
-            Some((known, _)) if *known >= number => {}
-            _ => drop(newest.insert(issuer, (number, list.clone()))),
-        }
-    }
-    Ok(newest.into_values().map(|(_, list)| list).collect())
-}
-
-/// Whether one of these CAs bears the name of the list's issuer; its signature is
-/// checked where it is used.
-fn names_issuer(list: &CertificateRevocationListDer<'_>, cas: &[CertificateDer<'_>]) -> bool {
-    let Ok((_, list)) = x509_parser::parse_x509_crl(list) else {
-        return false;
-    };
-    cas.iter().any(|ca| {
-        identity::parse(ca).is_ok_and(|ca| ca.subject().as_raw() == list.issuer().as_raw())
-    })
-}
-
-fn issued_by(
-    crls: &[CertificateRevocationListDer<'static>],
-    cas: &[CertificateDer<'_>],
-) -> Vec<CertificateRevocationListDer<'static>> {
-    crls.iter()
-        .filter(|list| names_issuer(list, cas))
-        .cloned()
-        .collect()
-}
-
-/// The name of a list's issuer that several of these CAs with different keys bear: TLS
-/// finds a list by its issuer's name, and would hold it against all of them.
-fn ambiguous(
-    crls: &[CertificateRevocationListDer<'static>],
-    cas: &[CertificateDer<'_>],
-) -> Option<String> {
-    let named: Vec<_> = cas
-        .iter()
-        .filter_map(|ca| identity::parse(ca).ok())
-        .collect();
-    let of = |raw: &[u8]| {
-        let bear = named.iter().filter(|ca| ca.subject().as_raw() == raw);
-        let keys: Vec<_> = bear.map(|ca| ca.public_key().raw).collect();
-        keys.iter().any(|key| *key != keys[0])
-    };
-    crls.iter().find_map(|list| {
-        let (_, list) = x509_parser::parse_x509_crl(list).ok()?;
-        of(list.issuer().as_raw()).then(|| list.issuer().to_string())
-    })
-}
-
-/// The issuer of a list that none of these CAs made.
-fn stray(
-    crls: &[CertificateRevocationListDer<'static>],
-    cas: &[&[CertificateDer<'_>]],
-) -> Option<String> {
-    let list = crls
-        .iter()
-        .find(|list| !cas.iter().any(|cas| names_issuer(list, cas)))?;
-    match x509_parser::parse_x509_crl(list) {
-        Ok((_, list)) => Some(list.issuer().to_string()),
-        Err(_) => Some("nobody that can be read".into()),
-    }
 }

@@ -17,8 +17,10 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::TlsError;
-use crate::material::{H2, last_end, provider, roots};
+use crate::material::last_end;
+use crate::own::H2;
 use crate::stamps::{Stamps, stamps};
+use crate::trust::{provider, roots};
 
 /// Where the certificates for such a server are.
 #[derive(Clone, Debug, PartialEq, Eq)]

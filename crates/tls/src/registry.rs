@@ -10,7 +10,6 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::connection::PeerInfo;
 use crate::identity::{self, Identity, IdentityError, Role, Serial};
 use crate::material::TlsMaterial;
 use crate::pki::inspect::serial;
@@ -251,4 +250,29 @@ impl Drop for Registration {
             .connections
             .remove(&self.info.connection_id);
     }
+}
+
+/// Who is at the other end. In a handler: `request.extensions().get::<PeerInfo>()`.
+#[derive(Clone, Debug)]
+pub struct PeerInfo {
+    /// Tells the connections of this process apart.
+    pub connection_id: u64,
+    /// Whom the other end's certificate names.
+    pub identity: Identity,
+    /// BLAKE3-256 of the other end's certificate (DER).
+    pub certificate_digest: [u8; 32],
+    /// The other end's certificate's serial number.
+    pub serial: Serial,
+    /// When that certificate ends: milliseconds since the Unix epoch.
+    pub not_after_ms: u64,
+    /// BLAKE3-256 of the certificate (DER) that this end showed.
+    pub local_certificate_digest: [u8; 32],
+    /// Where the other end is.
+    pub remote_addr: SocketAddr,
+    /// Whether this end dialled.
+    pub outgoing: bool,
+    /// How the keys were agreed: "X25519MLKEM768" or "X25519".
+    pub key_exchange: String,
+    /// Ends the connection.
+    pub cancel: CancellationToken,
 }

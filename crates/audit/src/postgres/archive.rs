@@ -8,7 +8,7 @@ use super::{away, query};
 use crate::archive::{
     Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes,
 };
-use crate::store::AuditError;
+use crate::error::AuditError;
 
 pub(super) async fn archivable(client: &Client, horizon: Horizon) -> Result<Archived, AuditError> {
     let count = async |old: &str, before: u64| {

@@ -11,8 +11,8 @@ use tokio_postgres::types::ToSql;
 use super::columns::Wide;
 use super::query::{get, key_row, many, named, small, submission_row};
 use super::{away, is_constraint, link, lost, write};
+use crate::error::AuditError;
 use crate::fence::{self, Found, only_reads, tx_of};
-use crate::store::AuditError;
 
 /// Questions in one transaction: each takes one of the server's locks.
 const MOST_TOGETHER: usize = 256;

@@ -16,7 +16,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::Options;
 use super::breaker::{Breaker, BreakerState};
-use crate::store::AuditError;
+use crate::error::AuditError;
 
 /// How long a new connection may take, and waiting for a free one.
 const CONNECT: Duration = Duration::from_secs(3);

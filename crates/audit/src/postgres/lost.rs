@@ -10,14 +10,14 @@ use tokio_postgres::types::ToSql;
 use super::columns::{Utc, Wide};
 use super::write::{self, Done, begin, column, lock_all, run};
 use super::{away, link, query};
+use crate::error::AuditError;
 use crate::fence::LostSubmission;
-use crate::parting::{
+use crate::fork::{
     ACCUSATIONS, BANS, Losses, LostPast, LostRow, Parting, VIOLATIONS, all_but_lost, submissions_of,
 };
 use crate::quarantine::{Aside, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
 use crate::seal::Head;
-use crate::store::AuditError;
 
 /// How long it may take: there may be a hundred thousand rows.
 pub(super) const LIMIT: Duration = Duration::from_secs(540);

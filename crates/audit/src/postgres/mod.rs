@@ -17,16 +17,17 @@ use quorate_protocol::{NodeId, TxId};
 use tokio_postgres::error::SqlState;
 
 use crate::archive::{Archived, Horizon};
-use crate::change::Batch;
+use crate::batch::Batch;
+use crate::error::AuditError;
+use crate::fork::{Losses, LostPast, Parting};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
-use crate::parting::{Losses, LostPast, Parting};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
     SubmissionState, ViolationRow, VoteRow,
 };
 use crate::seal::Head;
-use crate::store::{AuditError, AuditStore};
+use crate::store::AuditStore;
 
 mod archive;
 mod breaker;

@@ -12,9 +12,10 @@ use quorate_testkit::tx;
 use tokio::sync::watch;
 
 use super::{BreakerState, Options, PostgresAudit};
+use crate::error::AuditError;
 use crate::mark::Mark;
 use crate::rows::{Filter, SubmissionState};
-use crate::store::{AuditError, AuditStore};
+use crate::store::AuditStore;
 use crate::suite::script::Script;
 
 /// Ballots in the log, and submissions asked for beside it.

@@ -10,16 +10,16 @@ use tokio_postgres::types::{FromSql, ToSql};
 
 use super::away;
 use super::columns::{Utc, Wide, joined};
-use crate::change::in_order;
+use crate::batch::in_order;
+use crate::error::AuditError;
+use crate::fork::{ACCUSATIONS, BANS, VIOLATIONS, is_lost};
 use crate::mark::Mark;
 use crate::page::{KeyRow, Page};
-use crate::parting::{ACCUSATIONS, BANS, VIOLATIONS, is_lost};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ProofKind, ReputationRow, SubmissionCounts,
     SubmissionRow, SubmissionState, ViolationRow, VoteRow,
 };
 use crate::seal::Head;
-use crate::store::AuditError;
 
 type Read<T> = fn(&Row) -> Result<T, AuditError>;
 

@@ -5,10 +5,10 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 
 use super::away;
+use crate::error::AuditError;
 use crate::lineage::Lineage;
 use crate::mark;
 use crate::seal::Head;
-use crate::store::AuditError;
 
 /// One script per version; what was released is never edited, only added to.
 const MIGRATIONS: &[&str] = &[

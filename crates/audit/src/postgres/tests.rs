@@ -258,7 +258,7 @@ async fn a_large_past_is_set_aside() {
         let rest = is.after(u64::min(after, is.head()));
         std::future::ready(Ok(rest.to_vec()))
     };
-    let found = crate::parting::find(&store, log).await.unwrap();
+    let found = crate::divergence::find(&store, log).await.unwrap();
     let past = store
         .set_aside(Arc::new(found.expect("another past")))
         .await;

@@ -11,14 +11,14 @@ use tokio_postgres::types::ToSql;
 
 use super::columns::{Utc, Wide, split};
 use super::{away, is_constraint, query};
-use crate::change::{Batch, Marked};
+use crate::batch::{Batch, Marked};
+use crate::error::AuditError;
 use crate::fence::VariantRow;
 use crate::mark::Mark;
 use crate::page::{KeyRow, Page};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, ReputationRow, SubmissionRow, ViolationRow, VoteRow,
 };
-use crate::store::AuditError;
 
 /// Writes what a batch means and the revision reached, in one transaction.
 pub(super) async fn project(

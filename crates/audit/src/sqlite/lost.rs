@@ -6,13 +6,13 @@ use rusqlite::{Connection, Row, Transaction, params};
 use super::columns::{Utc, Wide};
 use super::write::{Writer, immediate};
 use super::{away, query};
+use crate::error::AuditError;
 use crate::fence::LostSubmission;
-use crate::parting::{
+use crate::fork::{
     ACCUSATIONS, BANS, Losses, LostPast, LostRow, Parting, VIOLATIONS, all_but_lost, submissions_of,
 };
 use crate::quarantine::{Aside, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
-use crate::store::AuditError;
 
 /// Sets aside what is of the past that parts there, in one transaction.
 pub(super) fn set_aside(

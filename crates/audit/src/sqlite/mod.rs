@@ -16,15 +16,16 @@ use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior, pa
 use tokio::sync::Mutex;
 
 use crate::archive::{Archived, Horizon};
+use crate::error::AuditError;
+use crate::fork::{Losses, LostPast, Parting};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
-use crate::parting::{Losses, LostPast, Parting};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
     SubmissionState, ViolationRow, VoteRow,
 };
 use crate::seal::Head;
-use crate::store::{AuditError, AuditStore};
+use crate::store::AuditStore;
 
 mod archive;
 mod columns;

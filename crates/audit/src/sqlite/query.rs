@@ -11,17 +11,17 @@ use rusqlite::{Connection, OptionalExtension, Row, params};
 
 use super::columns::{Named, Peer, Utc, Wide, choice, joined};
 use super::{away, lost};
-use crate::change::in_order;
+use crate::batch::in_order;
+use crate::error::AuditError;
 use crate::fence::{self, Found};
+use crate::fork::{ACCUSATIONS, BANS, VIOLATIONS, is_lost};
 use crate::mark::Mark;
 use crate::page::{KeyRow, Page};
-use crate::parting::{ACCUSATIONS, BANS, VIOLATIONS, is_lost};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
     SubmissionState, ViolationRow, VoteRow,
 };
 use crate::seal::Head;
-use crate::store::AuditError;
 
 /// The rows that a batch about these transactions can touch.
 pub(super) fn page(connection: &Connection, tx_ids: &BTreeSet<TxId>) -> Result<Page, AuditError> {

@@ -12,8 +12,8 @@
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::query;
+use crate::error::AuditError;
 use crate::seal::Head;
-use crate::store::AuditError;
 
 /// One step from a version to the next.
 #[derive(Clone, Copy)]

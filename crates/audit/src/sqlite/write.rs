@@ -11,13 +11,13 @@ use rusqlite::{Connection, Params, Transaction, TransactionBehavior, params};
 
 use super::columns::{Utc, Wide, split};
 use super::{away, is_constraint, query};
-use crate::change::{Batch, Marked};
+use crate::batch::{Batch, Marked};
+use crate::error::AuditError;
 use crate::fence::{self, Write};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::page::{Page, Table};
 use crate::rows::{ReputationRow, SubmissionRow, ViolationRow, VoteRow};
-use crate::store::AuditError;
 
 /// How far a projection is, for tests that stop it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,10 @@ use super::projection::project;
 use super::script::Script;
 use super::tampering::check;
 use super::{Builder, Place};
-use crate::parting::contradicted;
+use crate::divergence::contradicted;
+use crate::error::AuditError;
 use crate::rows::SubmissionState;
-use crate::store::{AuditError, AuditStore};
+use crate::store::AuditStore;
 use crate::verify::FindingKind;
 
 pub(super) async fn run_all(builder: &dyn Builder) {

@@ -13,10 +13,12 @@ use super::projection::project;
 use super::script::Script;
 use super::tampering::check;
 use super::{Builder, Place};
-use crate::parting::{LostPast, LostRow, Parting, find};
+use crate::VerifyError;
+use crate::divergence::find;
+use crate::error::AuditError;
+use crate::fork::{LostPast, LostRow, Parting};
 use crate::rows::{Filter, SubmissionState};
-use crate::store::{AuditError, AuditStore};
-use crate::verify::VerifyError;
+use crate::store::AuditStore;
 
 pub(super) async fn run_all(builder: &dyn Builder) {
     the_store_knows_of_which_log_it_is(&*builder.place().await).await;

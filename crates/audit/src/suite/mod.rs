@@ -6,7 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_protocol::Rules;
 
-use crate::store::{AuditError, AuditStore};
+use crate::error::AuditError;
+use crate::store::AuditStore;
 
 mod archive;
 mod board;

@@ -11,9 +11,10 @@ use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 
 use super::script::Script;
 use super::{Builder, Place};
+use crate::error::AuditError;
 use crate::mark::Mark;
 use crate::rows::{Filter, SubmissionState};
-use crate::store::{AuditError, AuditStore};
+use crate::store::AuditStore;
 
 pub(super) async fn run_all(builder: &dyn Builder) {
     a_new_store_knows_the_members(&*builder.place().await).await;

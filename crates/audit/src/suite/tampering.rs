@@ -9,11 +9,12 @@ use quorate_testkit::{number, tx};
 use super::projection::project;
 use super::script::Script;
 use super::{Builder, Place};
+use crate::VerifyError;
 use crate::lineage::Lineage;
 use crate::rows::Filter;
 use crate::seal::Head;
 use crate::store::AuditStore;
-use crate::verify::{FindingKind, Report, VerifyError, verify};
+use crate::verify::{FindingKind, Report, verify};
 
 pub(super) async fn run_all(builder: &dyn Builder) {
     an_honest_store_is_found_honest(&*builder.place().await).await;

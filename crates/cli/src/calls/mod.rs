@@ -21,14 +21,13 @@ use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::{Rules, TxId, Value};
 use quorate_wire::v1::{Ballot, BallotState, Choice, Proof};
 
-use crate::client::Client;
-use crate::commands::rules::current;
+use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
+use typed::Typed;
 
 pub(crate) use sendable::Sendable;
-use typed::Typed;
 pub(crate) use typed::{CallArgs, payee};
 
 /// What is voted for, and in which ballot.

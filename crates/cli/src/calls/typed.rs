@@ -6,7 +6,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::evm::{Amount, ChainAddress, ChainAddressError};
 
 use super::abi;
-use crate::commands::parse_tx_id;
+use crate::args::parse_tx_id;
 use crate::failure::{Failure, Outcome};
 use crate::remote::Target;
 

@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use quorate_audit::AuditError;
-use quorate_audit::parting::Losses;
+use quorate_audit::fork::Losses;
 use quorate_audit::postgres::{Options, PostgresAudit};
-use quorate_audit::verify::{Finding, Report, VerifyError};
-use quorate_node::Config;
-use quorate_node::StartError;
-use quorate_node::record::audit::{ChainCheck, CheckError, Checked, check_record, last_seen};
+use quorate_audit::verify::{Finding, Report};
+use quorate_audit::{AuditError, VerifyError};
+use quorate_node::offline::audit::{ChainCheck, CheckError, Checked, check_record, last_seen};
+use quorate_node::{Config, StartError};
 use serde_json::json;
 
 use super::reconcile;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_node::Config;
-use quorate_node::record::backup::{Backup, back_up};
+use quorate_node::offline::backup::{Backup, back_up};
 use serde_json::json;
 
 use crate::failure::{Failure, Outcome};

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prost::Message;
-use quorate_wire::v1::{BallotState, GetCertificateResponse, ListRequest, Proof, proof::Kind};
+use quorate_wire::v1::proof::Kind;
+use quorate_wire::v1::{BallotState, GetCertificateResponse, ListRequest, Proof};
 use serde_json::json;
 
-use super::TxArg;
-use super::rules::current;
+use crate::args::TxArg;
 use crate::calls::{Sendable, verified};
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::write_atomically;
 use crate::output::{Out, message_json};

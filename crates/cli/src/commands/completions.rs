@@ -1,6 +1,6 @@
 //! `quorate completions`: completion scripts for shells.
 
-use clap::{Args, CommandFactory};
+use clap::Args;
 use clap_complete::{Shell, generate};
 
 use crate::failure::Outcome;
@@ -22,14 +22,9 @@ pub(crate) struct CompletionsArgs {
     shell: Shell,
 }
 
-pub(crate) fn run(args: CompletionsArgs, out: Out) -> Outcome {
+pub(crate) fn run(args: CompletionsArgs, mut root: clap::Command, out: Out) -> Outcome {
     let mut script = Vec::new();
-    generate(
-        args.shell,
-        &mut crate::cli::Cli::command(),
-        "quorate",
-        &mut script,
-    );
+    generate(args.shell, &mut root, "quorate", &mut script);
     out.raw(&String::from_utf8_lossy(&script));
     Ok(())
 }

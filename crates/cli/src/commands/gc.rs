@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use quorate_audit::archive::{Archived, Horizon, archive_all};
+use quorate_audit::archive::{Archived, Horizon};
+use quorate_audit::retention::archive_all;
 use quorate_node::Config;
-use quorate_node::record::audit::{collectable, open_record};
+use quorate_node::offline::audit::{collectable, open_record};
 use serde_json::json;
 
 use super::audit::{not_opened, not_told, of_store};

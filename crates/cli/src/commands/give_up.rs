@@ -4,7 +4,7 @@ use clap::Args;
 use quorate_wire::v1::{GiveUpRequest, GiveUpResponse};
 use serde_json::json;
 
-use super::TxArg;
+use crate::args::TxArg;
 use crate::failure::Outcome;
 use crate::operator::{Operator, OperatorArgs};
 use crate::output::Out;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, CommandFactory};
+use clap::Args;
 use clap_mangen::Man;
 use serde_json::json;
 
@@ -24,9 +24,8 @@ pub(crate) struct ManArgs {
     dir: PathBuf,
 }
 
-pub(crate) fn run(args: ManArgs, out: Out) -> Outcome {
+pub(crate) fn run(args: ManArgs, mut root: clap::Command, out: Out) -> Outcome {
     let mut files = Vec::new();
-    let mut root = crate::cli::Cli::command();
     // Flags of the whole program stand on each page.
     root.build();
     write(&root, &args.dir, &mut files)?;

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::info::how_it_is;
-use super::peers::stream_word;
 use super::reputation::{reputation_text, reputation_tone, standing};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::{Operator, as_operator};
 use crate::output::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, message_json, state_word,
+    stream_word,
 };
 use crate::remote::RemoteArgs;
 use crate::screen::Screen;

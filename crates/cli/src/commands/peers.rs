@@ -5,7 +5,7 @@ use quorate_wire::v1::{PeerNode, PeersRequest};
 
 use crate::failure::Outcome;
 use crate::operator::{Operator, as_operator};
-use crate::output::{Out, Tone, message_json, short_hex};
+use crate::output::{Out, Tone, message_json, short_hex, stream_word};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -40,17 +40,6 @@ pub(crate) async fn run(args: PeersArgs, out: Out) -> Outcome {
     out.line(format!("as {} sees them", out.bold(&seen.node_id)));
     out.line(table);
     Ok(())
-}
-
-/// How it stands between the two, and its colour.
-pub(crate) fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
-    match (peer.banned, peer.refused, peer.connected) {
-        (true, ..) => ("banned", Tone::Bad),
-        (_, true, _) => ("refused by this node", Tone::Bad),
-        (_, _, true) => ("up", Tone::Good),
-        _ if peer.generation == 0 => ("never seen", Tone::Warn),
-        _ => ("down", Tone::Warn),
-    }
 }
 
 fn address(peer: &PeerNode) -> String {

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_node::record::audit::ChainCheck;
-use quorate_node::record::reconcile::{
+use quorate_node::offline::audit::ChainCheck;
+use quorate_node::offline::reconcile::{
     Fate, Lost, Options, ReconcileError, Reconciliation, Reserved, reconcile,
 };
 use quorate_node::{Config, StartError};

@@ -5,7 +5,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{ReputationRequest, TrusteeReputation};
 
-use super::parse_node_id;
+use crate::args::parse_node_id;
 use crate::failure::Outcome;
 use crate::operator::{Operator, as_operator};
 use crate::output::{Out, Tone, ago, clock_ms, message_json};

@@ -13,10 +13,9 @@ use quorate_crypto::genesis::read_rules;
 use quorate_protocol::evm::{ChainAddress, Safe};
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{ClusterId, Rules};
-use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Out, Tone, message_json, short_hex};
@@ -238,22 +237,6 @@ async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
     ));
     print_text(out, &rules);
     Ok(())
-}
-
-/// The document in force, checked from the genesis on.
-pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
-    let bad = |why: String| Failure::failed(format!("the node's rules do not hold: {why}"));
-    let cluster_id = ClusterId::try_from(&*answer.cluster_id).map_err(|e| bad(e.to_string()))?;
-    let chain = answer.rules.clone().unwrap_or_default();
-    let all = quorate_protocol::proof::verify_rules(
-        &chain,
-        &cluster_id,
-        &quorate_crypto::Ed25519Verifier,
-    )
-    .map_err(|e| bad(e.to_string()))?;
-    all.last()
-        .cloned()
-        .ok_or_else(|| bad("there are none".into()))
 }
 
 fn print_rules(out: Out, rules: &Rules) {

@@ -8,7 +8,7 @@ use quorate_protocol::NodeId;
 use quorate_wire::v1::SendRequest;
 use serde_json::json;
 
-use super::parse_node_id;
+use crate::args::parse_node_id;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::operator::{Operator, as_operator};

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::TxArg;
 use super::certificate::save_proof;
+use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json, print_ballot};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use clap::{ArgAction, Args, Command, CommandFactory};
+use clap::{ArgAction, Args, Command};
 use serde_json::{Value, json};
 
 use crate::failure::{Failure, Outcome};
@@ -15,8 +15,7 @@ use crate::remote::RemoteArgs;
 #[command(after_help = "Example:\n  quorate surface | jq .methods")]
 pub(crate) struct SurfaceArgs {}
 
-pub(crate) fn run(_: SurfaceArgs, out: Out) -> Outcome {
-    let mut root = crate::cli::Cli::command();
+pub(crate) fn run(_: SurfaceArgs, mut root: clap::Command, out: Out) -> Outcome {
     root.build();
     let mut commands = Vec::new();
     list(&root, &[], &mut commands);

@@ -9,7 +9,7 @@ use quorate_audit::AuditStore;
 use quorate_audit::rows::Filter;
 use quorate_crypto::genesis::read_genesis;
 use quorate_node::Config;
-use quorate_node::record::audit::open_record;
+use quorate_node::offline::audit::open_record;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceContext;
@@ -17,8 +17,8 @@ use quorate_wire::v1::{Ballot, BoardEvent, Choice, PayloadEncoding, WatchRequest
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 
-use super::TxArg;
 use super::audit::{not_opened, of_store};
+use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone, choice_text, clock, encoding_of, event_text, state_word};

@@ -5,7 +5,7 @@ use quorate_protocol::NodeId;
 use quorate_wire::v1::{SignedStatement, UnbanRequest, UnbanResponse};
 use serde_json::json;
 
-use super::parse_node_id;
+use crate::args::parse_node_id;
 use crate::failure::Outcome;
 use crate::operator::{Operator, OperatorArgs};
 use crate::output::Out;

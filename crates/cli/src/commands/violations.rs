@@ -8,7 +8,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_wire::v1::{Proof, ViolationsRequest, ViolationsResponse};
 
-use super::{OptionalTxArg, parse_node_id};
+use crate::args::{OptionalTxArg, parse_node_id};
 use crate::failure::Outcome;
 use crate::files::write_atomically;
 use crate::operator::{Operator, as_operator};

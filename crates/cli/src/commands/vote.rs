@@ -4,10 +4,11 @@ use clap::{ArgGroup, Args, ValueEnum};
 use futures_util::future::join_all;
 use quorate_protocol::TxId;
 use quorate_protocol::choice::MAX_DATA_LEN;
-use quorate_wire::v1::{self, SubmitRequest, SubmitResponse, WaitFor, submit_request::Vote};
+use quorate_wire::v1::submit_request::Vote;
+use quorate_wire::v1::{self, SubmitRequest, SubmitResponse, WaitFor};
 use serde_json::json;
 
-use super::parse_tx_id;
+use crate::args::parse_tx_id;
 use crate::calls::{self, CallArgs};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};

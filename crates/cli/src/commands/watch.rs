@@ -6,7 +6,7 @@ use quorate_wire::v1::{BallotState, BoardEvent, WatchRequest};
 use serde_json::json;
 use tokio_stream::StreamExt;
 
-use super::OptionalTxArg;
+use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, event_line, message_json, message_json_as, message_line};

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
-use quorate_node::record::audit::{look_at_board, open_record};
+use quorate_node::offline::audit::{look_at_board, open_record};
 use quorate_node::run::rules::configured_rules;
 use quorate_protocol::Rules;
 use quorate_protocol::board::StoreKind;

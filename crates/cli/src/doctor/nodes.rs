@@ -109,7 +109,7 @@ fn one(node: &Seen, findings: &mut Findings) {
         findings.bad("cluster", (name, found), advice);
     }
     for peer in &node.peers {
-        let (word, _) = crate::commands::peers::stream_word(peer);
+        let (word, _) = crate::output::stream_word(peer);
         let advice = match (peer.banned, peer.refused, peer.connected) {
             (_, false, true) => continue,
             (true, ..) => {

@@ -12,7 +12,6 @@ mod simulator;
 use clap::Subcommand;
 
 use self::commands::{dev, sim, test_byzantine};
-pub(crate) use self::local::hurt_from_line;
 use crate::failure::Outcome;
 use crate::output::Out;
 

@@ -5,7 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_protocol::Value;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::evm::Call;
-use quorate_wire::v1::{self, Ballot, BallotState, PayloadEncoding, Standing, choice::Kind};
+use quorate_wire::v1::choice::Kind;
+use quorate_wire::v1::{self, Ballot, BallotState, PayloadEncoding, PeerNode, Standing};
 
 use super::Tone;
 
@@ -118,6 +119,17 @@ fn span(ms: u64) -> String {
         60_000..3_600_000 => format!("{} min", ms / 60_000),
         3_600_000..172_800_000 => format!("{} h", ms / 3_600_000),
         _ => format!("{} days", ms / 86_400_000),
+    }
+}
+
+/// How it stands between the two, and its colour.
+pub(crate) fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
+    match (peer.banned, peer.refused, peer.connected) {
+        (true, ..) => ("banned", Tone::Bad),
+        (_, true, _) => ("refused by this node", Tone::Bad),
+        (_, _, true) => ("up", Tone::Good),
+        _ if peer.generation == 0 => ("never seen", Tone::Warn),
+        _ => ("down", Tone::Warn),
     }
 }
 

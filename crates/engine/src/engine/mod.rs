@@ -13,6 +13,7 @@
 //! touched are evaluated anew from the mirror of the board, so that a lost reply or
 //! a restart needs no special path.
 
+mod accusations;
 mod addresses;
 mod clients;
 mod delivery;
@@ -184,7 +185,7 @@ pub struct Engine {
     last_heard: BTreeMap<NodeId, u64>,
     /// Peers that this node accused: it speaks with them no more.
     refused: BTreeSet<NodeId>,
-    accusations: BTreeMap<NodeId, verdicts::OwnAccusation>,
+    accusations: BTreeMap<NodeId, accusations::OwnAccusation>,
     heard_accusations: BTreeMap<(NodeId, NodeId, i32), wire::SignedStatement>,
     /// What members' operators say, by the member that it is about and by who says it.
     acts: BTreeMap<(NodeId, NodeId), Signed<OperatorActBody>>,

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::act::vote_url;
 use super::words::{badge, choice, moment, state, table};
 use super::{Page, View};
-use crate::server::Site;
+use crate::access::Site;
 
 #[derive(Deserialize)]
 pub(super) struct Which {

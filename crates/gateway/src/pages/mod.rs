@@ -24,9 +24,9 @@ use quorate_protocol::wire::{
     StatusRequest, StatusResponse,
 };
 
+use crate::access::Site;
 use crate::error::Problem;
 use crate::node::Node;
-use crate::server::Site;
 
 /// Path and name of what the navigation has.
 const SECTIONS: [(&str, &str); 4] = [

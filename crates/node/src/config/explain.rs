@@ -7,7 +7,7 @@ use quorate_chain::ethereum::Endpoint;
 use super::reader::{Reader, settings, surroundings};
 use super::source::{KEYS, Key, Raw, Settings, is_secret, long_name};
 use super::{Config, ConfigError, Place};
-use crate::run::parts::default_address;
+use crate::config::peer_address::default_address;
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]

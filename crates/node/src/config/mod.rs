@@ -6,7 +6,7 @@ mod chain;
 mod error;
 mod etcd;
 mod explain;
-mod peer_address;
+pub(crate) mod peer_address;
 mod reader;
 mod source;
 mod telemetry;

@@ -1,6 +1,7 @@
 //! Where a peer is, as people write it.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use quorate_protocol::{Address, NodeId};
@@ -56,4 +57,10 @@ impl fmt::Display for PeerAddress {
             false => write!(f, "{}:{}", self.host, self.port),
         }
     }
+}
+
+/// What is advertised of a node that listens there unless its configuration says more:
+/// 0.0.0.0 is everybody's own machine.
+pub(crate) fn default_address(listens: SocketAddr) -> Option<Address> {
+    (!listens.ip().is_unspecified()).then(|| Address::new(&listens.to_string()).ok())?
 }

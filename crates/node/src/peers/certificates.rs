@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_tls::{OutwardTls, Registry, TlsError, TlsMaterial};
 use tokio::time::Instant;
 
-use crate::run::faults::Faults;
+use crate::shared::beats::{Beats, Loop};
+use crate::shared::faults::Faults;
 use crate::watch::alerts::{Alerts, Name};
-use crate::watch::health::beats::{Beats, Loop};
 use crate::watch::metrics::Meter;
 
 /// How often the files are looked at.

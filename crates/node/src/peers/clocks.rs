@@ -18,8 +18,8 @@ use tonic_health::pb::health_client::HealthClient;
 
 use crate::config::PeerAddress;
 use crate::peers::exchange::Roster;
-use crate::run::clock::Clock;
-use crate::run::rules::InForce;
+use crate::shared::clock::Clock;
+use crate::shared::rules::InForce;
 
 /// Every answer of a node carries its wall clock under this name: milliseconds since the
 /// Unix epoch, in decimal.

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::run::network::Network;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_grpc::v1::pbft_service_server::{PbftService, PbftServiceServer};
@@ -25,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::config::PeerAddress;
-use crate::serve::status::ApiError;
+use crate::shared::network::Network;
+use crate::shared::status::ApiError;
 
 /// Between two heartbeats, and two calls to one address.
 const EVERY: Duration = Duration::from_millis(500);

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use quorate_audit::archive::{Archived, Horizon, archive_some};
+use quorate_audit::archive::{Archived, Horizon};
+use quorate_audit::retention::archive_some;
 use quorate_audit::{AuditError, AuditStore};
 
-use crate::run::clock::Clock;
+use crate::shared::clock::Clock;
 use crate::watch::alerts::{Alerts, Name};
 use crate::watch::metrics::Meter;
 

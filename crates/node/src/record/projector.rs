@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_audit::parting::{LostPast, Parting, contradicted, find};
-use quorate_audit::verify::VerifyError;
-use quorate_audit::{AuditError, Mark};
+use quorate_audit::divergence::{contradicted, find};
+use quorate_audit::fork::{LostPast, Parting};
+use quorate_audit::{AuditError, Mark, VerifyError};
 use quorate_log::LogStore;
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::BoardEntry;
@@ -20,11 +20,10 @@ use crate::record::collector::{Collector, Round};
 use crate::record::feed::{Feed, FeedError};
 use crate::record::journal::Reached;
 use crate::record::seen::SeenAudit;
-use crate::run::driver::Pulse;
-use crate::run::faults::Faults;
-use crate::run::mailbox::Mailbox;
+use crate::shared::beats::{Beats, Loop};
+use crate::shared::faults::Faults;
+use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::watch::alerts::Name;
-use crate::watch::health::beats::{Beats, Loop};
 use crate::watch::metrics::Meter;
 use crate::watch::traces::Rows;
 

@@ -15,7 +15,7 @@ use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{NodeId, TxId, Value};
 
 use crate::record::feed::Feed;
-use crate::run::mailbox::Mailbox;
+use crate::shared::mailbox::Mailbox;
 
 /// What changes within this time is written together.
 const TOGETHER: Duration = Duration::from_secs(1);

@@ -23,28 +23,27 @@ use quorate_telemetry::Exporter;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::{Instrument as _, Span};
 
-use crate::peers::exchange::{Admission, Enqueued, Queue, Roster};
+use crate::peers::exchange::{Admission, Roster};
+use crate::record::custody::Switch;
 use crate::record::feed::Feed;
 use crate::record::journal::SharedJournal;
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
-use crate::run::clock::Clock;
-use crate::run::custody::Switch;
-use crate::run::faults::Faults;
-use crate::run::mailbox::{Mailbox, Message, Received};
-use crate::run::prewarm::Prewarmer;
-use crate::run::rules::InForce;
 use crate::serve::service::Quota;
+use crate::shared::beats::Loop;
+use crate::shared::clock::Clock;
+use crate::shared::faults::Faults;
+use crate::shared::mailbox::{Mailbox, Message, Pulse, Received};
+use crate::shared::prewarm::Prewarmer;
+use crate::shared::queue::{Enqueued, Queue};
+use crate::shared::rules::InForce;
 use crate::watch::alerts::Alerts;
 use crate::watch::events::tell;
-use crate::watch::health::beats::Loop;
 use crate::watch::metrics::{Meter, number};
 use crate::watch::payments::Payments;
 use crate::watch::traces::Traces;
-
 use log::PuttingBack;
 use questions::Questions;
-pub(crate) use room::no_room;
 
 /// The most messages in one batch.
 const MOST_IN_A_BATCH: usize = 256;
@@ -75,28 +74,6 @@ pub(crate) struct Ports {
     pub(crate) faults: Faults,
     /// The log shows what was voted for.
     pub(crate) shows_values: bool,
-}
-
-/// What others may see of the engine without asking the driver.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pulse {
-    pub(crate) in_service: bool,
-    pub(crate) revision: u64,
-    /// The number of the last segment that was read.
-    pub(crate) position: u64,
-    /// The journal can be written.
-    pub(crate) room: bool,
-}
-
-impl Default for Pulse {
-    fn default() -> Self {
-        Self {
-            in_service: false,
-            revision: 0,
-            position: 0,
-            room: true,
-        }
-    }
 }
 
 /// Why the driver ended.

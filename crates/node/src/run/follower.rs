@@ -18,17 +18,16 @@ use tokio::sync::watch;
 use crate::peers::clocks::Whereabouts;
 use crate::peers::pbft::Streams;
 use crate::record::compaction::fetch::{Download, TURN};
+use crate::record::custody::Switch;
 use crate::record::feed::RECENT;
 use crate::record::journal::{JournalError, SharedJournal};
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
-use crate::run::clock::wall_ms;
-use crate::run::custody::Switch;
-use crate::run::faults::Faults;
-use crate::run::mailbox::{Gone, Mailbox, Message};
-use crate::run::prewarm::Prewarmer;
-use crate::watch::health::beats::{Beats, Loop};
-use crate::watch::traces::Arrival;
+use crate::shared::beats::{Beats, Loop};
+use crate::shared::clock::wall_ms;
+use crate::shared::faults::Faults;
+use crate::shared::mailbox::{Arrival, Gone, Mailbox, Message};
+use crate::shared::prewarm::Prewarmer;
 
 /// Entries read and fed together.
 const CHUNK: usize = 256;

@@ -1,10 +1,9 @@
 //! What a node is assembled from, and how it is assembled from a configuration.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain, ChainError};
@@ -16,12 +15,14 @@ use quorate_protocol::{Address, NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::{OutwardTls, TlsError, TlsMaterial, TlsPaths};
 
+use crate::config::peer_address::default_address;
 use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetrySection};
 use crate::record::journal::JournalError;
 use crate::run::chains::open_chain;
-use crate::run::faults::Faults;
 use crate::run::rules::configured_rules;
 use crate::run::stores::{Purpose, open_stores, prepare_shared_dir};
+use crate::serve::limits::Limits;
+use crate::shared::faults::Faults;
 use crate::watch::health::HealthLimits;
 
 /// Why a node did not start.
@@ -115,34 +116,6 @@ pub enum StartError {
     /// The operating system gave no threads.
     #[error("cannot start the node's threads: {0}")]
     Runtime(String),
-}
-
-/// How much a caller and a peer may ask for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Calls of one client identity in a second.
-    pub calls_per_sec: NonZeroU32,
-    /// Calls beyond that which it may save up.
-    pub burst: NonZeroU32,
-    /// Frames of one peer in a second; more are left waiting.
-    pub frames_per_sec: NonZeroU32,
-    /// Ballots that one client may keep open while too few others have voted on them.
-    pub unstarted_per_client: NonZeroU32,
-    /// How long a request may take to arrive.
-    pub request_time: Duration,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        let limit = |n| NonZeroU32::new(n).unwrap_or(NonZeroU32::MIN);
-        Self {
-            calls_per_sec: limit(1000),
-            burst: limit(1000),
-            frames_per_sec: limit(10_000),
-            unstarted_per_client: limit(2_500),
-            request_time: Duration::from_secs(10),
-        }
-    }
 }
 
 /// The parts of one node. Tests and demonstrations may exchange any of them.
@@ -331,10 +304,4 @@ impl Parts {
         }
         Ok(())
     }
-}
-
-/// What is advertised of a node that listens there unless its configuration says more:
-/// 0.0.0.0 is everybody's own machine.
-pub(crate) fn default_address(listens: SocketAddr) -> Option<Address> {
-    (!listens.ip().is_unspecified()).then(|| Address::new(&listens.to_string()).ok())?
 }

@@ -13,8 +13,7 @@ use quorate_log::LogStore;
 use quorate_protocol::Rules;
 use tokio::sync::watch;
 
-use crate::run::driver::Pulse;
-use crate::run::mailbox::{Gone, Mailbox};
+use crate::shared::mailbox::{Gone, Mailbox, Pulse};
 use crate::watch::alerts::{Alerts, Name};
 
 /// The pause between two looks.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use quorate_engine::Engine;
 use quorate_protocol::{Rules, TxId};
 
-use crate::run::clock::wall_ms;
-use crate::run::mailbox::{Gone, Mailbox};
+use crate::shared::clock::wall_ms;
+use crate::shared::mailbox::{Gone, Mailbox};
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::metrics::Meter;
 

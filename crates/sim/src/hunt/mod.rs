@@ -1,7 +1,7 @@
 //! Running schedules: one, or many until something breaks.
 
 mod many;
-pub(crate) mod panics;
+pub mod shrink;
 mod tally;
 
 use std::collections::BTreeMap;
@@ -11,13 +11,14 @@ use quorate_protocol::rules::RulesError;
 use quorate_protocol::wire::{self, ChainTarget, PayloadEncoding};
 use quorate_testkit::{Cluster, Options};
 
-use crate::invariants::{self, Invariant};
+use crate::invariants;
 use crate::plan::{ChainKind, Plan, Shape, draw};
-use crate::story::Story;
+use crate::world::happening::Invariant;
+use crate::world::story::Story;
 use crate::world::{Outcome, World};
 
+pub use crate::world::panics::PANIC;
 pub use many::{Hunt, many};
-pub use panics::PANIC;
 pub use tally::{Count, Found, Size, Tally, command};
 
 /// How many clusters a runner keeps: a long hunt meets some 17,000.
@@ -125,7 +126,8 @@ fn options(shape: &Shape, chain: ChainKind) -> Options {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::{Happening, Sort};
+    use crate::world::happening::Happening;
+    use crate::world::happening::Sort;
 
     /// Panics when a client has an answer.
     struct Panics;

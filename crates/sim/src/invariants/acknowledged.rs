@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use quorate_protocol::wire::board_event::Event;
 
-use super::{Happening, Invariant, Sort, honest_store};
+use super::honest_store;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Acknowledged votes survive.
 #[derive(Default)]

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use quorate_engine::{ChainAsk, Effect};
 
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
 use crate::world::chain::read;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// The board's head is read between signing and sending, and before each further sending.
 #[derive(Default)]

@@ -19,9 +19,10 @@ use quorate_protocol::wire::{BoardEntry, SignedStatement, frame};
 use quorate_protocol::{Domain, NodeId, TxId};
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, honest_store, is_binding, verified};
+use super::{honest_store, is_binding, verified};
 use crate::liars::Lie;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// No two proofs that contradict each other.
 #[derive(Default)]

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::wire::board_event::Event;
 
-use super::{Happening, Invariant, Sort, honest_store};
+use super::honest_store;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// The audit tables equal the event log.
 #[derive(Default)]

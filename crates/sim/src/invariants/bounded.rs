@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use quorate_engine::{Effect, Event, StreamId};
 use quorate_protocol::wire::frame;
 
+use super::honest_store;
 use super::liveness::is_asked;
-use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Memory, queues and timers are bounded by what is open.
 #[derive(Default)]

@@ -9,8 +9,9 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::wire::{BallotState, DissentPolicy};
 use quorate_protocol::{Choice, NodeId, Value};
 
-use super::{Happening, Invariant, Sort, banned_by, honest_store};
+use super::{banned_by, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Fewer than N − t + 1 liars burn nothing but what the policy gives them.
 #[derive(Default)]

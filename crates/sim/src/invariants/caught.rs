@@ -17,9 +17,10 @@ use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_testkit::NOW;
 
 use super::liveness::is_asked;
-use super::{Happening, Invariant, Sort, verified};
+use super::verified;
 use crate::plan::Act;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// After the faults are over it takes so long at most until evidence is in the log.
 const MARGIN_MS: u64 = 4_000;

@@ -9,9 +9,10 @@ use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::statement::{AbortBody, DecisionBody};
 use quorate_protocol::wire::board_event::Event;
 
+use super::honest_store;
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// A node asks the store where it ends several times within so long.
 const NOTICED_MS: u64 = 60_000;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use quorate_engine::{Effect, Event, StreamId};
 use quorate_protocol::wire::frame;
 
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Batches that a resynchronisation may need beside one for each so many transactions, and
 /// votes that the log lacks.

@@ -10,8 +10,9 @@ use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{BallotState, BoardEvent, SignedStatement};
 use quorate_testkit::FakeVerifier;
 
-use super::{Happening, Invariant, Sort, verified};
+use super::verified;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 #[derive(Default)]
 pub(super) struct Epochs {

@@ -9,8 +9,8 @@ use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::ChainOutcome;
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// What an engine says of the chain is what its own endpoint showed it.
 #[derive(Default)]

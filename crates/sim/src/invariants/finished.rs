@@ -11,8 +11,8 @@ use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// A finished transaction never starts again.
 #[derive(Default)]

@@ -12,10 +12,11 @@ use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{RecordVoteOp, SignedStatement, frame};
 use quorate_protocol::{Choice, Domain, NodeId, Rules, TxId};
 
+use super::honest_store;
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, honest_store};
 use crate::plan::Disk;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// One choice that left an honest trustee's node.
 struct Uttered {

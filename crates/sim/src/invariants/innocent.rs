@@ -15,8 +15,9 @@ use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{SilencePolicy, ViolationType};
 use quorate_protocol::{NodeId, TxId, Value};
 
-use super::{Happening, Invariant, Sort, honest_store};
+use super::honest_store;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// No honest trustee looks guilty.
 #[derive(Default)]

@@ -2,13 +2,13 @@
 //! t, raise N or swap a key" (section 3).
 
 use prost::Message;
-use quorate_protocol::proof::{self};
+use quorate_protocol::proof;
 use quorate_protocol::wire::{RulesDocument, RulesLink};
 use quorate_testkit::FakeVerifier;
 
-use super::{Happening, Invariant, Sort};
 use crate::liars::LiarKind;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Rules that a liar made for itself are nobody's.
 #[derive(Default)]

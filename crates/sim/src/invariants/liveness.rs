@@ -12,8 +12,10 @@ use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::evm::Call;
 use quorate_protocol::wire::{BallotState, ChainOutcome, DissentPolicy, Reservation};
 
-use super::{Happening, Invariant, Sort, clocks, honest_store};
-use crate::plan::{Act, Tx};
+use super::{clocks, honest_store};
+use crate::plan::Act;
+use crate::tx::Tx;
+use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::{NOTICED_MS, World};
 
 /// A start takes so long at most.

@@ -18,9 +18,10 @@ use quorate_protocol::board::Board;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 
-use super::{Happening, Invariant, Sort, honest_store, is_binding};
+use super::{honest_store, is_binding};
 use crate::world::World;
 use crate::world::chain::{Mined, read};
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// At most one effective action per transaction.
 #[derive(Default)]

@@ -18,8 +18,9 @@ use quorate_protocol::wire::misbehaviour::Kind;
 use quorate_protocol::wire::{BallotState, SignedStatement, ViolationType};
 use quorate_testkit::{FakeVerifier, ops};
 
-use super::{Happening, Invariant, Sort, banned_by, honest_store};
+use super::{banned_by, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Who did what.
 type Found = BTreeSet<(String, ViolationType)>;

@@ -15,8 +15,9 @@ use quorate_protocol::wire::{BallotState, StateChanged};
 use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, honest_store, is_binding};
+use super::{honest_store, is_binding};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// What the board says of a payment is so, and nobody approves another one before.
 #[derive(Default)]

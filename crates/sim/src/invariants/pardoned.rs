@@ -8,9 +8,10 @@ use quorate_protocol::wire::ban_proof::Kind;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{BanProof, misbehaviour};
 
+use super::honest_store;
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// What was pardoned bans nobody again.
 #[derive(Default)]

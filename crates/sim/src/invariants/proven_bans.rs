@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use quorate_protocol::NodeId;
 use quorate_protocol::detector::{accused_vote, convict};
 use quorate_protocol::statement::{AccusationBody, OperatorActBody, VoteBody};
+use quorate_protocol::wire::ban_proof::Kind;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::board_op::Op;
-use quorate_protocol::wire::{
-    Banned, BoardEntry, OperatorActKind, SilencePolicy, ViolationType, ban_proof::Kind,
-};
+use quorate_protocol::wire::{Banned, BoardEntry, OperatorActKind, SilencePolicy, ViolationType};
 use quorate_testkit::FakeVerifier;
 
 use super::ledger::{Ledger, Ledgers};
-use super::{Happening, Invariant, Sort, verified};
+use super::verified;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Every ban carries what the design asks for, and so does its end.
 #[derive(Default)]

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use quorate_protocol::wire::board_event::Event;
 
 use super::ledger::Ledgers;
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Every member's reputation is what the log's events give.
 #[derive(Default)]

@@ -7,9 +7,10 @@ use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::board_op::Op;
 
+use super::honest_store;
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Old observations conclude nothing.
 #[derive(Default)]

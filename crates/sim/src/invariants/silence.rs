@@ -5,8 +5,8 @@ use quorate_protocol::wire::ViolationType;
 use quorate_protocol::wire::board_event::Event;
 
 use super::ledger::Ledgers;
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Nobody is marked silent in an outage, before the deadline, or having voted.
 #[derive(Default)]

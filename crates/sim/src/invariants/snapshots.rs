@@ -2,8 +2,8 @@
 
 use quorate_testkit::archive::{MemoryArchive, snapshots_change_nothing};
 
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// One log in so many is judged: that costs as much as its schedule.
 const ONE_IN: usize = 8;

@@ -10,8 +10,8 @@ use quorate_protocol::statement::{AbortBody, DecisionBody, VoteBody};
 use quorate_protocol::wire::board_event::Event as Happened;
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Effects come in the order that the design asks for.
 #[derive(Default)]

@@ -13,8 +13,9 @@ use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use super::ledger::{Counted, Ledger, Ledgers};
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, verified};
+use super::verified;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// States move only along the table.
 #[derive(Default)]

@@ -8,9 +8,10 @@ use quorate_protocol::wire::{self, AbortReason, DissentPolicy, Reservation, Sile
 use quorate_protocol::{Choice, Domain, Value};
 use quorate_testkit::{Cluster, NOW, number, tx};
 
-use super::{Happening, Invariant, SOURCES, Sort, agreement, all, guard};
+use super::{SOURCES, agreement, all, guard};
 use crate::plan::{ChainKind, Noise, Plan, Shape};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 fn world() -> (World, Arc<Cluster>) {
     let cluster = Arc::new(Cluster::new(4, 3));

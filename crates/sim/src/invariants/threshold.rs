@@ -14,8 +14,9 @@ use quorate_protocol::{Choice, Domain, NodeId, TxId};
 use quorate_testkit::FakeVerifier;
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, verified};
+use super::verified;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// No decision under t distinct valid votes.
 #[derive(Default)]

@@ -12,8 +12,9 @@ use quorate_protocol::wire::{AbortReason, BallotState};
 use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
-use super::{Happening, Invariant, Sort, clocks, honest_store};
+use super::{clocks, honest_store};
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// What a node signs is what its own mirror of the board gives, and is one thing.
 #[derive(Default)]

@@ -1,8 +1,9 @@
 //! "Lifting a ban takes t such acts" (section 5), and then it is lifted: whoever is
 //! neither banned nor accused by a node is welcome there, after a restart too.
 
-use super::{Happening, Invariant, Sort, honest_store};
+use super::honest_store;
 use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
 
 /// Nobody is refused without a ban or an accusation.
 #[derive(Default)]

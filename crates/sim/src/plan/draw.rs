@@ -7,8 +7,9 @@ use fastrand::Rng;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 
-use super::{Act, ChainKind, Handed, Noise, Plan, Shape, Step, Tx};
+use super::{Act, ChainKind, Handed, Noise, Plan, Shape, Step};
 use crate::liars::LiarKind;
+use crate::tx::Tx;
 
 mod faults;
 mod rules;

@@ -40,8 +40,9 @@ use std::fmt;
 use quorate_protocol::Choice;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 
-use super::{Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, Shape, Step, Tx, Way};
+use super::{Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, Shape, Step, Way};
 use crate::calls;
+use crate::tx::Tx;
 
 mod read;
 

@@ -7,9 +7,9 @@ use quorate_protocol::wire::{self, OperatorActKind, SignedStatement};
 use quorate_protocol::{Choice, NodeId, TxId, Value};
 
 use super::{Due, World};
-use crate::calls;
-use crate::invariants::Happening;
-use crate::plan::{self, Tx};
+use crate::tx::Tx;
+use crate::world::happening::Happening;
+use crate::{calls, plan};
 
 /// After its node died a client waits so long before it asks again.
 const AGAIN_MS: u64 = 500;

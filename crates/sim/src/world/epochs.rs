@@ -13,7 +13,8 @@ use quorate_protocol::{Choice, NodeId, Rules};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::{Due, World};
-use crate::plan::{Act, Disk, Handed, Tx};
+use crate::plan::{Act, Disk, Handed};
+use crate::tx::Tx;
 
 /// How often the trustees look how far their change has come.
 const LOOK_MS: u64 = 500;

@@ -6,8 +6,8 @@ use quorate_protocol::{Choice, Domain, TxId};
 use quorate_testkit::Cluster;
 
 use super::{Due, World};
-use crate::invariants::Happening;
 use crate::liars::{Cue, Keys, Lie, Stage};
+use crate::world::happening::Happening;
 
 struct TestKeys<'a> {
     cluster: &'a Cluster,

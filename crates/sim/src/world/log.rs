@@ -5,12 +5,12 @@
 use quorate_engine::{Event, Ticket, Written};
 use quorate_protocol::segment::{Head, compose};
 use quorate_protocol::wire::{BoardEntry, BoardOp, LogBatch};
+use quorate_testkit::messages_of;
 
 use super::effects::REPLY_MS;
 use super::{Due, World, mix};
-use crate::invariants::Happening;
 use crate::plan::{Disk, Forgery};
-use quorate_testkit::messages_of;
+use crate::world::happening::Happening;
 
 /// How long a node is down that has left its log.
 const LEFT_MS: u64 = 1_000;

@@ -131,7 +131,7 @@ impl World {
         &self.clients
     }
 
-    /// The members that were able to vote on [`crate::plan::Tx::LAST`] when they were
+    /// The members that were able to vote on [`crate::tx::Tx::LAST`] when they were
     /// asked to, if they were.
     pub fn asked_once_more(&self) -> Option<&[usize]> {
         self.once_more.as_deref()

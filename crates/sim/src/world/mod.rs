@@ -13,15 +13,18 @@ mod clients;
 mod effects;
 mod epochs;
 mod faults;
+pub mod happening;
 mod liars;
 mod log;
 mod look;
 mod net;
+pub(crate) mod panics;
 mod paying;
 mod place;
 mod process;
 pub mod safe;
 pub mod store;
+pub mod story;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -32,20 +35,20 @@ use quorate_engine::{Effect, Engine, Event};
 use quorate_protocol::NodeId;
 use quorate_testkit::Cluster;
 
-use crate::hunt::panics::{self, PANIC};
-use crate::invariants::{Happening, Invariant, Sort};
 use crate::liars::Beside;
 use crate::plan::{Act, Plan, Step};
-use crate::story::Story;
-
+use crate::world::happening::{Happening, Invariant, Sort};
+use crate::world::panics::PANIC;
+use crate::world::story::Story;
 use audit::Audit;
 use chain::Chain;
-pub use clients::Client;
 use faults::Faults;
 use net::Net;
-pub use place::{Journal, Place};
 use safe::SafeChain;
 use store::Store;
+
+pub use clients::Client;
+pub use place::{Journal, Place};
 
 /// A world in which nothing need be decided is watched for so long after the faults.
 const UNSURE_MS: u64 = 30_000;

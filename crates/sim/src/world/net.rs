@@ -8,7 +8,7 @@ use quorate_protocol::{NodeId, Value};
 
 use super::{Due, World};
 use crate::liars::votes;
-use crate::plan::Tx;
+use crate::tx::Tx;
 
 /// After a stream ended both ends try again.
 const REDIAL_MS: u64 = 700;

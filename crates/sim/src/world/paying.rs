@@ -5,8 +5,8 @@ use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
 
 use super::World;
 use super::chain::Change;
-use crate::invariants::Happening;
-use crate::plan::Tx;
+use crate::tx::Tx;
+use crate::world::happening::Happening;
 
 impl World {
     /// The chain goes on to this moment.

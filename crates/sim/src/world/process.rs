@@ -6,9 +6,9 @@ use quorate_engine::{Config, Engine, Event};
 use quorate_testkit::FakeVerifier;
 
 use super::{Due, Journal, Place, World};
-use crate::invariants::Happening;
 use crate::liars::Beside;
 use crate::plan::Disk;
+use crate::world::happening::Happening;
 
 impl World {
     pub(super) fn install(&mut self, member: usize, second: bool) {

@@ -22,7 +22,8 @@ use super::faults::Faults;
 use super::place::Place;
 use super::{Due, World};
 use crate::calls;
-use crate::plan::{Disk, Tx, Way};
+use crate::plan::{Disk, Way};
+use crate::tx::Tx;
 use account::Account;
 use follower::{Believed, Endpoint};
 

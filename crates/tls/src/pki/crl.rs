@@ -182,7 +182,7 @@ pub fn serial_issued_by(cert: &Path, ca_cert: &Path) -> Result<Serial, PkiError>
 /// Whether this ECDSA P-256 key signed these bytes.
 pub(super) fn has_signed(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     use rustls::pki_types::alg_id::{ECDSA_P256, ECDSA_SHA256};
-    let known = crate::material::provider().signature_verification_algorithms;
+    let known = crate::trust::provider().signature_verification_algorithms;
     known
         .all
         .iter()

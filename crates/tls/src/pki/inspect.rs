@@ -13,7 +13,7 @@ use x509_parser::prelude::X509Certificate;
 use super::PkiError;
 use super::authority::{AuthorityKind, AuthorityName, read_certificate};
 use crate::identity::{self, Identity, IdentityError, Role, Serial};
-use crate::material::{chain_verifier, read_crls};
+use crate::trust::{chain_verifier, read_crls};
 
 /// What a certificate says.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,9 +12,8 @@ use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{Abstention, ProposeRulesRequest, SubmitRequest, WaitFor};
 use serde_json::json;
 
-use super::current;
 use super::review::Review;
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::{Operator, as_operator};

@@ -9,8 +9,7 @@ use quorate_protocol::Rules;
 use quorate_protocol::statement::{VoteBody, parse};
 use serde_json::json;
 
-use super::current;
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::failure::Outcome;
 use crate::files;
 use crate::output::{Out, Tone, clock};

@@ -13,8 +13,8 @@ use quorate_wire::v1::{Ballot, GetCertificateResponse};
 use serde_json::json;
 
 use super::dev::{default_dir, standing_ready_file};
+use crate::args::parse_tx_id;
 use crate::client::Client;
-use crate::commands::parse_tx_id;
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files;

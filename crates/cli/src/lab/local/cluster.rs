@@ -19,12 +19,12 @@ use tonic_health::pb::health_client::HealthClient;
 use super::build::{Built, Plan, Ports, build};
 use super::ethereum::open_account;
 use super::layout::{Layout, NodeLayout};
-use super::network::line_of;
 use super::process::Supervised;
 use super::ready::{Ready, ReadyChain, ReadyNode};
 use crate::client::{Client, channel};
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::network_line::line_of;
 use crate::remote::Target;
 use crate::waiting::{START, until_some};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-use quorate_sim::hunt::{Runner, Size};
-use quorate_sim::plan::{Plan, shrink};
+use quorate_sim::hunt::{Runner, Size, shrink};
+use quorate_sim::plan::Plan;
 use quorate_sim::world::Failure as Broke;
 use serde_json::{Value, json};
 

@@ -28,7 +28,7 @@ use super::codec::RawCodec;
 use super::session::{Ends, serve};
 use super::{MAX_FRAME, PATH, Sessions};
 use crate::config::PeerAddress;
-use crate::run::rules::InForce;
+use crate::shared::rules::InForce;
 
 /// How long whoever has the lower id is given to dial: two that dial each other at one
 /// moment would each end the other's stream.

@@ -6,7 +6,6 @@ mod backoff;
 mod codec;
 mod dial;
 mod pack;
-mod queue;
 mod raw;
 mod roster;
 mod session;
@@ -22,15 +21,14 @@ use quorate_tls::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::run::mailbox::Mailbox;
-use crate::run::network::Network;
-use crate::run::prewarm::Prewarmer;
+use crate::shared::mailbox::Mailbox;
+use crate::shared::network::Network;
+use crate::shared::prewarm::Prewarmer;
 use crate::watch::metrics::Meter;
 
 pub use codec::RawCodec;
 pub(crate) use dial::Dialler;
 pub use pack::MAX_FRAME;
-pub(crate) use queue::{Enqueued, Queue};
 pub use raw::{RawError, RawSession, RawTarget, raw_session};
 pub(crate) use roster::Roster;
 pub(crate) use session::{Ends, serve};
@@ -234,7 +232,7 @@ mod tests {
                 id(own),
                 mailbox,
                 Prewarmer::new(
-                    crate::run::rules::InForce::new(
+                    crate::shared::rules::InForce::new(
                         quorate_testkit::Cluster::new(1, 1).rules().clone(),
                     ),
                     Arc::new(CachedVerifier::default()),

@@ -19,10 +19,9 @@ use tracing::{Instrument as _, Span};
 
 use super::codec::{BadBytes, bad_bytes, decode};
 use super::pack::{MAX_FRAME, encode, pack};
-use super::queue::{Waiting, queue};
 use super::{GOODBYE_TIME, Sessions};
-use crate::run::mailbox::{Gone, Message, Received, StreamUp};
-use crate::watch::traces::Arrival;
+use crate::shared::mailbox::{Arrival, Gone, Message, Received, StreamUp};
+use crate::shared::queue::{Waiting, queue};
 
 /// Frames that are read, verified and handed over together.
 const CHUNK: usize = 64;
@@ -302,11 +301,11 @@ mod tests {
     use quorate_tls::Registry;
     use tokio_util::sync::CancellationToken;
 
-    use super::super::queue::{CAPACITY, Enqueued};
-    use super::super::{Admission, Queue};
+    use super::super::Admission;
     use super::*;
-    use crate::run::mailbox::Mailbox;
-    use crate::run::prewarm::Prewarmer;
+    use crate::shared::mailbox::Mailbox;
+    use crate::shared::prewarm::Prewarmer;
+    use crate::shared::queue::{CAPACITY, Enqueued, Queue};
 
     struct Bench {
         queue: Queue,
@@ -321,7 +320,7 @@ mod tests {
             NodeId::new("node1").unwrap(),
             mailbox,
             Prewarmer::new(
-                crate::run::rules::InForce::new(
+                crate::shared::rules::InForce::new(
                     quorate_testkit::Cluster::new(1, 1).rules().clone(),
                 ),
                 Arc::new(CachedVerifier::default()),

@@ -14,8 +14,8 @@ use quorate_log::LogStore;
 use quorate_protocol::board::RETENTION_MS;
 
 use crate::record::journal::{Retention, SharedJournal};
-use crate::run::driver::log::LogError;
-use crate::run::mailbox::Mailbox;
+use crate::record::put_back::LogError;
+use crate::shared::mailbox::Mailbox;
 
 /// The most bytes of segments in the store: a quarter of etcd's usual quota, which counts its
 /// history too.

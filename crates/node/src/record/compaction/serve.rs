@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::record::journal::SegmentReader;
-use crate::run::rules::InForce;
-use crate::serve::status::ApiError;
+use crate::shared::rules::InForce;
+use crate::shared::status::ApiError;
 
 /// The answer to `ReadLog`.
 pub(crate) type Pages = BoxStream<'static, Result<ReadLogResponse, Status>>;

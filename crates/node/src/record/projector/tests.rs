@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use super::*;
 use crate::record::journal::{Journal, SharedJournal};
 use crate::record::replica::Replica;
-use crate::run::clock::Clock;
-use crate::run::mailbox::Mailbox;
+use crate::shared::clock::Clock;
+use crate::shared::mailbox::Mailbox;
 use crate::watch::alerts::Alerts;
 
 /// A node's view of a store that only says where the log ends; none: it is away.

@@ -1,6 +1,5 @@
 //! The log, as the engine wants it: a segment behind its head, and what the store has lost.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +8,8 @@ use quorate_log::{LogStore, StoreError};
 use quorate_protocol::segment::{Head, compose};
 use quorate_protocol::wire::LogBatch;
 
-use crate::record::journal::{JournalError, SharedJournal};
+use crate::record::journal::SharedJournal;
+use crate::record::put_back::put_back;
 
 /// Puts a batch behind the log's head.
 pub(super) async fn write(
@@ -23,15 +23,6 @@ pub(super) async fn write(
     let result: Result<Written, StoreError> = store.append(head.number + 1, segment).await;
     let result = result.map_err(|error| error.to_string());
     Event::Written { ticket, result }
-}
-
-/// The store or this node's replica has failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LogError {
-    #[error(transparent)]
-    Journal(#[from] JournalError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
 }
 
 /// Compares the store with what this node holds, and puts back what it lacks; one at a time.
@@ -54,56 +45,6 @@ impl PuttingBack {
             }
             under_way.store(false, Ordering::Release);
         });
-    }
-}
-
-/// Has the store hold what this node does: what stands there instead is written over up to
-/// `held`, and what is missing at the end is put behind. Gives how many segments it was.
-pub(crate) async fn put_back(
-    store: &dyn LogStore,
-    journal: SharedJournal,
-    held: u64,
-) -> Result<usize, LogError> {
-    let floor = journal.run(|journal| journal.floor()).await?;
-    let (mut next, mut done) = (floor, 0);
-    loop {
-        let own = journal.run(move |journal| journal.segments(next)).await?;
-        if own.is_empty() {
-            return Ok(done);
-        }
-        let mut there = VecDeque::new();
-        for segment in own {
-            if there.is_empty() {
-                there = match store.read(next).await {
-                    // Another node's floor is higher.
-                    Err(StoreError::Compacted { first }) => {
-                        next = first;
-                        break;
-                    }
-                    read => read?.into(),
-                };
-            }
-            let begins = next == floor && floor > 1;
-            match there.pop_front() {
-                Some(there) if there == segment => {}
-                // A gap, or the end, where others may be writing.
-                None if !begins => match store.append(next, segment).await? {
-                    Written::Here => done += 1,
-                    _ => return Ok(done),
-                },
-                // Another log, and nobody knows yet which one holds.
-                Some(_) if !begins && next > held => return Ok(done),
-                _ => {
-                    store.put_back(next, vec![segment]).await?;
-                    done += 1;
-                }
-            }
-            if begins {
-                // An older copy may have a part of what lay before: that would be a gap.
-                store.compact(floor).await?;
-            }
-            next += 1;
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use quorate_protocol::TxId;
 use tracing::Span;
 
 use super::{Driver, Stopped, asked};
-use crate::run::mailbox::Message;
+use crate::shared::mailbox::Message;
 
 /// The questions of one turn.
 #[derive(Default)]

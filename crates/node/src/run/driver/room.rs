@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_engine::{Event, Record, Reject};
+use quorate_engine::{Event, Record};
 use tracing::Span;
 
 use super::{Driver, Stopped};
-use crate::run::mailbox::Message;
+use crate::shared::mailbox::Message;
+use crate::shared::status::no_room;
 use crate::watch::metrics::number;
 
 /// The pause between two tries.
@@ -114,16 +115,5 @@ impl Driver {
         let count = held.len().min(most);
         batch.extend(held.drain(..count));
         count > 0
-    }
-}
-
-/// What a client is told meanwhile.
-pub(crate) fn no_room() -> Reject {
-    Reject::Unavailable {
-        reason: "NO_ROOM",
-        why:
-            "the disk of this node's data_dir is full: make room there, the node goes on by itself"
-                .to_owned(),
-        retry_ms: 1000,
     }
 }

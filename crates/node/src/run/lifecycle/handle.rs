@@ -9,8 +9,7 @@ use std::time::Duration;
 use quorate_engine::Engine;
 use quorate_protocol::NodeId;
 use quorate_telemetry::{ExportCounts, Exporter};
-use quorate_tls::material::OwnCertificate;
-use quorate_tls::{PeerInfo, Registry};
+use quorate_tls::{OwnCertificate, PeerInfo, Registry};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -18,8 +17,8 @@ use super::threads::Threads;
 use crate::peers::certificates::Certificates;
 use crate::record::feed::Feed;
 use crate::record::replica::Replica;
-use crate::run::driver::{Pulse, Stopped};
-use crate::run::mailbox::{Mailbox, Message};
+use crate::run::driver::Stopped;
+use crate::shared::mailbox::{Mailbox, Message, Pulse};
 use crate::watch::health::Readiness;
 use crate::watch::metrics::{Counts, Meter};
 

@@ -6,9 +6,10 @@ use quorate_log::pbft::{Options, Pbft};
 
 use crate::config::PeerAddress;
 use crate::peers::clocks::Whereabouts;
+use crate::record::custody::Switch;
 use crate::record::journal::SegmentReader;
-use crate::run::custody::Switch;
 use crate::run::parts::Parts;
+use crate::run::stores::open_for_move;
 use crate::watch::metrics::Meter;
 
 pub(super) fn switch(parts: &Parts, meter: &Arc<Meter>) -> (Arc<Switch>, Arc<Pbft>) {
@@ -28,6 +29,9 @@ pub(super) fn switch(parts: &Parts, meter: &Arc<Meter>) -> (Arc<Switch>, Arc<Pbf
             parts.store.clone(),
             pbft.clone(),
             own,
+            |storage, kind, genesis| {
+                open_for_move(storage, kind, genesis).map_err(|error| error.to_string())
+            },
         )
         .into(),
         pbft,

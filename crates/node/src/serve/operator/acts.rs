@@ -15,9 +15,9 @@ use quorate_protocol::wire::{
 use quorate_protocol::{NodeId, TxId};
 
 use super::{Operators, node_id};
-use crate::run::mailbox::{Gone, Message};
 use crate::serve::service::proposals;
-use crate::serve::status::ApiError;
+use crate::shared::mailbox::{Gone, Message};
+use crate::shared::status::ApiError;
 
 /// How long an answer waits for the board. What takes longer still goes on.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);

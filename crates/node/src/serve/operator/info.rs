@@ -11,7 +11,7 @@ use quorate_telemetry::LogHandle;
 
 use super::Operators;
 use crate::serve::service::in_time;
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 use crate::watch::payments::trouble;
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;

@@ -8,7 +8,7 @@ use quorate_protocol::wire::{
 use quorate_tls::{PeerInfo, Role};
 
 use super::Operators;
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 pub(super) async fn peers(node: &Operators) -> Result<PeersResponse, ApiError> {
     let mut peers = node.look(seen).await?;

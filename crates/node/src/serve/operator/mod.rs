@@ -31,13 +31,12 @@ use tonic::{Request, Response, Status};
 
 use crate::peers::clocks::PeerClocks;
 use crate::peers::pbft::Streams;
+use crate::record::custody::Switch;
 use crate::record::seen::SeenAudit;
-use crate::run::custody::Switch;
-use crate::run::driver::Pulse;
-use crate::run::mailbox::Mailbox;
-use crate::run::rules::InForce;
 use crate::serve::service::{in_time, tx_id};
-use crate::serve::status::ApiError;
+use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::rules::InForce;
+use crate::shared::status::ApiError;
 use crate::watch::alerts::Alerts;
 use crate::watch::health::Readiness;
 

@@ -8,7 +8,7 @@ use quorate_protocol::board::StoreKind;
 use quorate_protocol::wire::MoveLogResponse;
 
 use super::Operators;
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 /// How long the log is given to show a wish.
 const SHOWN_WITHIN: Duration = Duration::from_secs(4);

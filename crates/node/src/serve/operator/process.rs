@@ -4,7 +4,7 @@ use quorate_protocol::wire::{DrainResponse, SetLogLevelRequest, SetLogLevelRespo
 use quorate_telemetry::LogSettings;
 
 use super::Operators;
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 /// A node has ended so long after it began to drain.
 const DRAIN_MS: u64 = 30_000;

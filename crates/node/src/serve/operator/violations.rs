@@ -9,15 +9,16 @@ use quorate_audit::rows::{Filter, ViolationRow};
 use quorate_engine::Engine;
 use quorate_protocol::detector::{proof_digest, subject};
 use quorate_protocol::statement::{AccusationBody, Body, parse};
+use quorate_protocol::wire::proof::Kind;
 use quorate_protocol::wire::{
     self, AccusationProof, AccusationRecord, BanProof, BanRecord, Evidence, Proof, RulesChain,
-    ViolationRecord, ViolationsRequest, ViolationsResponse, ban_proof, proof::Kind,
+    ViolationRecord, ViolationsRequest, ViolationsResponse, ban_proof,
 };
 use quorate_protocol::{NodeId, Rules, TxId};
 
 use super::{Operators, any_node_id};
 use crate::serve::service::{MAX_RESPONSE, in_time};
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 const USUAL: usize = 100;
 const MOST: usize = 1000;

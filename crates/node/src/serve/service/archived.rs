@@ -6,9 +6,10 @@ use prost::Message as _;
 use quorate_audit::rows::Filter;
 use quorate_audit::{AuditError, AuditStore};
 use quorate_protocol::TxId;
-use quorate_protocol::wire::{Evidence, GetCertificateResponse, Proof, proof::Kind};
+use quorate_protocol::wire::proof::Kind;
+use quorate_protocol::wire::{Evidence, GetCertificateResponse, Proof};
 
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 /// When to ask again while the audit store is away.
 const RETRY: Duration = Duration::from_secs(1);

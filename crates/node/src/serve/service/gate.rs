@@ -18,14 +18,13 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 use tracing::Instrument as _;
 
+use super::patience;
 use crate::peers::clocks;
 use crate::peers::exchange::Admission;
-use crate::run::clock::Clock;
-use crate::run::parts::Limits;
-use crate::serve::status::{ApiError, refine};
+use crate::serve::limits::Limits;
+use crate::shared::clock::Clock;
+use crate::shared::status::{ApiError, refine};
 use crate::watch::metrics::Meter;
-
-use super::patience;
 
 /// Every so many calls, identities that have not called for long are forgotten.
 const FORGET_EVERY: u32 = 4096;

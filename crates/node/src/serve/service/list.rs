@@ -6,7 +6,7 @@ use quorate_protocol::board::Place;
 use quorate_protocol::wire::{BallotState, ListRequest, ListResponse};
 
 use super::{Api, MAX_RESPONSE, ballot_of};
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 const DEFAULT_PAGE: usize = 100;
 const LARGEST_PAGE: usize = 1000;

@@ -8,7 +8,7 @@ use http_body_util::{BodyStream, StreamBody};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 /// The only methods whose callers may go on speaking.
 const STREAMS: [&str; 3] = ["Exchange", "Replicate", "ServerReflectionInfo"];

@@ -17,7 +17,7 @@ use quorate_protocol::wire::BoardEntry;
 use quorate_tls::Identity;
 
 use super::Api;
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 /// How long a vote whose call ended without an answer may still reach the board: so
 /// long it counts, although no board shows it.

@@ -21,7 +21,7 @@ use tracing::Instrument as _;
 
 use super::{Api, MAX_REQUEST, shutting_down};
 use crate::peers::exchange::{Ends, MAX_FRAME, PATH, RawCodec, Sessions, serve};
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 /// The service as the server mounts it.
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use tonic::Status;
 
 use super::shutting_down;
 use crate::record::feed::{Feed, FeedError};
-use crate::serve::status::ApiError;
+use crate::shared::status::ApiError;
 
 pub(super) type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 

@@ -100,7 +100,7 @@ impl Meter {
 
     /// How long the oldest ballot that is SUBMITTED has been so, in milliseconds; 0 when
     /// there is none.
-    pub(super) fn submission_age_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn submission_age_ms(&self, now_ms: u64) -> u64 {
         let board = self.board.lock().unwrap_or_else(PoisonError::into_inner);
         let oldest = board
             .open

@@ -4,7 +4,6 @@
 
 mod board;
 mod pbft;
-pub(crate) mod sample;
 pub(crate) mod stores;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +19,8 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::metrics::{Exporter, Value};
 use quorate_telemetry::{Metrics, Stage, StageSink};
 
-use crate::peers::exchange::Queue;
-use crate::run::clock::wall_ms;
+use crate::shared::clock::wall_ms;
+use crate::shared::queue::Queue;
 use board::OnBoard;
 
 /// What stands for a node that is no member: names that others choose must not become
@@ -35,7 +34,7 @@ pub(crate) struct Meter {
     exporter: Exporter,
     members: Mutex<BTreeSet<NodeId>>,
     /// Whose they are; none in tests.
-    own: Option<NodeId>,
+    pub(crate) own: Option<NodeId>,
     /// Milliseconds since the Unix epoch.
     started_ms: u64,
     board: Mutex<OnBoard>,
@@ -119,7 +118,7 @@ impl Meter {
         self.start_time.set(seconds(self.started_ms));
     }
 
-    fn members(&self) -> std::sync::MutexGuard<'_, BTreeSet<NodeId>> {
+    pub(crate) fn members(&self) -> std::sync::MutexGuard<'_, BTreeSet<NodeId>> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -234,7 +233,7 @@ impl Meter {
     }
 
     /// How many frames wait for each peer.
-    fn queues(&self) {
+    pub(crate) fn queues(&self) {
         let mut waiting: BTreeMap<Value, usize> = BTreeMap::new();
         let streams = self.streams();
         for peer in &streams.known {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_audit::archive::{Archived, Horizon};
-use quorate_audit::parting::{Losses, LostPast, Parting};
+use quorate_audit::fork::{Losses, LostPast, Parting};
 use quorate_audit::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionRow, SubmissionState,
     ViolationRow, VoteRow,

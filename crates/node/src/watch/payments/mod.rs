@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorate_chain::{Chain, ChainError, Report};
 
-use crate::run::clock::Clock;
+use crate::shared::clock::Clock;
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::health::{Cause, Finding};
 use crate::watch::metrics::{Meter, number};

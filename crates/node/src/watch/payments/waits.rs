@@ -113,7 +113,7 @@ mod tests {
     use quorate_chain::Trouble;
 
     use super::*;
-    use crate::record::reconcile::script::Script;
+    use crate::offline::reconcile::script::Script;
 
     const AT: u64 = 1_795_000_000_000;
 

@@ -13,7 +13,8 @@ use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_telemetry::{Span, Stage};
 
 use super::ballot::Way;
-use super::{Arrival, ENDED, Handled, Traces, VoteKey, WAITS_MS};
+use super::{ENDED, Handled, Traces, VoteKey, WAITS_MS};
+use crate::shared::mailbox::Arrival;
 
 /// When the entries that are believed now came, and were handled together.
 pub(super) struct Reading {

@@ -16,7 +16,7 @@ use quorate_telemetry::span::SpanEvent;
 use super::ballot::Submission;
 use super::vote::outcome;
 use super::{Asked, Question, Traces};
-use crate::run::prewarm::messages;
+use crate::shared::prewarm::messages;
 
 /// The transaction that a statement names; the signature is not looked at.
 fn named<B: Body>(signed: &SignedStatement, tx_id: fn(B) -> TxId) -> Option<TxId> {

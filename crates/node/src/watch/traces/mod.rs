@@ -44,7 +44,9 @@ use quorate_protocol::{Choice, ClusterId, NodeId, Rules, TxId};
 use quorate_telemetry::span::Voice;
 use quorate_telemetry::{Span, SpanId, SpanIds, Stage, StageSink, TraceContext};
 
+use crate::shared::mailbox::Arrival;
 use ballot::{Ballot, Names};
+
 pub(crate) use rows::Rows;
 
 /// Transactions that are followed before the board knows them, and after they ended:
@@ -73,27 +75,6 @@ pub(crate) struct Settings {
     pub(crate) ratio: f64,
     /// Votes' values are shown too. Those that prove a lie always are.
     pub(crate) values: bool,
-}
-
-/// When something came in, and when its signatures were verified, together with how
-/// many others.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Arrival {
-    pub(crate) read: Instant,
-    pub(crate) checked: Instant,
-    pub(crate) together: usize,
-}
-
-impl Arrival {
-    /// Now, and nothing to verify.
-    pub(crate) fn now() -> Self {
-        let now = Instant::now();
-        Self {
-            read: now,
-            checked: now,
-            together: 1,
-        }
-    }
 }
 
 /// One vote among all.

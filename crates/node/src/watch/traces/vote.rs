@@ -12,7 +12,8 @@ use quorate_telemetry::span::{SpanEvent, Value};
 use quorate_telemetry::{Span, Stage, TraceContext};
 
 use super::ballot::{Track, Way};
-use super::{Arrival, Asked, Question, Traces, VoteKey};
+use super::{Asked, Question, Traces, VoteKey};
+use crate::shared::mailbox::Arrival;
 
 impl Traces {
     /// Whose vote a statement is, if it is one of this cluster's members. The signature

@@ -6,7 +6,8 @@ use quorate_protocol::Value;
 
 use super::{Draw, Family, LEAST};
 use crate::liars::LiarKind;
-use crate::plan::{Act, Disk, Forgery, Handed, Shape, Step, Tx};
+use crate::plan::{Act, Disk, Forgery, Handed, Shape, Step};
+use crate::tx::Tx;
 
 /// A day on which a ballot may be collected: milliseconds.
 const RETENTION_MS: u64 = quorate_protocol::board::RETENTION_MS;

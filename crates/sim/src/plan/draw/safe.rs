@@ -9,7 +9,8 @@ use quorate_protocol::{Choice, Value};
 use super::{Family, LEAST};
 use crate::calls;
 use crate::liars::LiarKind;
-use crate::plan::{Act, ChainKind, Handed, Plan, Step, Tx, Way};
+use crate::plan::{Act, ChainKind, Handed, Plan, Step, Way};
+use crate::tx::Tx;
 
 /// The ballots that pay what others should have paid have these numbers and the next ones.
 const AGAIN: u32 = 30;

@@ -1,0 +1,172 @@
+//! Finds where a store's projection and the log diverge.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::TxId;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{BoardEntry, Reservation};
+
+use crate::VerifyError;
+use crate::batch::Batch;
+use crate::fork::{Contradicted, Parting};
+use crate::lineage::Lineage;
+use crate::mark::{self, Mark};
+use crate::page::Page;
+use crate::rows::ReputationRow;
+use crate::store::AuditStore;
+
+/// Digests read at once.
+const CHUNK: u32 = 4096;
+
+/// Finds out whether a store is a projection of another log than the one that `log`
+/// gives, some entries after a revision, none at its end; they must be entries that the
+/// caller believes. None when what was projected is in the log. Holds all rows that the
+/// log gives in memory.
+///
+/// # Errors
+/// [`VerifyError`] when it cannot be told.
+pub async fn find<Read>(
+    store: &dyn AuditStore,
+    mut log: impl FnMut(u64) -> Read,
+) -> Result<Option<Parting>, VerifyError>
+where
+    Read: Future<Output = Result<Vec<BoardEntry>, String>>,
+{
+    let found = store.mark().await?;
+    let Some(last) = last_common(store, store.lineage(), &found, &mut log).await? else {
+        return Ok(None);
+    };
+    let (page, ahead) = given(store.lineage(), &last, &mut log).await?;
+    Ok(Some(Parting {
+        found,
+        last,
+        page,
+        ahead,
+        contradicted: None,
+    }))
+}
+
+/// After [`AuditError::Contradiction`]: what the log says of the transactions of `next`,
+/// the entries that could not be projected, where the store stands. The log must be the
+/// one that the store is a projection of; `log` as for [`find`]. None when the store has
+/// gone on meanwhile.
+///
+/// # Errors
+/// [`VerifyError`] when it cannot be told.
+pub async fn contradicted<Read>(
+    store: &dyn AuditStore,
+    next: &[BoardEntry],
+    mut log: impl FnMut(u64) -> Read,
+) -> Result<Option<Parting>, VerifyError>
+where
+    Read: Future<Output = Result<Vec<BoardEntry>, String>>,
+{
+    let lineage = store.lineage();
+    let found = store.mark().await?;
+    if next.first().map(|entry| entry.revision) != found.revision.checked_add(1) {
+        return Ok(None);
+    }
+    let batch = Batch::new(found.revision, next, lineage)?;
+    let first = store.digests(0, 1).await?;
+    let (page, ahead) = given(lineage, &found, &mut log).await?;
+    Ok(Some(Parting {
+        found,
+        last: found,
+        page,
+        ahead,
+        contradicted: Some(Contradicted {
+            tx_ids: batch.tx_ids(),
+            knows_all: found.revision == 0 || first.first().is_some_and(|(at, _)| *at == 1),
+        }),
+    }))
+}
+
+/// The rows that the log gives up to a place in it, and the first reservation of each
+/// transaction after that.
+async fn given<Read>(
+    lineage: &Lineage,
+    last: &Mark,
+    log: &mut impl FnMut(u64) -> Read,
+) -> Result<(Page, BTreeMap<TxId, Reservation>), VerifyError>
+where
+    Read: Future<Output = Result<Vec<BoardEntry>, String>>,
+{
+    let mut page = Page::of_new_store(lineage.cluster_id());
+    for member in lineage.founders() {
+        let row = ReputationRow::new(member.peer_id, member.node_id);
+        page.members.load(member.peer_id, row);
+    }
+    let mut ahead = BTreeMap::new();
+    let mut after = 0;
+    loop {
+        let mut entries = log(after).await.map_err(VerifyError::Log)?;
+        let common = entries.partition_point(|entry| entry.revision <= last.revision);
+        let rest = entries.split_off(common);
+        if let Some(end) = entries.last() {
+            let batch = Batch::new(after, &entries, lineage)?;
+            after = end.revision;
+            batch.carry_out(&mut page)?;
+        }
+        let Some(end) = rest.last() else {
+            if common == 0 {
+                break;
+            }
+            continue;
+        };
+        after = end.revision;
+        for event in rest.iter().flat_map(|entry| &entry.events) {
+            if let (Some(Event::Reserved(reserved)), Ok(tx_id)) =
+                (&event.event, TxId::new(&event.tx_id))
+                && let Some(reservation) = &reserved.reservation
+            {
+                ahead.entry(tx_id).or_insert_with(|| reservation.clone());
+            }
+        }
+    }
+    Ok((page, ahead))
+}
+
+/// The last revision that the store's past and the log have both, unless that is where
+/// the store stands or the log ends.
+async fn last_common<Read>(
+    store: &dyn AuditStore,
+    lineage: &Lineage,
+    found: &Mark,
+    log: &mut impl FnMut(u64) -> Read,
+) -> Result<Option<Mark>, VerifyError>
+where
+    Read: Future<Output = Result<Vec<BoardEntry>, String>>,
+{
+    let mut digest = mark::first(lineage.cluster_id());
+    let mut last = Mark::of(0, digest);
+    let mut known: BTreeMap<u64, [u8; 32]> = BTreeMap::new();
+    let mut asked = 0;
+    loop {
+        let entries = log(last.revision).await.map_err(VerifyError::Log)?;
+        if entries.is_empty() {
+            return Ok(None);
+        }
+        for entry in entries {
+            if last.revision >= found.revision {
+                return Ok(None);
+            }
+            if entry.revision > asked {
+                known = store
+                    .digests(last.revision, CHUNK)
+                    .await?
+                    .into_iter()
+                    .collect();
+                // Those that are missing up to the last one are not known at all.
+                asked = known
+                    .last_key_value()
+                    .map_or(u64::MAX, |(revision, _)| *revision);
+            }
+            digest = mark::next(&digest, &entry);
+            let other = known.get(&entry.revision);
+            if other.is_some_and(|other| *other != digest) {
+                return Ok(Some(last));
+            }
+            last = Mark::of(entry.revision, digest);
+        }
+    }
+}

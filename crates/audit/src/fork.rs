@@ -1,0 +1,190 @@
+//! When the board went on without its latest past: it was put back to an older copy,
+//! and others wrote on (`quorate reconcile --accept-loss`). What was projected of the
+//! lost past is then set aside, never deleted, and the log is projected on from where
+//! the two part.
+//!
+//! What is set aside still counts at the fences of a submission, for what was
+//! reserved in a lost past may have been sent, and the chain forgets nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_protocol::TxId;
+use quorate_protocol::wire::Reservation;
+
+use crate::mark::Mark;
+use crate::page::Page;
+use crate::rows::SubmissionState;
+
+#[cfg(doc)]
+use crate::error::AuditError;
+
+/// A past that was lost: a row of `lost_pasts`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostPast {
+    /// 1 for the first.
+    pub id: u64,
+    /// When its rows were set aside: milliseconds since the Unix epoch.
+    pub found_at_ms: u64,
+    /// The last revision that the log has, too.
+    pub parted_at: u64,
+    /// The last revision of it that was projected.
+    pub reached: u64,
+}
+
+impl LostPast {
+    /// Whether the log has all of it: then only rows were set aside that contradicted it.
+    pub fn is_whole(&self) -> bool {
+        self.parted_at == self.reached
+    }
+}
+
+/// What was set aside: a row of `lost_rows`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostRow {
+    /// The [`LostPast`] that it is of.
+    pub past: u64,
+    /// The table in which it was, or still is.
+    pub table: String,
+    /// Which row of it: a tx_id, a tx_id and a node_id, a peer_id, or a number.
+    pub key: String,
+    /// The transaction that it is about, if about one.
+    pub tx_id: Option<TxId>,
+    /// The state that it shows: of a submission, or how a transaction ended.
+    pub state: Option<SubmissionState>,
+    /// Account and nonce of a reservation that the log does not have.
+    pub place: Option<(String, u64)>,
+    /// The row as it was, with bytes in hexadecimal; none where it lies in its table
+    /// still.
+    pub row: Option<serde_json::Value>,
+}
+
+/// Where a store's past and the log part, and what the store showed there.
+///
+/// They may part nowhere, and rows contradict the log all the same: then it says what the
+/// log gives where the store stands.
+#[derive(Debug)]
+pub struct Parting {
+    /// Where the store stands.
+    pub(crate) found: Mark,
+    /// The last revision that both have.
+    pub(crate) last: Mark,
+    /// The rows that the log gives up to there.
+    pub(crate) page: Page,
+    /// What the log reserves after it: the first reservation of each transaction.
+    pub(crate) ahead: BTreeMap<TxId, Reservation>,
+    /// Set when nothing that was projected is lost.
+    pub(crate) contradicted: Option<Contradicted>,
+}
+
+/// Entries that rows of the store contradict.
+#[derive(Debug)]
+pub(crate) struct Contradicted {
+    /// The transactions that they are about.
+    pub(crate) tx_ids: BTreeSet<TxId>,
+    /// The store has the log from its first entry on: so how a submission ended, which
+    /// only a projection writes, is of no other log that it may have been filled from.
+    pub(crate) knows_all: bool,
+}
+
+impl Parting {
+    /// The past that is lost by it. Its number is the next one that is free: `taken` are
+    /// those in `lost_pasts` after the last that the store knows of, ascending.
+    pub(crate) fn past(&self, taken: &[u64], now_ms: u64) -> LostPast {
+        let next = self.found.past + 1;
+        let forged = taken.iter().zip(next..).take_while(|(id, at)| *id == at);
+        LostPast {
+            id: next + forged.count() as u64,
+            found_at_ms: now_ms,
+            parted_at: self.last.revision,
+            reached: self.found.revision,
+        }
+    }
+
+    /// The last revision that the store's past and the log both have.
+    pub fn parted_at(&self) -> u64 {
+        self.last.revision
+    }
+}
+
+/// What was lost, past by past, as a store keeps it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Losses {
+    /// Every past that was lost, oldest first.
+    pub pasts: Vec<LostPast>,
+    /// What was set aside, in that order.
+    pub rows: Vec<LostRow>,
+}
+
+impl Losses {
+    /// The numbers of the violations that are of a lost past.
+    pub(crate) fn violations(&self) -> BTreeSet<u64> {
+        let rows = self.rows.iter().filter(|row| row.table == VIOLATIONS);
+        rows.filter_map(|row| row.key.parse().ok()).collect()
+    }
+
+    /// The numbers of those that are of no past: somebody put them in.
+    pub(crate) fn put_in(&self) -> BTreeSet<u64> {
+        let pasts = self.pasts.iter().filter(|past| past.is_whole());
+        let pasts: BTreeSet<_> = pasts.map(|past| past.id).collect();
+        let rows = self.rows.iter().filter(|row| pasts.contains(&row.past));
+        let rows = rows.filter(|row| row.table == VIOLATIONS);
+        rows.filter_map(|row| row.key.parse().ok()).collect()
+    }
+
+    /// How transactions ended in lost pasts.
+    pub(crate) fn ends(&self) -> BTreeSet<(&TxId, SubmissionState)> {
+        let rows = self.rows.iter().filter(|row| row.table == KEYS);
+        rows.filter_map(|row| row.tx_id.as_ref().zip(row.state))
+            .collect()
+    }
+
+    /// Submissions and ends that the board has lost: what people have to look at.
+    pub fn submissions(&self) -> impl Iterator<Item = &LostRow> {
+        let tables = [SUBMISSIONS, KEYS];
+        self.rows
+            .iter()
+            .filter(move |row| tables.contains(&&*row.table))
+    }
+}
+
+/// Says in SQL, as both databases understand it, that a row of a table which is numbered by
+/// its column id is of a lost past.
+pub(crate) fn is_lost(table: &str) -> String {
+    format!(
+        "EXISTS (SELECT 1 FROM lost_rows WHERE lost_rows.of_table = '{table}'
+             AND lost_rows.row_key = CAST({table}.id AS TEXT))"
+    )
+}
+
+/// Asks in SQL for all such rows that are of no lost past.
+pub(crate) fn all_but_lost(table: &str) -> String {
+    format!(
+        "SELECT * FROM {table} WHERE NOT {} ORDER BY id",
+        is_lost(table)
+    )
+}
+
+/// Asks in SQL for what lost pasts say of a transaction's submission; `tx_id` is the
+/// parameter that names it.
+pub(crate) fn submissions_of(tx_id: &str) -> String {
+    format!(
+        "SELECT state, account, nonce, EXISTS (
+             SELECT 1 FROM blockchain_submissions AS now WHERE now.account = lost.account
+                 AND now.nonce = lost.nonce AND now.state = 'CONFIRMED'
+             UNION ALL SELECT 1 FROM blockchain_submissions_archive AS now
+             WHERE now.account = lost.account AND now.nonce = lost.nonce
+                 AND now.state = 'CONFIRMED') AS taken, tx_id
+         FROM lost_rows AS lost
+         WHERE tx_id = {tx_id} AND of_table = '{SUBMISSIONS}'
+             AND (account IS NOT NULL OR state LIKE 'ABORTED_%')"
+    )
+}
+
+pub(crate) const VIOLATIONS: &str = "byzantine_violations";
+pub(crate) const DECISIONS: &str = "decisions";
+pub(crate) const SUBMISSIONS: &str = "blockchain_submissions";
+pub(crate) const KEYS: &str = "submission_keys";
+pub(crate) const VOTES: &str = "vote_history";
+pub(crate) const MEMBERS: &str = "node_reputation";
+pub(crate) const BANS: &str = "bans";
+pub(crate) const ACCUSATIONS: &str = "accusations";

@@ -1,0 +1,177 @@
+//! What a node says of how far it holds the log, and what others say: only what t hold is decided.
+//! Who holds another log than t others do leaves it, for by that one nothing can have been decided.
+
+use quorate_protocol::TxId;
+use quorate_protocol::segment::Head;
+use quorate_protocol::statement::{self, HeadBody, SignedHead};
+use quorate_protocol::wire::{self, SignedStatement};
+
+use crate::api::{Alert, Effect, Now};
+use crate::engine::mesh::Worth;
+use crate::engine::writer::{HEAD_EVERY_MS, RETRY_MS};
+use crate::engine::{Engine, Pending, Signing};
+
+impl Engine {
+    /// A ballot has come to where decisions or aborts are signed.
+    pub(in crate::engine) fn decided_here(&mut self, tx_id: &TxId) {
+        let number = self.position();
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            local.decided_at = Some(number);
+        }
+        self.writer.tells = true;
+    }
+
+    /// Up to which segment t members hold this node's log, by their last heads; 0 while fewer
+    /// have said so.
+    pub fn committed(&self) -> u64 {
+        let threshold = self.board.rules().threshold();
+        self.writer.held_by(threshold).unwrap_or(0)
+    }
+
+    /// Whether t members hold the log up to where a ballot was decided.
+    pub(in crate::engine) fn is_held(&mut self, tx_id: &TxId, threshold: usize) -> bool {
+        let position = self.position();
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return false;
+        };
+        // After a start: by what was read then.
+        let number = *local.decided_at.get_or_insert(position);
+        let writer = &mut self.writer;
+        let held = writer.held_by(threshold).is_some_and(|held| held >= number);
+        if !held {
+            writer.unheld.insert(tx_id.clone());
+            let own = writer.heads.get(&self.config.node_id);
+            writer.tells |= own.is_none_or(|own| own.body.number < number);
+        }
+        held
+    }
+
+    pub(in crate::engine) fn look_at_unheld(&mut self) {
+        if self.writer.unheld.is_empty() {
+            return;
+        }
+        let held = self.writer.held_by(self.board.rules().threshold());
+        let is_held = |tx_id: &TxId| self.locals.get(tx_id).is_none_or(|l| l.decided_at <= held);
+        self.touched
+            .extend(self.writer.unheld.extract_if(.., is_held));
+    }
+
+    /// Takes in how far a member holds the log.
+    pub(in crate::engine) fn take_head(&mut self, head: SignedHead) -> Worth {
+        let asks_back = self.board.asks_back(&head.body);
+        let writer = &mut self.writer;
+        let order = |head: &SignedHead| (head.body.number, head.body.time_ms);
+        let known = writer.heads.get(&head.node_id);
+        // A clock may be set back: then the later word is the one with the greater number.
+        if known.is_some_and(|known| order(known) >= order(&head)) {
+            return Worth::Spent;
+        }
+        let ours = writer.digests.get(&head.body.number);
+        let other = ours.is_some_and(|digest| *digest != head.body.segment_digest);
+        let (node_id, number) = (head.node_id.clone(), head.body.number);
+        writer.heads.insert(node_id.clone(), head);
+        writer.heard += 1;
+        writer.arrived += u64::from(asks_back);
+        if !other {
+            writer.apart.remove(&node_id);
+        } else if writer.apart.insert(node_id.clone()) {
+            let detail = format!("{node_id} holds another log than this node at segment {number}");
+            self.alert(Alert::StoreTampering { detail });
+            // It may have read it in the store.
+            self.put_back();
+            // t others, or all where t needs all, know better than this node alone.
+            let rules = self.board.rules();
+            let enough = rules.threshold().min(rules.total() - 1).max(1);
+            if self.writer.apart.len() >= enough {
+                self.leave_log();
+            }
+        }
+        self.look_at_unheld();
+        Worth::New
+    }
+
+    /// t others hold another log. Nothing was decided by this one: that takes t who hold it.
+    fn leave_log(&mut self) {
+        if !std::mem::replace(&mut self.writer.left, true) {
+            let after = self.committed();
+            self.out.push(Effect::Leave { after });
+        }
+    }
+
+    /// Whether the regular heads are too rare to let the log's time follow the clocks.
+    pub(in crate::engine) fn log_time_may_lag(&self) -> bool {
+        self.board.rules().clock_skew_ms() < 2 * HEAD_EVERY_MS
+    }
+
+    /// Says how far this node holds the log, where that is news to others.
+    pub(in crate::engine) fn tell_head(&mut self, now: Now) {
+        // Who has lost its journal may hold less than others believe by what it said.
+        if self.writer.signing_head || matches!(self.signing, Signing::Quarantined { .. }) {
+            return;
+        }
+        let Head { number, digest } = self.board.head();
+        let head = HeadBody {
+            time_ms: now.wall_ms,
+            number,
+            segment_digest: digest,
+        };
+        let own = self.writer.heads.get(&self.config.node_id);
+        let said_ms = own.map_or(0, |head| head.body.time_ms);
+        // What it said last lets the log's time go on by the skew.
+        let skew_ms = self.board.rules().clock_skew_ms();
+        let alarm = self.board.next_alarm_ms(said_ms.saturating_add(skew_ms));
+        let rested = |for_ms: u64| {
+            let told = self.writer.told_mono;
+            told.is_none_or(|at| now.mono_ms >= at + for_ms)
+        };
+        let wanted = self.writer.tells
+            || rested(HEAD_EVERY_MS)
+            || alarm.is_some_and(|at_ms| at_ms <= now.wall_ms)
+            // All clocks were ahead: the log's time goes back when t say so.
+            || (rested(RETRY_MS) && self.board.asks_back(&head));
+        if wanted && now.mono_ms >= self.writer.looked_mono + HEAD_EVERY_MS {
+            // Nobody hears of what somebody takes out of the middle.
+            self.writer.looked_mono = now.mono_ms;
+            let ticket = self.ask(now, Pending::Unawaited);
+            self.out.push(Effect::ReadHead { ticket });
+        }
+        if wanted {
+            (self.writer.signing_head, self.writer.tells) = (true, false);
+            self.writer.told_mono = Some(now.mono_ms);
+            let rules = self.board.rules().clone();
+            self.sign(now, |_| Pending::SignHead, &rules, &head);
+        }
+    }
+
+    pub(in crate::engine) fn head_signed(
+        &mut self,
+        now: Now,
+        result: Result<SignedStatement, String>,
+    ) {
+        let rules = self.board.rules().clone();
+        self.writer.signing_head = false;
+        let opened = result.ok().and_then(|signed| {
+            statement::open::<HeadBody>(&signed, &rules, self.verifier.as_ref()).ok()
+        });
+        let Some(head) = opened else {
+            // The key was away: another try a while later.
+            let again = (now.mono_ms + RETRY_MS).saturating_sub(HEAD_EVERY_MS);
+            self.writer.told_mono = Some(again);
+            return;
+        };
+        let batch = wire::Batch {
+            heads: vec![head.signed.clone()],
+            ..wire::Batch::default()
+        };
+        self.broadcast(now, batch);
+        // Its own last word counts, whatever its clock has said before.
+        self.writer.heads.insert(head.node_id.clone(), head);
+        self.look_at_unheld();
+    }
+
+    /// This node's last word on how far it holds the log, for a peer that may not have it.
+    pub(in crate::engine) fn own_head(&self) -> Option<SignedStatement> {
+        let own = self.writer.heads.get(&self.config.node_id);
+        own.map(|head| head.signed.clone())
+    }
+}

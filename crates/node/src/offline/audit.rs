@@ -1,0 +1,416 @@
+//! Opens the audit store of a node's configuration, and compares it with the log, which is
+//! repeated from the genesis on, and with the chain: what the log says is believed only so
+//! far as it is justified.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_audit::verify::{Report, verify};
+use quorate_audit::{AuditStore, Lineage, VerifyError};
+use quorate_chain::Chain;
+use quorate_crypto::CachedVerifier;
+use quorate_log::{LogStore, StoreError};
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::board::{Board, RETENTION_MS};
+use quorate_protocol::wire::{BoardEntry, Reservation};
+use quorate_protocol::{Rules, log};
+
+use crate::config::Config;
+use crate::offline::reconcile::Reserved;
+use crate::offline::reconcile::chain::compare;
+use crate::record::journal::{Journal, Reached, SegmentReader};
+use crate::record::replica::ReplicaCopy;
+use crate::run::chains::{ledger, look_at_chain};
+use crate::run::follower::Earlier;
+use crate::run::parts::StartError;
+use crate::run::rules::pinned_rules;
+use crate::run::stores::{Purpose, open_audit, open_stores};
+use crate::serve::probes::monitor::ahead_of;
+use crate::shared::clock::wall_ms;
+
+/// Entries read at once.
+const CHUNK: usize = 512;
+
+/// Entries that are kept when they were asked for: they may be once more.
+const KEPT: u64 = 4_096;
+
+/// Why the record cannot be compared.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    /// The stores cannot be opened.
+    #[error(transparent)]
+    Open(#[from] StartError),
+    /// They cannot be read, or do not belong together.
+    #[error(transparent)]
+    Verify(#[from] VerifyError),
+}
+
+/// The log is read so often anew while it goes on and the chain does not fit.
+const PASSES: usize = 20;
+
+/// What the record says, against the log and the chain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checked {
+    /// The record and the log.
+    pub report: Report,
+    /// The log and the chain; none when there is no chain to look at from here.
+    pub chain: Option<ChainCheck>,
+}
+
+/// What the chain shows for what was reserved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChainCheck {
+    /// For each reservation.
+    pub reserved: Vec<Reserved>,
+    /// What no reservation explains.
+    pub unexplained: Option<String>,
+}
+
+impl ChainCheck {
+    /// Whether the chain shows what the log says.
+    pub fn fits(&self) -> bool {
+        self.unexplained.is_none() && self.reserved.iter().all(|reserved| reserved.fits)
+    }
+}
+
+/// Compares the audit store with the log, and that with the chain; changes
+/// nothing. Nodes may be running.
+///
+/// # Errors
+/// [`CheckError`] when it cannot be told.
+pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
+    let opened = blocking(move || {
+        let verifier = Arc::new(CachedVerifier::default());
+        let (genesis, lineage) = rules_of(&config)?;
+        let (store, audit, _) = open_stores(&config, &genesis, lineage.clone(), Purpose::Look)?;
+        // Opening a ledger that is not there would make it.
+        let is_there = genesis.safe().is_some() || ledger(&config).exists();
+        let chain = is_there.then(|| look_at_chain(&config, &genesis));
+        let chain = chain.transpose()?;
+        let log = Log::new(
+            genesis,
+            store,
+            audit.clone(),
+            verifier,
+            &config.node.data_dir,
+        );
+        Ok((log, audit, lineage, chain))
+    });
+    let (mut log, audit, lineage, chain) = opened.await?;
+    let report = verify(audit.as_ref(), &lineage, async |after| {
+        log.read(after).await
+    });
+    let report = report.await?;
+    let chain = match chain {
+        Some(chain) => Some(check_chain(chain.as_ref(), &mut log, &report).await?),
+        None => None,
+    };
+    Ok(Checked { report, chain })
+}
+
+/// Compares all that was ever reserved with the chain. That may be ahead of what was read
+/// of the log: then more is read, and it is looked at again.
+async fn check_chain(
+    chain: &dyn Chain,
+    log: &mut Log,
+    report: &Report,
+) -> Result<ChainCheck, CheckError> {
+    let mut passes = 0;
+    let mut head = log.read_all().await.map_err(VerifyError::Log)?;
+    loop {
+        passes += 1;
+        let collected = report.submissions.iter().filter_map(|row| {
+            let reservation = Reservation {
+                account: row.account.clone()?,
+                nonce: row.nonce?,
+                payload: row.payload.clone()?,
+            };
+            let state = log.board.collected(&row.tx_id)?;
+            Some((row.tx_id.clone(), state, reservation))
+        });
+        let (reserved, unexplained) = compare(chain, &log.board, collected.collect()).await;
+        let check = ChainCheck {
+            reserved,
+            unexplained,
+        };
+        let before = head;
+        head = log.read_all().await.map_err(VerifyError::Log)?;
+        if check.fits() || head == before || passes == PASSES {
+            return Ok(check);
+        }
+    }
+}
+
+/// How many ballots would leave the log's state at a time (milliseconds since the Unix
+/// epoch), which it sees to by itself. Nodes may be running.
+///
+/// # Errors
+/// [`CheckError`] when it cannot be told.
+pub async fn collectable(config: Config, now_ms: u64) -> Result<usize, CheckError> {
+    let opened = blocking(move || {
+        let verifier = Arc::new(CachedVerifier::default());
+        let (genesis, lineage) = rules_of(&config)?;
+        let (store, audit, _) = open_stores(&config, &genesis, lineage, Purpose::Look)?;
+        Ok(Log::new(
+            genesis,
+            store,
+            audit,
+            verifier,
+            &config.node.data_dir,
+        ))
+    });
+    let mut log = opened.await?;
+    log.read_all().await.map_err(VerifyError::Log)?;
+    let is_due = |ballot: &&Ballot| {
+        is_final(ballot.state)
+            && ballot.is_proven()
+            && ballot.roll_called
+            && ballot.since_ms.saturating_add(RETENTION_MS) <= now_ms
+    };
+    Ok(log.board.ballots().filter(is_due).count())
+}
+
+/// How far this node has seen the audit store reach; none without a journal. It may be
+/// running.
+///
+/// # Errors
+/// [`StartError`] when its journal cannot be read.
+pub async fn last_seen(config: &Config) -> Result<Option<Reached>, StartError> {
+    let data_dir = config.node.data_dir.clone();
+    blocking(move || Ok(Journal::audit_seen_in(&data_dir)?)).await
+}
+
+/// Opens the audit store of a node's configuration, to write into it too if one `writes`;
+/// nodes may be running.
+///
+/// # Errors
+/// [`StartError`].
+pub async fn open_record(config: Config, writes: bool) -> Result<Arc<dyn AuditStore>, StartError> {
+    blocking(move || {
+        let (_, lineage) = rules_of(&config)?;
+        Ok(open_audit(&config.storage, lineage, writes)?)
+    })
+    .await
+}
+
+/// What keeps the board, as it was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BoardLook {
+    /// "embedded", "etcd".
+    pub backend: &'static str,
+    /// The board's head.
+    pub head: u64,
+    /// How far its time is ahead of this machine's clock, and until when, if it is.
+    pub ahead: Option<String>,
+    /// What is wrong with members of it, each in one sentence.
+    pub trouble: Vec<String>,
+}
+
+/// Asks what keeps the board where it ends and how its members are; nodes may be
+/// running.
+///
+/// # Errors
+/// [`StartError`] when it cannot be had.
+pub async fn look_at_board(config: Config) -> Result<BoardLook, StartError> {
+    let opened = blocking(move || {
+        let verifier = Arc::new(CachedVerifier::default());
+        let (genesis, lineage) = rules_of(&config)?;
+        let (store, audit, _) = open_stores(&config, &genesis, lineage, Purpose::Look)?;
+        Ok(Log::new(
+            genesis,
+            store,
+            audit,
+            verifier,
+            &config.node.data_dir,
+        ))
+    });
+    let mut log = opened.await?;
+    let members = log.store.members().await.into_iter();
+    let trouble = members.filter_map(|m| Some(format!("{}: {}", m.endpoint, m.trouble?)));
+    let trouble = trouble.collect();
+    log.store.last().await?;
+    let head = log.read_all().await;
+    let head = head.map_err(|why| StoreError::Unavailable(format!("its log: {why}")))?;
+    let (board, now_ms) = (&log.board, wall_ms());
+    let until_ms = board.time_ms();
+    let ahead = until_ms > now_ms + board.rules().clock_skew_ms();
+    Ok(BoardLook {
+        backend: log.store.backend(),
+        head,
+        ahead: ahead.then(|| ahead_of(until_ms, now_ms)),
+        trouble,
+    })
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    open: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    let opened = tokio::task::spawn_blocking(open).await;
+    opened.unwrap_or_else(|error| Err(StartError::Runtime(error.to_string())))
+}
+
+/// The genesis, and the rules documents from it on.
+pub(crate) fn rules_of(config: &Config) -> Result<(Arc<Rules>, Lineage), StartError> {
+    let rules = pinned_rules(config)?;
+    Ok((rules.first().clone(), rules.into()))
+}
+
+/// The log as this program derives it, from its beginning on.
+pub(crate) struct Log {
+    genesis: Arc<Rules>,
+    store: Arc<dyn LogStore>,
+    audit: Arc<dyn AuditStore>,
+    verifier: Arc<CachedVerifier>,
+    copy: ReplicaCopy,
+    replica: SegmentReader,
+    board: Board,
+    /// After which entry the segments go on; none while that is not known.
+    begins: Option<u64>,
+    /// The last entries that were derived: those that were not asked for yet, and some before.
+    entries: VecDeque<BoardEntry>,
+    /// Of the entries that earlier versions kept.
+    digest: [u8; 32],
+}
+
+impl Log {
+    pub(crate) fn new(
+        genesis: Arc<Rules>,
+        store: Arc<dyn LogStore>,
+        audit: Arc<dyn AuditStore>,
+        verifier: Arc<CachedVerifier>,
+        data_dir: &Path,
+    ) -> Self {
+        Self {
+            board: Board::new(genesis.clone()),
+            digest: log::first(genesis.cluster_id()),
+            genesis,
+            store,
+            audit,
+            verifier,
+            copy: ReplicaCopy::in_dir(data_dir),
+            replica: SegmentReader::in_dir(data_dir),
+            begins: None,
+            entries: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn board(&self) -> &Board {
+        &self.board
+    }
+
+    /// Derives what earlier versions have kept.
+    pub(crate) async fn read_earlier(&mut self) -> Result<(), String> {
+        while self.begins != Some(self.board.revision()) {
+            self.go_on().await?;
+        }
+        Ok(())
+    }
+
+    /// Some entries after a revision; none at the log's end.
+    pub(crate) async fn read(&mut self, after: u64) -> Result<Vec<BoardEntry>, String> {
+        let oldest = self.board.revision() - self.entries.len() as u64;
+        if after < oldest {
+            // It was asked for before: from the beginning once more.
+            self.board = Board::new(self.genesis.clone());
+            self.digest = log::first(self.genesis.cluster_id());
+            self.begins = None;
+            self.entries.clear();
+        }
+        while self.board.revision() <= after {
+            if !self.go_on().await? {
+                return Ok(Vec::new());
+            }
+            while self
+                .entries
+                .front()
+                .is_some_and(|e| e.revision + KEPT <= after)
+            {
+                self.entries.pop_front();
+            }
+        }
+        let next = self.entries.iter().filter(|entry| entry.revision > after);
+        Ok(next.take(CHUNK).cloned().collect())
+    }
+
+    /// Derives the log to its end, and gives its last revision.
+    pub(crate) async fn read_all(&mut self) -> Result<u64, String> {
+        while self.go_on().await? {
+            let spare = self.entries.len().saturating_sub(KEPT as usize);
+            self.entries.drain(..spare);
+        }
+        Ok(self.board.revision())
+    }
+
+    /// Derives more of the log; false at its end.
+    async fn go_on(&mut self) -> Result<bool, String> {
+        if self.board.head().number == 0 && self.begins != Some(self.board.revision()) {
+            let entries = self.earlier().await.map_err(|error| error.to_string())?;
+            if entries.is_empty() {
+                self.begins = Some(self.board.revision());
+            }
+            for entry in entries {
+                let revision = entry.revision;
+                self.digest = log::next(&self.digest, &entry);
+                let entry = self.board.replay(entry, self.verifier.as_ref());
+                let entry = entry.map_err(|error| format!("entry {revision}: {error}"))?;
+                self.entries.push_back(entry);
+                self.board.goes_on_behind(&self.digest);
+            }
+            return Ok(true);
+        }
+        let segments = self.segments(self.board.head().number + 1).await;
+        let segments = segments.map_err(|error| error.to_string())?;
+        for segment in &segments {
+            let applied = self.board.apply_segment(segment, self.verifier.as_ref());
+            self.audit.lineage().learn(self.board.rules());
+            self.entries.extend(applied.entries);
+            if self.board.custody().base == self.board.head() {
+                break;
+            }
+        }
+        Ok(!segments.is_empty())
+    }
+
+    /// The store's segments from a number on; where they have left it, this node's own.
+    pub(crate) async fn segments(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        if self
+            .board
+            .custody()
+            .store
+            .is_some_and(|it| it.name() != self.store.backend())
+        {
+            return self.replica.read(from).await;
+        }
+        let first = match self.store.read(from).await {
+            Err(StoreError::Compacted { first }) => first,
+            read => return read,
+        };
+        let why = match self.replica.first_of(from..=first - 1).await {
+            Ok(own) if !own.is_empty() => return Ok(own),
+            Ok(_) => "it ends before".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(StoreError::Unavailable(format!(
+            "segment {from} has left it, and this node's data_dir does not give it ({why}): start the node, which fetches it from its peers"
+        )))
+    }
+
+    /// Some entries of the log of versions before segments; none at its end.
+    async fn earlier(&self) -> Result<Vec<BoardEntry>, StoreError> {
+        let revision = self.board.revision();
+        let begins = self.copy.begins().await?;
+        let left = begins.map_or(CHUNK as u64, |begins| begins.saturating_sub(revision));
+        let limit = usize::try_from(left).unwrap_or(CHUNK).min(CHUNK);
+        let own = self.copy.entries(revision, limit).await?;
+        if !own.is_empty() || begins == Some(revision) {
+            return Ok(own);
+        }
+        let earlier = Earlier {
+            store: self.store.as_ref(),
+            audit: self.audit.as_ref(),
+            verifier: &self.verifier,
+        };
+        earlier.behind(&self.board, self.entries.back()).await
+    }
+}

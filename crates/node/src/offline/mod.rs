@@ -1,0 +1,5 @@
+//! What operators do with a node's files and stores, without its process.
+
+pub mod audit;
+pub mod backup;
+pub mod reconcile;

@@ -1,0 +1,205 @@
+//! The log that a node holds against the store's.
+
+use std::collections::BTreeSet;
+
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::{is_final, state_name};
+use quorate_protocol::board::{Board, subject};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp};
+
+use crate::offline::audit::Log;
+use crate::offline::reconcile::{ReconcileError, Stores};
+
+/// Two logs: the same up to a segment, and each derived to its end.
+pub(super) struct Compared {
+    /// The last segment that both have.
+    pub(super) number: u64,
+    /// The revision that it led to.
+    pub(super) same: u64,
+    /// By what this node holds.
+    pub(super) own: Board,
+    /// By what the store has.
+    pub(super) found: Board,
+    /// What only this node has.
+    pub(super) lost: Vec<BoardEntry>,
+    /// Ballots that have left this node's board.
+    collected: BTreeSet<TxId>,
+}
+
+/// One side, derived on.
+struct Side {
+    board: Board,
+    next: u64,
+    waiting: std::vec::IntoIter<Vec<u8>>,
+}
+
+impl Side {
+    fn from(board: &Board, next: u64) -> Self {
+        Self {
+            board: board.clone(),
+            next,
+            waiting: Vec::new().into_iter(),
+        }
+    }
+
+    /// The next segment; `more` reads some from a number on.
+    async fn segment(
+        &mut self,
+        more: impl AsyncFn(u64) -> Result<Vec<Vec<u8>>, ReconcileError>,
+    ) -> Result<Option<Vec<u8>>, ReconcileError> {
+        if self.waiting.len() == 0 {
+            self.waiting = more(self.next).await?.into_iter();
+        }
+        let segment = self.waiting.next();
+        self.next += u64::from(segment.is_some());
+        Ok(segment)
+    }
+}
+
+/// Compares what `stores` hold behind the entries of an earlier version, which `log` has read.
+pub(super) async fn compare(stores: &Stores, log: &Log) -> Result<Compared, ReconcileError> {
+    let board = log.board();
+    let verifier = stores.verifier.as_ref();
+    let kept = async |from| Ok(stores.journal.segments(from)?);
+    let there = async |from| Ok(log.segments(from).await?);
+    let (mut own, mut found) = (Side::from(board, 1), Side::from(board, 1));
+    let (mut number, mut same) = (0, board.revision());
+    let mut collected = BTreeSet::new();
+    let (mut ours, mut theirs) = loop {
+        let ours = own.segment(kept).await?;
+        let theirs = found.segment(there).await?;
+        match (ours, theirs) {
+            (Some(ours), Some(theirs)) if ours == theirs => {
+                let applied = own.board.apply_segment(&ours, verifier);
+                collected.extend(applied.entries.iter().filter_map(collects));
+                (number, same) = (number + 1, own.board.revision());
+            }
+            other => break other,
+        }
+    };
+    found.board = own.board.clone();
+    let mut lost = Vec::new();
+    while let Some(segment) = ours {
+        let applied = own.board.apply_segment(&segment, verifier);
+        collected.extend(applied.entries.iter().filter_map(collects));
+        lost.extend(applied.entries);
+        ours = own.segment(kept).await?;
+    }
+    while let Some(segment) = theirs {
+        found.board.apply_segment(&segment, verifier);
+        theirs = found.segment(there).await?;
+    }
+    Ok(Compared {
+        number,
+        same,
+        own: own.board,
+        found: found.board,
+        lost,
+        collected,
+    })
+}
+
+fn collects(entry: &BoardEntry) -> Option<TxId> {
+    let op = entry.op.as_ref()?;
+    matches!(op.op, Some(Op::Collect(_)))
+        .then(|| subject(op))
+        .flatten()
+}
+
+impl Compared {
+    /// What this node has believed and the store says otherwise, so that signing by the
+    /// store's log could pay what was paid, or contradict what was proven.
+    pub(super) fn conflicts(&self) -> Vec<String> {
+        contradictions(&self.own, &self.collected, &self.found)
+    }
+}
+
+/// Every reservation and every end in the log that was `believed` which `board` does
+/// not have; of what left that board (`collected`), too.
+fn contradictions(believed: &Board, collected: &BTreeSet<TxId>, board: &Board) -> Vec<String> {
+    let mut conflicts = Vec::new();
+    let mut named = BTreeSet::new();
+    let first = believed.rules().chain().first_nonce;
+    for nonce in first..first.saturating_add(believed.reservations()) {
+        let Some(tx_id) = believed.reserved_for(nonce) else {
+            continue;
+        };
+        let holder = match board.reserved_for(nonce) {
+            None => "now it is nobody's".to_owned(),
+            Some(other) if other != tx_id => format!("now it is {other}'s"),
+            Some(_) if is_reserved_alike(believed, board, tx_id, nonce) => continue,
+            Some(_) => "now it is reserved otherwise".to_owned(),
+        };
+        conflicts.push(format!("nonce {nonce} was reserved for {tx_id}; {holder}"));
+        named.insert(tx_id);
+    }
+    let stayed = believed.ballots().map(|ballot| &ballot.tx_id);
+    for tx_id in stayed.chain(collected).filter(|id| !named.contains(id)) {
+        let (was, now) = (state(believed, tx_id), state(board, tx_id));
+        if let Some(was) = was.filter(|was| is_final(*was) && now != Some(*was)) {
+            let was = state_name(was);
+            let says = now.map_or("unknown", state_name);
+            conflicts.push(format!("{tx_id} was {was}; now it is {says}"));
+        }
+    }
+    conflicts
+}
+
+/// Whether two boards that gave a nonce to the same transaction still hold, or have left
+/// behind, the same for it. What was reserved is not known of a ballot that was
+/// collected: how it ended is compared then.
+fn is_reserved_alike(believed: &Board, board: &Board, tx_id: &TxId, nonce: u64) -> bool {
+    let (Some(was), Some(now)) = (believed.ballot(tx_id), board.ballot(tx_id)) else {
+        return true;
+    };
+    match &was.reservation {
+        Some(reserved) if reserved.nonce == nonce => now.reservation.as_ref() == Some(reserved),
+        // Another nonce was reserved since, and that one is compared.
+        _ => true,
+    }
+}
+
+/// The state of a ballot, collected or not.
+fn state(board: &Board, tx_id: &TxId) -> Option<BallotState> {
+    let ballot = board.ballot(tx_id).map(|ballot| ballot.state);
+    ballot.or_else(|| board.collected(tx_id))
+}
+
+/// An operation in a few words.
+pub(super) fn describe(op: &BoardOp) -> String {
+    let name = match op.op.as_ref() {
+        None => "nothing",
+        Some(Op::RecordVote(_)) => "record a vote on",
+        Some(Op::Advance(_)) => "move",
+        Some(Op::Reserve(_)) => "reserve for",
+        Some(Op::Certify(_)) => "certify",
+        Some(Op::Conclude(_)) => "conclude",
+        Some(Op::ProveAbort(_)) => "prove the abort of",
+        Some(Op::Ban(_)) => "ban",
+        Some(Op::Unban(_)) => "unban",
+        Some(Op::GiveUp(_)) => "give up",
+        Some(Op::Accuse(_)) => "accuse",
+        Some(Op::MarkSilent(_)) => "mark the silent of",
+        Some(Op::Expire(_)) => "expire",
+        Some(Op::Boot(_)) => "start of a node",
+        Some(Op::Lease(_)) => "lease",
+        Some(Op::Release(_)) => "release",
+        Some(Op::Propose(_)) => "propose rules",
+        Some(Op::Enact(_)) => "enact",
+        Some(Op::Supersede(_)) => "supersede",
+        Some(Op::Collect(_)) => "collect",
+    };
+    let about = match op.op.as_ref() {
+        Some(Op::Ban(ban)) => Some(ban.node_id.clone()),
+        Some(Op::Unban(unban)) => Some(unban.node_id.clone()),
+        _ => subject(op).map(|tx_id| tx_id.to_string()),
+    };
+    match about {
+        Some(about) => format!("{name} {about}"),
+        None => name.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

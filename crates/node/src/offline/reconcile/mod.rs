@@ -1,0 +1,266 @@
+//! A node's own log, the store's, the audit record and the chain are compared. What the
+//! store has lost at its end is put back, as a running node does by itself. Where two logs
+//! part and no t nodes hold either, people choose: whether it is safe to leave this node's,
+//! `conflicts` says.
+
+pub(crate) mod chain;
+mod log;
+#[cfg(test)]
+pub(crate) mod script;
+
+use std::sync::Arc;
+
+use quorate_audit::verify::{Finding, verify};
+use quorate_chain::Chain;
+use quorate_chain::ethereum::forget_final_block;
+use quorate_crypto::CachedVerifier;
+use quorate_log::{LogStore, StoreError};
+use quorate_protocol::Rules;
+use quorate_protocol::board::{Board, Outcome};
+use quorate_protocol::wire::BoardOp;
+
+use crate::config::Config;
+use crate::offline::audit::{Log, blocking, rules_of};
+use crate::record::journal::{Journal, JournalError, SharedJournal};
+use crate::record::put_back::put_back;
+use crate::record::replica::Replica;
+use crate::run::chains::look_at_chain;
+use crate::run::parts::StartError;
+use crate::run::stores::{Purpose, open_stores};
+use crate::shared::clock::wall_ms;
+
+pub use crate::offline::reconcile::chain::Reserved;
+
+/// What to do beside comparing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    /// Change nothing, neither the store nor this node's data directory, and tell what
+    /// would become of it.
+    pub dry_run: bool,
+    /// Let this node leave its own log for the store's although they contradict each other.
+    /// What is given up stays in its data directory, for people.
+    pub accept_loss: bool,
+}
+
+/// An entry that this node has believed and that the store no longer had.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lost {
+    /// Its revision when it was believed.
+    pub revision: u64,
+    /// Milliseconds since the Unix epoch, as stamped on it.
+    pub time_ms: u64,
+    /// What it was, for people: "reserve tx_7".
+    pub what: String,
+    /// What became of it.
+    pub fate: Fate,
+}
+
+/// See [`Lost`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// In the store again.
+    PutBack,
+    /// The store's log says the same without it.
+    Needless,
+    /// The store's log has gone on without it.
+    Refused(String),
+}
+
+/// What was compared, and what came of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reconciliation {
+    /// The last revision that the node has seen.
+    pub seen: u64,
+    /// The last revision of the node's own log: the same.
+    pub kept: u64,
+    /// Where the store's log ended before anything was put back.
+    pub found: u64,
+    /// Up to this revision the store has what the node has believed.
+    pub same: u64,
+    /// What the store had lost.
+    pub lost: Vec<Lost>,
+    /// Entries of the store in place of lost ones, which this node never believed.
+    pub others: u64,
+    /// Why living with the loss would be dangerous; for people.
+    pub conflicts: Vec<String>,
+    /// Where the audit store stands, or why that is not known.
+    pub audit: Result<u64, String>,
+    /// Rows of the audit store that are not as the log says.
+    pub audit_findings: Vec<Finding>,
+    /// What the chain shows for the board's reservations.
+    pub reserved: Vec<Reserved>,
+    /// What the chain shows that no reservation explains.
+    pub unexplained: Option<String>,
+    /// Nothing keeps this node from signing any more, as far as the board goes.
+    pub may_sign: bool,
+}
+
+impl Reconciliation {
+    /// The store has all that this node has seen, now or from the start.
+    pub fn is_whole(&self) -> bool {
+        self.others == 0
+    }
+}
+
+/// Why nothing can be said, or nothing more be done.
+#[derive(Debug, thiserror::Error)]
+pub enum ReconcileError {
+    /// Something cannot be opened.
+    #[error(transparent)]
+    Open(#[from] StartError),
+    /// The journal or the kept log failed.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The board's store.
+    #[error("board: {0}")]
+    Store(#[from] StoreError),
+    /// What the store has lost could not be put back.
+    #[error("while the store got back what it has lost: {0}")]
+    PutBack(String),
+    /// The log that earlier versions have kept.
+    #[error("the log of an earlier version: {0}")]
+    Earlier(String),
+}
+
+/// What is compared.
+struct Stores {
+    genesis: Arc<Rules>,
+    verifier: Arc<CachedVerifier>,
+    store: Arc<dyn LogStore>,
+    chain: Box<dyn Chain>,
+    journal: Journal,
+    kept: Replica,
+}
+
+/// Compares what a node that does not run has believed with the board, the audit store
+/// and the chain, and puts back what the board has lost.
+///
+/// # Errors
+/// [`ReconcileError`], for instance when the node runs; then repeating is safe.
+pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliation, ReconcileError> {
+    let data_dir = config.node.data_dir.clone();
+    let purpose = match options.dry_run {
+        true => Purpose::Look,
+        false => Purpose::Follow,
+    };
+    let opened = blocking(move || open(&config, purpose)).await?;
+    let (mut stores, audit, lineage) = opened;
+    let mut log = Log::new(
+        stores.genesis.clone(),
+        stores.store.clone(),
+        audit.clone(),
+        stores.verifier.clone(),
+        &data_dir,
+    );
+    log.read_earlier().await.map_err(ReconcileError::Earlier)?;
+    let compared = log::compare(&stores, &log).await?;
+    let (kept, found) = (compared.own.revision(), compared.found.revision());
+    let others = match compared.lost.is_empty() {
+        true => 0,
+        false => found - compared.same,
+    };
+    let mut board = compared.found.clone();
+    let lost = compared.lost.iter().map(|entry| {
+        let op = entry.op.clone().unwrap_or_default();
+        Lost {
+            revision: entry.revision,
+            time_ms: entry.time_ms,
+            what: log::describe(&op),
+            fate: match others {
+                0 => Fate::PutBack,
+                _ => fate(&mut board, &op, stores.verifier.as_ref()),
+            },
+        }
+    });
+    let mut done = Reconciliation {
+        seen: kept,
+        kept,
+        found,
+        same: compared.same,
+        lost: lost.collect(),
+        others,
+        conflicts: Vec::new(),
+        audit: Err("not compared".to_owned()),
+        audit_findings: Vec::new(),
+        reserved: Vec::new(),
+        unexplained: None,
+        may_sign: others == 0,
+    };
+    let board = match others {
+        0 => {
+            if !options.dry_run && !compared.lost.is_empty() {
+                let journal = SharedJournal::new(stores.journal);
+                let put_back = put_back(stores.store.as_ref(), journal, 0).await;
+                put_back.map_err(|error| ReconcileError::PutBack(error.to_string()))?;
+            }
+            compared.own
+        }
+        _ => {
+            done.conflicts = compared.conflicts();
+            done.may_sign = done.conflicts.is_empty() || options.accept_loss;
+            if done.may_sign && !options.dry_run {
+                stores.journal.forget_after(compared.number)?;
+                stores.kept.give_up_after(compared.same, wall_ms())?;
+            }
+            compared.found
+        }
+    };
+
+    match verify(audit.as_ref(), &lineage, async |after| {
+        log.read(after).await
+    })
+    .await
+    {
+        Ok(report) => {
+            done.audit = Ok(report.revision);
+            done.audit_findings = report.findings;
+        }
+        Err(error) => done.audit = Err(error.to_string()),
+    }
+    (done.reserved, done.unexplained) =
+        chain::compare(stores.chain.as_ref(), &board, Vec::new()).await;
+    Ok(done)
+}
+
+/// What becomes of an operation where the log has gone on without it: its trustee says again
+/// what still counts.
+fn fate(board: &mut Board, op: &BoardOp, verifier: &CachedVerifier) -> Fate {
+    match board.apply(op, board.time_ms(), verifier) {
+        Ok(Outcome::Unchanged) => Fate::Needless,
+        Ok(Outcome::Applied(_)) => Fate::Refused("it is said again by who it came from".to_owned()),
+        Err(refusal) => Fate::Refused(refusal.to_string()),
+    }
+}
+
+type Opened = (
+    Stores,
+    Arc<dyn quorate_audit::AuditStore>,
+    quorate_audit::Lineage,
+);
+
+fn open(config: &Config, purpose: Purpose) -> Result<Opened, StartError> {
+    let verifier = Arc::new(CachedVerifier::default());
+    let (genesis, lineage) = rules_of(config)?;
+    let node = &config.node;
+    // First: it says whether the node runs.
+    let journal = Journal::open(&node.data_dir, &node.node_id, &genesis.cluster_id())?;
+    let kept = Replica::open(&node.data_dir)?;
+    let (store, audit, _) = open_stores(config, &genesis, lineage.clone(), purpose)?;
+    if purpose == Purpose::Follow {
+        // People have looked at why it was undone, if it was.
+        forget_final_block(&node.data_dir).map_err(|error| StartError::Directory {
+            path: node.data_dir.clone(),
+            reason: error.to_string(),
+        })?;
+    }
+    let chain = look_at_chain(config, &genesis)?;
+    let stores = Stores {
+        genesis,
+        verifier,
+        store,
+        chain,
+        journal,
+        kept,
+    };
+    Ok((stores, audit, lineage))
+}

@@ -1,0 +1,288 @@
+//! The store that keeps the log now. The configuration names the first; the log itself says when
+//! it moves to another, or to PBFT among other members.
+
+use std::sync::Arc;
+
+use quorate_engine::{Engine, Written};
+use quorate_log::{Derived, LogStore, MemberStatus, Pbft, StoreError};
+use quorate_pbft::tolerated;
+use quorate_protocol::board::{Custody, StoreKind};
+use quorate_protocol::segment::Head;
+use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::{NodeId, Rules};
+use tokio::sync::{Mutex, watch};
+
+use crate::config::StorageSection;
+use crate::record::journal::SegmentReader;
+
+/// What the engine knew when the log last changed hands, or at the start.
+#[derive(Clone)]
+struct Told {
+    custody: Custody,
+    /// The log has come to `pbft.restart_at`, and that counts.
+    restarts: bool,
+    rules: Arc<Rules>,
+    is_member: bool,
+    position: u64,
+}
+
+/// Opens a store of a cluster with this genesis. Blocks.
+type Opener = fn(StorageSection, StoreKind, &Arc<Rules>) -> Result<Arc<dyn LogStore>, String>;
+
+/// A [`LogStore`] that hands each call to the store in charge.
+pub(crate) struct Switch {
+    storage: StorageSection,
+    configured: Arc<dyn LogStore>,
+    pbft: Arc<Pbft>,
+    own: SegmentReader,
+    opener: Opener,
+    told: watch::Sender<Option<Told>>,
+    banned: watch::Sender<Vec<NodeId>>,
+    store: watch::Sender<Arc<dyn LogStore>>,
+    /// What that store was opened for.
+    opened: Mutex<Option<(Custody, bool)>>,
+}
+
+fn away(why: impl ToString) -> StoreError {
+    StoreError::Unavailable(why.to_string())
+}
+
+impl Switch {
+    pub(crate) fn new(
+        storage: StorageSection,
+        configured: Arc<dyn LogStore>,
+        pbft: Arc<Pbft>,
+        own: SegmentReader,
+        opener: Opener,
+    ) -> Self {
+        let store = watch::Sender::new(configured.clone());
+        let (told, banned, opened) = Default::default();
+        Self {
+            storage,
+            configured,
+            pbft,
+            own,
+            opener,
+            told,
+            banned,
+            store,
+            opened,
+        }
+    }
+
+    /// Called before anything is done that the engine wants.
+    pub(crate) fn follow(&self, engine: &Engine) {
+        let (board, position) = (engine.board(), engine.position());
+        let (custody, rules) = (board.custody(), board.rules());
+        let restarts = self
+            .storage
+            .pbft
+            .restart_at
+            .is_some_and(|at| custody.base.number < at && at <= position);
+        let is_news = self
+            .told
+            .borrow()
+            .as_ref()
+            .is_none_or(|it| (it.custody, it.restarts) != (custody, restarts));
+        if is_news && engine.has_replayed() {
+            self.told.send_replace(Some(Told {
+                custody,
+                restarts,
+                rules: rules.clone(),
+                is_member: engine.is_member(),
+                position,
+            }));
+        }
+        let banned: Vec<_> = rules
+            .members()
+            .map(|it| &it.node_id)
+            .filter(|it| board.is_banned(it))
+            .cloned()
+            .collect();
+        if *self.banned.borrow() != banned {
+            self.banned.send_replace(banned);
+            self.pbft.set_banned(&self.banned.borrow());
+        }
+    }
+
+    /// The kind of store in charge.
+    pub(crate) fn kind(&self) -> StoreKind {
+        self.told
+            .borrow()
+            .as_ref()
+            .map_or(self.storage.coordinator, |told| self.kind_for(told))
+    }
+
+    fn kind_for(&self, told: &Told) -> StoreKind {
+        match told.restarts {
+            true => StoreKind::Pbft,
+            false => told.custody.store.unwrap_or(self.storage.coordinator),
+        }
+    }
+
+    /// Whether the other members' nodes are, or may be, where the log is.
+    pub(crate) fn needs_peers(&self) -> bool {
+        [self.kind(), self.storage.coordinator].contains(&StoreKind::Pbft)
+    }
+
+    /// The latest place at which the log has changed hands by the word of more peers than may lie.
+    pub(crate) fn vouched(&self, bases: &[Head], rules: &Rules) -> Option<Head> {
+        // Those who have just joined cannot tell yet.
+        let liars = tolerated(
+            rules
+                .total()
+                .min(rules.previous().map_or(usize::MAX, |it| it.total())),
+        );
+        let is_vouched = |base: &&Head| {
+            Some(base.number) == self.storage.pbft.restart_at
+                || bases.iter().filter(|it| it == base).count() > liars
+        };
+        bases.iter().filter(is_vouched).max().copied()
+    }
+
+    /// The store in charge, opened.
+    pub(crate) async fn current(&self) -> Result<Arc<dyn LogStore>, StoreError> {
+        let mut opened = self.opened.lock().await;
+        let told = self.told.borrow().clone();
+        if let Some(told) = told.filter(|it| *opened != Some((it.custody, it.restarts))) {
+            self.store.send_replace(self.hand_over(&told).await?);
+            *opened = Some((told.custody, told.restarts));
+        }
+        Ok(self.store.borrow().clone())
+    }
+
+    /// Is marked as changed when the log changes hands.
+    pub(crate) fn handovers(&self) -> watch::Receiver<impl Sized + use<>> {
+        self.told.subscribe()
+    }
+
+    async fn hand_over(&self, told: &Told) -> Result<Arc<dyn LogStore>, StoreError> {
+        let (kind, mut base) = (self.kind_for(told), told.custody.base);
+        if let Some(number) = self.storage.pbft.restart_at.filter(|_| told.restarts) {
+            let own = self.own.last_of(number..=number).await.map_err(away)?;
+            let before = Head {
+                number: number - 1,
+                digest: own.previous.try_into().unwrap_or_default(),
+            };
+            base = own
+                .segments
+                .iter()
+                .fold(before, |head, segment| head.next(segment));
+        }
+        let store: Arc<dyn LogStore> = if kind == StoreKind::Pbft && told.is_member {
+            // In place, for a caller that gives up must not leave this half done.
+            tokio::task::block_in_place(|| self.pbft.enter(&told.rules, base, told.position))?;
+            self.pbft.set_banned(&self.banned.borrow());
+            self.pbft.clone()
+        } else {
+            self.pbft.leave(Some(base));
+            self.open(kind, &told.rules).await?
+        };
+        if kind != StoreKind::Pbft && told.custody.store.is_some() {
+            self.seed(store.as_ref(), base.number).await?;
+        }
+        if kind != self.storage.coordinator {
+            tracing::warn!(coordinator = %kind, "log.moved: set storage.coordinator to this before the old store goes");
+        }
+        Ok(store)
+    }
+
+    /// Opens a store that the log may move to.
+    pub(crate) async fn open(
+        &self,
+        kind: StoreKind,
+        rules: &Arc<Rules>,
+    ) -> Result<Arc<dyn LogStore>, StoreError> {
+        let (open, storage, genesis) = (self.opener, self.storage.clone(), rules.first().clone());
+        match kind {
+            StoreKind::Pbft => Ok(self.pbft.clone()),
+            _ if kind == storage.coordinator => Ok(self.configured.clone()),
+            _ => tokio::task::spawn_blocking(move || open(storage, kind, &genesis))
+                .await
+                .map_err(away)?
+                .map_err(away),
+        }
+    }
+
+    /// Has a store begin with the segment that moved the log there.
+    async fn seed(&self, store: &dyn LogStore, number: u64) -> Result<(), StoreError> {
+        let own = self.own.first_of(number..=number).await.map_err(away)?;
+        let there = match store.read(number).await {
+            Err(StoreError::Compacted { .. }) => return Ok(()),
+            there => there?,
+        };
+        if there.first() != own.first() {
+            store.put_back(number, own).await?;
+        }
+        store.compact(number).await
+    }
+}
+
+#[tonic::async_trait]
+impl LogStore for Switch {
+    async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
+        let store = self.current().await?;
+        let is_over = || {
+            self.told
+                .borrow()
+                .as_ref()
+                .is_some_and(|it| number <= it.custody.base.number)
+        };
+        // A batch of the time before is not for PBFT to order; and its end is no outage.
+        match store.backend() == StoreKind::Pbft.name() {
+            true if is_over() => Ok(Written::Taken),
+            true => store
+                .append(number, segment)
+                .await
+                .or_else(|error| is_over().then_some(Written::Taken).ok_or(error)),
+            false => store.append(number, segment).await,
+        }
+    }
+
+    async fn put_back(&self, from: u64, segments: Vec<Vec<u8>>) -> Result<(), StoreError> {
+        self.current().await?.put_back(from, segments).await
+    }
+
+    async fn compact(&self, first: u64) -> Result<(), StoreError> {
+        self.current().await?.compact(first).await
+    }
+
+    async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
+        let mut segments = self.current().await?.read(from).await?;
+        if let Some(more) = self
+            .storage
+            .pbft
+            .restart_at
+            .and_then(|at| at.checked_sub(from))
+        {
+            segments.truncate((more as usize).saturating_add(1));
+        }
+        Ok(segments)
+    }
+
+    async fn last(&self) -> Result<u64, StoreError> {
+        self.current().await?.last().await
+    }
+
+    /// Of the store that [`Switch::current`] gave last.
+    fn watch(&self) -> watch::Receiver<u64> {
+        self.store.borrow().watch()
+    }
+
+    async fn earlier(&self, derived: Derived<'_>) -> Result<Vec<BoardEntry>, StoreError> {
+        self.configured.earlier(derived).await
+    }
+
+    async fn show(&self, keys: Vec<(String, Option<String>)>) -> Result<(), StoreError> {
+        self.current().await?.show(keys).await
+    }
+
+    fn backend(&self) -> &'static str {
+        self.kind().name()
+    }
+
+    async fn members(&self) -> Vec<MemberStatus> {
+        let store = self.store.borrow().clone();
+        store.members().await
+    }
+}

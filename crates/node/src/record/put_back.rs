@@ -1,0 +1,67 @@
+//! Gives a store back the segments that it has lost.
+
+use std::collections::VecDeque;
+
+use quorate_engine::Written;
+use quorate_log::{LogStore, StoreError};
+
+use crate::record::journal::{JournalError, SharedJournal};
+
+/// The store or this node's replica has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LogError {
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Has the store hold what this node does: what stands there instead is written over up to
+/// `held`, and what is missing at the end is put behind. Gives how many segments it was.
+pub(crate) async fn put_back(
+    store: &dyn LogStore,
+    journal: SharedJournal,
+    held: u64,
+) -> Result<usize, LogError> {
+    let floor = journal.run(|journal| journal.floor()).await?;
+    let (mut next, mut done) = (floor, 0);
+    loop {
+        let own = journal.run(move |journal| journal.segments(next)).await?;
+        if own.is_empty() {
+            return Ok(done);
+        }
+        let mut there = VecDeque::new();
+        for segment in own {
+            if there.is_empty() {
+                there = match store.read(next).await {
+                    // Another node's floor is higher.
+                    Err(StoreError::Compacted { first }) => {
+                        next = first;
+                        break;
+                    }
+                    read => read?.into(),
+                };
+            }
+            let begins = next == floor && floor > 1;
+            match there.pop_front() {
+                Some(there) if there == segment => {}
+                // A gap, or the end, where others may be writing.
+                None if !begins => match store.append(next, segment).await? {
+                    Written::Here => done += 1,
+                    _ => return Ok(done),
+                },
+                // Another log, and nobody knows yet which one holds.
+                Some(_) if !begins && next > held => return Ok(done),
+                _ => {
+                    store.put_back(next, vec![segment]).await?;
+                    done += 1;
+                }
+            }
+            if begins {
+                // An older copy may have a part of what lay before: that would be a gap.
+                store.compact(floor).await?;
+            }
+            next += 1;
+        }
+    }
+}

@@ -1,0 +1,394 @@
+//! Looks from time to time at everything that a node needs: its loops, its stores, its
+//! certificates. Each look takes at most as long as a store may take to answer, and twice
+//! that for etcd's members.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use quorate_chain::Chain;
+use quorate_log::{LogStore, MemberStatus};
+use quorate_tls::{OutwardTls, TlsMaterial};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::peers::clocks::PeerClocks;
+use crate::record::seen::SeenAudit;
+use crate::shared::beats::{Beats, Loop};
+use crate::shared::clock::wall_ms;
+use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::watch::alerts::{Alerts, Found, Lasting, Name};
+use crate::watch::health::{Cause, Finding, HealthLimits, Readiness};
+use crate::watch::metrics::{Meter, seconds};
+use crate::watch::payments::Payments;
+
+/// What lasts for so long is worth an alert: shorter, others go on.
+const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
+
+/// How often rows of the audit store are counted.
+const COUNT_EVERY: Duration = Duration::from_secs(60);
+
+/// What the monitor looks at.
+pub(crate) struct Monitor {
+    pub(crate) limits: HealthLimits,
+    /// What the node waits for from its peers.
+    pub(crate) lacks: watch::Receiver<Option<String>>,
+    pub(crate) beats: Arc<Beats>,
+    pub(crate) mailbox: Mailbox,
+    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) store: Arc<dyn LogStore>,
+    pub(crate) audit: Arc<SeenAudit>,
+    pub(crate) chain: Arc<dyn Chain>,
+    pub(crate) payments: Arc<Payments>,
+    pub(crate) tls: Arc<TlsMaterial>,
+    pub(crate) outward: Option<Arc<OutwardTls>>,
+    pub(crate) meter: Arc<Meter>,
+    pub(crate) alerts: Arc<Alerts>,
+    pub(crate) clocks: Arc<PeerClocks>,
+    pub(crate) stopping: CancellationToken,
+}
+
+/// Beats for the driver, which may well wait for nothing: it is asked.
+pub(crate) async fn ask_the_driver(beats: Arc<Beats>, mailbox: Mailbox, every: Duration) {
+    loop {
+        beats.moves(Loop::Driver);
+        if mailbox.look(|_, _| ()).await.is_err() {
+            return;
+        }
+        beats.waits(Loop::Driver, every);
+        tokio::time::sleep(every).await;
+    }
+}
+
+impl Monitor {
+    /// Looks for as long as the node runs, and says what it found.
+    pub(crate) async fn run(mut self, found: watch::Sender<Readiness>) {
+        let mut lasting = Lasting::new(self.alerts.clone());
+        let mut counted: Option<Instant> = None;
+        for cause in Cause::ALL {
+            self.meter.not_ready.of([cause.word()]);
+        }
+        loop {
+            let readiness = self.look().await;
+            lasting.now(Instant::now(), self.worth_an_alert(&readiness));
+            self.publish(&found, readiness);
+            if counted.is_none_or(|at| at.elapsed() >= COUNT_EVERY) {
+                counted = Some(Instant::now());
+                self.count().await;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(self.limits.every) => {}
+                // A change of service is told at once.
+                changed = self.pulse.wait_for(|pulse| pulse.in_service == found.borrow().has(Cause::NotInService)) => {
+                    if changed.is_err() {
+                        return;
+                    }
+                }
+                () = self.stopping.cancelled(), if !found.borrow().has(Cause::Stopping) => {}
+            }
+        }
+    }
+
+    fn publish(&self, found: &watch::Sender<Readiness>, readiness: Readiness) {
+        self.meter
+            .ready
+            .set(f64::from(u8::from(readiness.is_ready())));
+        for cause in Cause::ALL {
+            let found = f64::from(u8::from(readiness.has(*cause)));
+            self.meter.not_ready.of([cause.word()]).set(found);
+        }
+        found.send_if_modified(|old| {
+            if old.is_ready() != readiness.is_ready() {
+                let causes: Vec<_> = readiness.findings.iter().map(|f| f.cause.word()).collect();
+                match readiness.is_ready() {
+                    true => tracing::info!("node.ready"),
+                    false => tracing::warn!(causes = causes.join(","), "node.not_ready"),
+                }
+            }
+            let changed = *old != readiness;
+            *old = readiness;
+            changed
+        });
+    }
+
+    fn worth_an_alert(&self, readiness: &Readiness) -> Vec<Found> {
+        let findings = readiness.findings.iter();
+        let found = findings.filter_map(|finding| {
+            Some(Found {
+                name: match finding.cause {
+                    Cause::BoardUnavailable => Name::BoardUnavailable,
+                    Cause::AuditUnavailable => Name::AuditUnavailable,
+                    Cause::ClockOff | Cause::BoardAhead => Name::Clock,
+                    _ => return None,
+                },
+                about: self.alerts.this_node(),
+                detail: finding.detail.clone(),
+                after: WORTH_AN_ALERT,
+            })
+        });
+        found.collect()
+    }
+
+    /// One look at everything.
+    async fn look(&self) -> Readiness {
+        let mut findings = Vec::new();
+        if self.stopping.is_cancelled() {
+            findings.push(Finding::new(Cause::Stopping, "the node drains"));
+        }
+        if !self.pulse.borrow().in_service {
+            let detail = "the board is not read to its end, or this start is not on it";
+            findings.push(Finding::new(Cause::NotInService, detail));
+        }
+        if !self.pulse.borrow().room {
+            findings.push(Finding::new(Cause::NoRoom, "the journal cannot be written"));
+        }
+        if let Some(off) = self.clocks.off() {
+            findings.push(Finding::new(Cause::ClockOff, off.to_string()));
+        }
+        let (stores, signing) = tokio::join!(self.stores(), self.engine());
+        findings.extend(signing);
+        for (which, late) in self.beats.stalled() {
+            let detail = format!("{which:?} has not moved for {} s", late.as_secs());
+            findings.push(Finding::new(Cause::stalled(which), detail));
+        }
+        findings.extend(stores);
+        findings.extend(self.certificates());
+        Readiness {
+            looked: true,
+            findings,
+        }
+    }
+
+    /// Why nothing is signed or believed. A driver that does not answer is found by its beats.
+    async fn engine(&self) -> Vec<Finding> {
+        let look = self.mailbox.look(|engine, now| {
+            let ahead = engine.board_is_ahead(now).map(|until| (until, now.wall_ms));
+            (engine.signing_stopped(now), ahead)
+        });
+        let answered = tokio::time::timeout(self.limits.answer, look).await;
+        let Ok(Ok((stopped, ahead))) = answered else {
+            return Vec::new();
+        };
+        let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
+        let ahead = ahead.map(|(until, now)| Finding::new(Cause::BoardAhead, ahead_of(until, now)));
+        stopped.into_iter().chain(ahead).collect()
+    }
+
+    /// Asks all stores at once.
+    async fn stores(&self) -> Vec<Finding> {
+        let within = self.limits.answer;
+        let (board, audit, chain, members) = tokio::join!(
+            answered(within, self.store.last()),
+            answered(within, self.audit.cursor()),
+            self.chain(within),
+            tokio::time::timeout(within + within, self.store.members()),
+        );
+        let mut findings = Vec::new();
+        for (cause, answer) in [
+            (Cause::BoardUnavailable, board),
+            (Cause::AuditUnavailable, audit),
+        ] {
+            findings.extend(answer.err().map(|why| Finding::new(cause, why)));
+        }
+        findings.extend(chain);
+        for (store, cause) in [
+            ("board", Cause::BoardUnavailable),
+            ("audit", Cause::AuditUnavailable),
+            ("chain", Cause::ChainUnavailable),
+        ] {
+            let away = findings.iter().any(|finding| finding.cause == cause);
+            self.meter
+                .store_up
+                .of([store])
+                .set(f64::from(u8::from(!away)));
+        }
+        let lacks = self.lacks.borrow().clone();
+        findings.extend(lacks.map(|why| Finding::new(Cause::BoardUnavailable, why)));
+        let members = members.unwrap_or_default();
+        findings.extend(self.members(&members));
+        findings
+    }
+
+    /// What is wrong with the chain: one that is followed knows it by itself.
+    async fn chain(&self, within: Duration) -> Vec<Finding> {
+        if let Some(findings) = self.payments.look() {
+            return findings;
+        }
+        let asked = answered(within, self.chain.recent_blocks(1)).await;
+        let away = asked.err();
+        away.map(|why| Finding::new(Cause::ChainUnavailable, why))
+            .into_iter()
+            .collect()
+    }
+
+    /// What members of the log's store say of themselves.
+    fn members(&self, members: &[MemberStatus]) -> Vec<Finding> {
+        for member in members {
+            let label = || [member.endpoint.clone()];
+            let up = f64::from(u8::from(member.trouble.is_none()));
+            self.meter.etcd_member_up.of(label()).set(up);
+            if let Some(used) = member.used_bytes {
+                self.meter.etcd_db_size.of(label()).set(bytes(used));
+            }
+            if let Some(quota) = member.quota_bytes {
+                self.meter.etcd_db_quota.of(label()).set(bytes(quota));
+            }
+        }
+        space(members, self.limits.quota_percent)
+    }
+
+    fn certificates(&self) -> Vec<Finding> {
+        let now = wall_ms();
+        let left = expiries(&self.tls, self.outward.as_deref(), &self.meter, now);
+        let margin = self.limits.expiry.as_secs_f64();
+        let near = |(what, left): (&'static str, f64)| {
+            let cause = match what {
+                "crl" => Cause::CrlExpiring,
+                _ => Cause::CertificateExpiring,
+            };
+            let detail = match left > 0.0 {
+                true => format!("{what}: runs out in {} s", left.ceil()),
+                false => format!("{what}: ran out {} s ago", (-left).floor()),
+            };
+            (left <= margin).then(|| Finding::new(cause, detail))
+        };
+        let revoked = self.tls.own_revoked().then(|| {
+            let detail = format!("serial number {}", self.tls.own().serial);
+            Finding::new(Cause::CertificateRevoked, detail)
+        });
+        left.into_iter().filter_map(near).chain(revoked).collect()
+    }
+
+    async fn count(&self) {
+        let asked = self.audit.store().submission_counts();
+        if let Ok(Ok(counts)) = tokio::time::timeout(self.limits.answer, asked).await {
+            let of =
+                |count: u64| crate::watch::metrics::number(usize::try_from(count).unwrap_or(0));
+            self.meter
+                .postgres_active_submissions
+                .set(of(counts.pending));
+            self.meter
+                .postgres_archived_submissions
+                .set(of(counts.archived));
+        }
+    }
+}
+
+async fn answered<T, E: std::fmt::Display>(
+    within: Duration,
+    asked: impl Future<Output = Result<T, E>>,
+) -> Result<(), String> {
+    match tokio::time::timeout(within, asked).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no answer within {within:?}")),
+    }
+}
+
+/// How far the log's time is ahead, and until when.
+pub(crate) fn ahead_of(until_ms: u64, now_ms: u64) -> String {
+    let until = SystemTime::UNIX_EPOCH + Duration::from_millis(until_ms);
+    let until = OffsetDateTime::from(until).replace_nanosecond(0);
+    let until = until.ok().and_then(|until| until.format(&Rfc3339).ok());
+    format!(
+        "the board's time is {} s ahead of this node's clock, until {}",
+        until_ms.saturating_sub(now_ms).div_ceil(1_000),
+        until.unwrap_or_else(|| format!("{until_ms} ms after 1970"))
+    )
+}
+
+/// Whether members of the log's store have room. One that is away is a metric, and no
+/// cause: the others go on without it.
+fn space(members: &[MemberStatus], quota_percent: u64) -> Vec<Finding> {
+    let near = members.iter().find_map(|member| {
+        let (used, quota) = (member.used_bytes.unwrap_or_default(), member.quota_bytes?);
+        let detail = format!("{} uses {used} of {quota} bytes", member.endpoint);
+        is_near(used, quota, quota_percent).then(|| Finding::new(Cause::BoardQuota, detail))
+    });
+    // The alarm of one member keeps all of them from taking anything.
+    let full = members.iter().find_map(|member| {
+        let trouble = member.trouble.as_deref()?;
+        let detail = format!(
+            "{} is out of space, and etcd takes nothing: compact, defragment, disarm the alarm",
+            member.endpoint
+        );
+        trouble
+            .contains("NOSPACE")
+            .then(|| Finding::new(Cause::BoardUnavailable, detail))
+    });
+    near.into_iter().chain(full).collect()
+}
+
+fn is_near(used: u64, quota: u64, percent: u64) -> bool {
+    u128::from(used) * 100 >= u128::from(quota) * u128::from(percent)
+}
+
+#[allow(clippy::cast_precision_loss, reason = "no store has 2^53 bytes")]
+fn bytes(count: u64) -> f64 {
+    count as f64
+}
+
+/// How many seconds certificates and lists have left, each under its name in the
+/// metrics, which are set by the way.
+pub(crate) fn expiries(
+    tls: &TlsMaterial,
+    outward: Option<&OutwardTls>,
+    meter: &Meter,
+    now_ms: u64,
+) -> Vec<(&'static str, f64)> {
+    let expiries = tls.expiries();
+    let outward = outward.map(OutwardTls::expiries);
+    let left = |not_after_ms: u64| seconds(not_after_ms) - seconds(now_ms);
+    let mut all = Vec::new();
+    for (what, at) in [
+        ("node", Some(expiries.own_ms)),
+        ("ca", expiries.cluster_ca_ms),
+        ("clients_ca", expiries.clients_ca_ms),
+        ("etcd", outward.and_then(|outward| outward.own_ms)),
+        ("etcd_ca", outward.and_then(|outward| outward.ca_ms)),
+    ] {
+        if let Some(at) = at {
+            meter.certificate_expiry.of([what]).set(left(at));
+            all.push((what, left(at)));
+        }
+    }
+    const YEAR_S: f64 = 365.0 * 86_400.0;
+    meter.crl_expiry.set(expiries.crl_ms.map_or(YEAR_S, left));
+    all.extend(expiries.crl_ms.map(|at| ("crl", left(at))));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_is_near_its_end_from_the_share_on() {
+        assert!(!is_near(89, 100, 90));
+        assert!(is_near(90, 100, 90));
+        assert!(is_near(u64::MAX, u64::MAX, 90));
+    }
+
+    #[test]
+    fn a_store_without_space_takes_no_votes() {
+        let mut member = MemberStatus {
+            endpoint: "etcd1:2379".into(),
+            trouble: None,
+            used_bytes: Some(95),
+            quota_bytes: Some(100),
+        };
+        let found = |member: &MemberStatus| {
+            let findings = space(std::slice::from_ref(member), 90);
+            Readiness {
+                looked: true,
+                findings,
+            }
+        };
+        let near = found(&member);
+        assert!(near.has(Cause::BoardQuota) && near.takes_votes());
+        member.trouble = Some("alarm:NOSPACE ".into());
+        let full = found(&member);
+        assert!(full.has(Cause::BoardUnavailable) && !full.takes_votes());
+    }
+}

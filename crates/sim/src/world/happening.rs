@@ -1,0 +1,173 @@
+//! What a world shows to those who judge it.
+
+use quorate_engine::{Answer, Effect, Event, Reject};
+use quorate_protocol::wire::BoardEntry;
+
+use crate::liars::Lie;
+use crate::plan::Disk;
+use crate::world::World;
+use crate::world::chain::Mined;
+
+/// What an invariant is shown.
+#[derive(Debug)]
+pub enum Happening<'a> {
+    /// The store's board took an operation. Lying stores keep several boards; an
+    /// honest one has view 0 only. (What a lying store forges is not shown here.)
+    Entry {
+        /// Which of the store's boards.
+        view: usize,
+        /// Its new entry.
+        entry: &'a BoardEntry,
+    },
+    /// An engine is about to be given an event.
+    Event {
+        /// Where it runs: an index of [`World::places`].
+        place: usize,
+        /// The event.
+        event: &'a Event,
+    },
+    /// An engine's effect is about to be carried out.
+    Effect {
+        /// Where it runs.
+        place: usize,
+        /// The effect.
+        effect: &'a Effect,
+    },
+    /// A liar does something.
+    Lied {
+        /// Where it lives.
+        place: usize,
+        /// What it does.
+        lie: &'a Lie,
+    },
+    /// A client heard an answer; it asks again unless that is final.
+    Answered {
+        /// Which: an index of [`World::clients`].
+        client: usize,
+        /// The answer.
+        result: &'a Result<Answer, Reject>,
+    },
+    /// The chain put a transaction into a block.
+    Mined(&'a Mined),
+    /// The chain took a transaction out of its last blocks.
+    Undone(&'a Mined),
+    /// A process died.
+    Died {
+        /// Where.
+        place: usize,
+        /// What is left of its disk.
+        disk: Disk,
+    },
+    /// A process started.
+    Started {
+        /// Where.
+        place: usize,
+    },
+}
+
+impl Happening<'_> {
+    /// Its sort.
+    pub fn sort(&self) -> Sort {
+        match self {
+            Self::Entry { .. } => Sort::Entry,
+            Self::Event { event, .. } => match event {
+                Event::Frame { .. } => Sort::Frame,
+                Event::Head { .. } => Sort::Head,
+                Event::Chain { .. } => Sort::Seen,
+                Event::StreamUp { .. }
+                | Event::StreamDown { .. }
+                | Event::QueueFull { .. }
+                | Event::Drained { .. } => Sort::Stream,
+                _ => Sort::OtherEvent,
+            },
+            Self::Effect { effect, .. } => match effect {
+                Effect::Sign { .. } => Sort::Sign,
+                Effect::Write { .. } => Sort::Write,
+                Effect::Send { .. } => Sort::Send,
+                Effect::Chain { .. } => Sort::AskChain,
+                Effect::Believed { .. } => Sort::Believed,
+                _ => Sort::OtherEffect,
+            },
+            Self::Lied { .. } => Sort::Lied,
+            Self::Answered { .. } => Sort::Answered,
+            Self::Mined(_) => Sort::Mined,
+            Self::Undone(_) => Sort::Undone,
+            Self::Died { .. } => Sort::Died,
+            Self::Started { .. } => Sort::Started,
+        }
+    }
+}
+
+/// Something that must always hold. Errors say what broke it.
+pub trait Invariant: Send {
+    /// Its name: that of its file.
+    fn name(&self) -> &'static str;
+
+    /// The sorts of happenings that it is shown: all that it judges or counts.
+    fn watches(&self) -> &'static [Sort];
+
+    /// Judges one happening, before it has any effect but on the store's boards, which
+    /// already hold a new entry.
+    fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String>;
+
+    /// Judges the end: all faults are over and the world has come to rest, or its time
+    /// is up.
+    fn ends(&mut self, _world: &World) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+macro_rules! sorts {
+    ($($(#[$doc:meta])* $sort:ident,)*) => {
+        /// What sort of happening it is. There are many events and effects, and most
+        /// invariants judge few of them.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Sort {
+            $($(#[$doc])* $sort,)*
+        }
+
+        impl Sort {
+            /// All of them, each at the place that its number gives it.
+            pub const ALL: &[Self] = &[$(Self::$sort),*];
+        }
+    };
+}
+
+sorts! {
+    /// [`Happening::Entry`].
+    Entry,
+    /// [`Event::Frame`].
+    Frame,
+    /// [`Event::Head`].
+    Head,
+    /// [`Event::Chain`].
+    Seen,
+    /// A stream stands or is no more, or its queue is full or has room.
+    Stream,
+    /// Any other event.
+    OtherEvent,
+    /// [`Effect::Sign`].
+    Sign,
+    /// [`Effect::Write`].
+    Write,
+    /// [`Effect::Send`].
+    Send,
+    /// [`Effect::Chain`].
+    AskChain,
+    /// [`Effect::Believed`].
+    Believed,
+    /// Any other effect.
+    OtherEffect,
+    /// [`Happening::Lied`].
+    Lied,
+    /// [`Happening::Answered`].
+    Answered,
+    /// [`Happening::Mined`].
+    Mined,
+    /// [`Happening::Undone`].
+    Undone,
+    /// [`Happening::Died`].
+    Died,
+    /// [`Happening::Started`].
+    Started,
+}
