@@ -1,5 +1,5 @@
 # Five trustees on one machine, for a look at separate processes. They share the
-# embedded board, as the nodes of one machine may; docker/README.md says what this
+# embedded log, as the nodes of one machine may; docker/README.md says what this
 # is not.
 name: quorate
 

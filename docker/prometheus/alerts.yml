@@ -1,7 +1,7 @@
 # Every alert of a Quorate cluster. docs/alerts.md says what each means and what to do.
 # Unit tests: alerts_test.yml (tools/check-alerts runs them).
 #
-# What the board says is counted by every node alike: hence max over nodes, not sum.
+# What the log says is counted by every node alike: hence max over nodes, not sum.
 groups:
   - name: Trustees and ballots
     rules:
@@ -169,7 +169,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "a member of etcd, or what keeps the board, does not answer or has an alarm"
+          summary: "a member of etcd, or what keeps the log, does not answer or has an alarm"
           runbook: docs/alerts.md#quorateetcdunhealthy
       - alert: QuoratePostgresDown
         expr: 'min by (job, instance) (quorate_store_up{store="audit"}) == 0'
@@ -184,7 +184,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "somebody wrote to the board's store or to the audit store past all nodes"
+          summary: "somebody wrote to the log's store or to the audit store past all nodes"
           runbook: docs/alerts.md#quoratestoretampering
       - alert: QuorateStoreRollback
         expr: 'max by (job) (increase(quorate_alerts_total{alert="store_rollback"}[10m])) > 0'
@@ -236,7 +236,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the audit record is more than 1000 revisions behind the board"
+          summary: "the audit record is more than 1000 revisions behind the log"
           runbook: docs/alerts.md#quorateauditlag
   - name: Nodes
     rules:

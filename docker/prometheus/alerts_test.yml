@@ -387,7 +387,7 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "somebody wrote to the board's store or to the audit store past all nodes"
+              summary: "somebody wrote to the log's store or to the audit store past all nodes"
               runbook: docs/alerts.md#quoratestoretampering
   # It was raised long ago, or before the node was scraped first; another alert is.
   - interval: 5s
@@ -593,9 +593,9 @@ tests:
               job: "quorate"
               endpoint: "a:2379"
             exp_annotations:
-              summary: "a member of etcd, or what keeps the board, does not answer or has an alarm"
+              summary: "a member of etcd, or what keeps the log, does not answer or has an alarm"
               runbook: docs/alerts.md#quorateetcdunhealthy
-  # The board is away, whatever keeps it.
+  # The log is away, whatever keeps it.
   - interval: 5s
     input_series:
       - series: 'quorate_store_up{job="quorate",instance="node1",store="board"}'
@@ -611,7 +611,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a member of etcd, or what keeps the board, does not answer or has an alarm"
+              summary: "a member of etcd, or what keeps the log, does not answer or has an alarm"
               runbook: docs/alerts.md#quorateetcdunhealthy
   # A moment is no outage, and the audit store is another matter.
   - interval: 5s
@@ -709,7 +709,7 @@ tests:
       - eval_time: 2m
         alertname: QuorateCollectionFailed
         exp_alerts: []
-  # It is far behind, and the node that projects is cut off from the board: to itself it
+  # It is far behind, and the node that projects is cut off from the log: to itself it
   # is not.
   - interval: 5s
     input_series:
@@ -729,7 +729,7 @@ tests:
               severity: warning
               job: "quorate"
             exp_annotations:
-              summary: "the audit record is more than 1000 revisions behind the board"
+              summary: "the audit record is more than 1000 revisions behind the log"
               runbook: docs/alerts.md#quorateauditlag
   # One node sees it close enough: the other has not looked.
   - interval: 5s

@@ -186,7 +186,7 @@ def ledger(grpcurl, threshold):
     check(ballot["state"] == "BALLOT_STATE_CONFIRMED", f"Status: {ballot['state']}")
     check(ballot["tally"] == [{"value": {"number": VALUE}, "count": threshold}], ballot["tally"])
     check(ballot["submission"]["txHash"], "Status shows no transaction hash")
-    check(ballot["submission"]["certified"] is True, "the certificate is not on the board")
+    check(ballot["submission"]["certified"] is True, "the certificate is not in the log")
     standings = {trustee["nodeId"]: trustee["standing"] for trustee in ballot["trustees"]}
     agreed = [name for name, standing in standings.items() if standing == "STANDING_AGREED"]
     check(len(standings) == 5 and len(agreed) == threshold, f"standings: {standings}")

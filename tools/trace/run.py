@@ -300,7 +300,7 @@ def recovery(run):
 
     trace_id = until("the trace of demo-6", found)
     # Its last moments died with it: it is not said that it ever sent anything. But the
-    # board knows who had the lease, and another node brought the end onto the board.
+    # board knows who had the lease, and another node brought the end into the log.
     trace = run.trace_of(trace_id, lambda t: has(t, VOTING | {"decision.closed", "board.conclude"}))
     closed = trace.named("decision.closed")[0]
     leases = [log for log in closed["logs"] if tags(log)["event"] == "lease taken"]

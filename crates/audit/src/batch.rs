@@ -82,7 +82,7 @@ impl Batch {
     ///
     /// # Errors
     /// [`AuditError::Gap`] unless they follow it without a gap;
-    /// [`AuditError::Contradiction`] when one is not an entry that a board can make.
+    /// [`AuditError::Contradiction`] when one is not an entry that a log can make.
     pub(crate) fn new(
         from: u64,
         entries: &[BoardEntry],

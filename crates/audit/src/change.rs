@@ -91,7 +91,7 @@ pub(crate) enum Change {
     },
     /// `node_reputation` gets a score, in thousandths.
     Reputation { node_id: NodeId, thousandths: u32 },
-    /// The board heard of a member.
+    /// The log heard of a member.
     Heard { node_id: NodeId },
     /// FAILED before it had a nonce, so there is no submission.
     Superseded { tx_id: TxId, value: Option<Value> },
@@ -134,7 +134,7 @@ pub(crate) struct Key {
 /// What an entry changes, in order.
 ///
 /// # Errors
-/// [`AuditError::Contradiction`] when it is not an entry that a board can make.
+/// [`AuditError::Contradiction`] when it is not an entry that a log can make.
 pub(crate) fn changes(entry: &BoardEntry, lineage: &Lineage) -> Result<Vec<Change>, AuditError> {
     let mut changes = Vec::new();
     for event in &entry.events {
@@ -320,7 +320,7 @@ fn of_event(
                 out.push(Change::Joined { node_id, peer_id });
             }
         }
-        // Leases are advice; giving up shows in how the submission ends; what the board
+        // Leases are advice; giving up shows in how the submission ends; what the log
         // forgets, the audit keeps.
         Event::GivenUp(_)
         | Event::LeaseChanged(_)

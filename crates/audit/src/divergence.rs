@@ -8,7 +8,7 @@ use quorate_protocol::wire::{BoardEntry, Reservation};
 
 use crate::VerifyError;
 use crate::batch::Batch;
-use crate::fork::{Contradicted, Parting};
+use crate::fork::{Contradicted, Divergence};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::page::Page;
@@ -28,7 +28,7 @@ const CHUNK: u32 = 4096;
 pub async fn find<Read>(
     store: &dyn AuditStore,
     mut log: impl FnMut(u64) -> Read,
-) -> Result<Option<Parting>, VerifyError>
+) -> Result<Option<Divergence>, VerifyError>
 where
     Read: Future<Output = Result<Vec<BoardEntry>, String>>,
 {
@@ -37,7 +37,7 @@ where
         return Ok(None);
     };
     let (page, ahead) = given(store.lineage(), &last, &mut log).await?;
-    Ok(Some(Parting {
+    Ok(Some(Divergence {
         found,
         last,
         page,
@@ -57,7 +57,7 @@ pub async fn contradicted<Read>(
     store: &dyn AuditStore,
     next: &[BoardEntry],
     mut log: impl FnMut(u64) -> Read,
-) -> Result<Option<Parting>, VerifyError>
+) -> Result<Option<Divergence>, VerifyError>
 where
     Read: Future<Output = Result<Vec<BoardEntry>, String>>,
 {
@@ -69,7 +69,7 @@ where
     let batch = Batch::new(found.revision, next, lineage)?;
     let first = store.digests(0, 1).await?;
     let (page, ahead) = given(lineage, &found, &mut log).await?;
-    Ok(Some(Parting {
+    Ok(Some(Divergence {
         found,
         last: found,
         page,
@@ -126,7 +126,7 @@ where
     Ok((page, ahead))
 }
 
-/// The last revision that the store's past and the log have both, unless that is where
+/// The last revision that the store's fork and the log have both, unless that is where
 /// the store stands or the log ends.
 async fn last_common<Read>(
     store: &dyn AuditStore,

@@ -13,11 +13,11 @@ pub enum AuditError {
         found: u64,
     },
     /// The log is not the one that the store is a projection of; nothing was written.
-    /// What was projected and is not in the log has to be set aside first.
+    /// What was projected and is not in the log has to be quarantined first.
     #[error(
-        "the audit record is of another log than the board's: they part at revision {revision} or before"
+        "the audit record is of another log than the cluster's: they part at revision {revision} or before"
     )]
-    OtherPast {
+    OtherFork {
         /// Where the store stands.
         revision: u64,
     },
@@ -30,11 +30,9 @@ pub enum AuditError {
         found: u64,
     },
     /// The log and the rows contradict each other; nothing was written. Somebody wrote
-    /// to the store past all nodes, or an engine for a reservation that the board has lost:
+    /// to the store past all nodes, or an engine for a reservation that the log has lost:
     /// see [`contradicted`](crate::divergence::contradicted).
-    #[error(
-        "the audit record contradicts the board's log: {0}; quorate audit verify names the rows"
-    )]
+    #[error("the audit record contradicts the log: {0}; quorate audit verify names the rows")]
     Contradiction(String),
     /// The store is another cluster's.
     #[error("the audit store belongs to cluster {found}, not to {own}: give this cluster its own")]
@@ -85,11 +83,11 @@ pub enum VerifyError {
     #[error(transparent)]
     Audit(#[from] AuditError),
     /// The log cannot be read.
-    #[error("the board's log: {0}")]
+    #[error("the log: {0}")]
     Log(String),
     /// The store has seen more of the log than there is.
     #[error(
-        "the audit store stands at revision {cursor}, and the board's log ends at {head}: the log is an older one, or another"
+        "the audit store stands at revision {cursor}, and the log ends at {head}: the log is an older one, or another"
     )]
     LogEnds {
         /// The store's cursor.
@@ -99,9 +97,9 @@ pub enum VerifyError {
     },
     /// What the store has projected is not in the log.
     #[error(
-        "the audit store stands at revision {cursor} of a past that the board's log does not have: a node that runs sets that aside; repeat it then"
+        "the audit store stands at revision {cursor} of a fork that the log does not have: a node that runs quarantines that; repeat it then"
     )]
-    OtherPast {
+    OtherFork {
         /// The store's cursor.
         cursor: u64,
     },

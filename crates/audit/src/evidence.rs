@@ -60,12 +60,12 @@ pub(crate) fn accused(accusations: &[SignedStatement], lineage: &Lineage) -> Val
     })
 }
 
-/// What every reader of the board can count.
+/// What every reader of the log can count.
 pub(crate) fn counted(kind: ViolationType) -> Value {
     let what = match kind {
         ViolationType::SilentFailure => "no vote at the deadline",
         ViolationType::NonParticipation => "ten decided ballots in a row without a vote",
-        _ => "counted on the board",
+        _ => "counted in the log",
     };
     json!({ "counted": what })
 }

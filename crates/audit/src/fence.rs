@@ -21,11 +21,11 @@ pub(crate) struct Found {
     pub(crate) holder: Option<TxId>,
     /// The bytes of the variant with the same hash; for [`AuditAsk::Variant`].
     pub(crate) variant: Option<Vec<u8>>,
-    /// What a past that the board has lost says of the transaction.
+    /// What a fork that the log has lost says of the transaction.
     pub(crate) lost: Vec<LostSubmission>,
 }
 
-/// A submission of a lost past, which is not the one of the board. What it reserved may
+/// A submission of a lost fork, which is not the one of the log. What it reserved may
 /// have been sent.
 #[derive(Debug)]
 pub(crate) struct LostSubmission {
@@ -43,14 +43,14 @@ impl LostSubmission {
         let state = self.state.as_str();
         let Some((lost_account, lost)) = &self.place else {
             return Some(AuditAnswer::Conflict(format!(
-                "{tx_id} ended as {state} in a past that the board has lost: nothing is sent for it; use another tx_id"
+                "{tx_id} ended as {state} in a fork that the log has lost: nothing is sent for it; use another tx_id"
             )));
         };
         if (lost_account.as_str(), *lost) == (account, nonce) {
             return None;
         }
         let had = format!(
-            "{tx_id} has nonce {nonce}, and had nonce {lost} of account {lost_account} in a past that the board has lost"
+            "{tx_id} has nonce {nonce}, and had nonce {lost} of account {lost_account} in a fork that the log has lost"
         );
         match self.state {
             SubmissionState::Pending | SubmissionState::Failed if self.taken => None,
@@ -87,7 +87,7 @@ pub(crate) struct VariantRow {
 }
 
 /// The answer, and what makes it true: to be given once that is durable.
-pub(crate) type Verdict = (AuditAnswer, Option<Write>);
+pub(crate) type Ruling = (AuditAnswer, Option<Write>);
 
 /// The transaction of a question.
 pub(crate) fn tx_of(ask: &AuditAsk) -> &TxId {
@@ -105,7 +105,7 @@ pub(crate) fn only_reads(ask: &AuditAsk) -> bool {
 }
 
 /// Answers everything but [`AuditAsk::Variants`], which only reads.
-pub(crate) fn answer(ask: AuditAsk, found: Found, now_ms: u64) -> Verdict {
+pub(crate) fn answer(ask: AuditAsk, found: Found, now_ms: u64) -> Ruling {
     match ask {
         AuditAsk::Pending {
             tx_id,
@@ -135,7 +135,7 @@ fn pending(
     reservation: Reservation,
     found: Found,
     now_ms: u64,
-) -> Verdict {
+) -> Ruling {
     let (account, nonce) = (&reservation.account, reservation.nonce);
     let mut lost = found.lost.iter();
     if let Some(answer) = lost.find_map(|lost| lost.forbids(&tx_id, account, nonce)) {
@@ -158,7 +158,7 @@ fn pending(
             )),
             // Who asks has not heard of the reservation made anew, and will.
             (true, false) if pending && same_rest => unavailable(format!(
-                "the row of {tx_id} has nonce {} already, not {nonce}: read the board again",
+                "the row of {tx_id} has nonce {} already, not {nonce}: read the log again",
                 row.nonce.unwrap_or_default()
             )),
             _ => conflict(format!(
@@ -199,13 +199,13 @@ fn variant(
     prepared: Prepared,
     found: Found,
     now_ms: u64,
-) -> Verdict {
+) -> Ruling {
     let now = found.row.as_ref().and_then(|row| row.nonce);
     match now {
         None => return no_row(&tx_id),
         Some(now) if now != nonce => {
             return unavailable(format!(
-                "the row of {tx_id} has nonce {now}, not {nonce}: read the board again"
+                "the row of {tx_id} has nonce {now}, not {nonce}: read the log again"
             ));
         }
         Some(_) => {}
@@ -245,18 +245,18 @@ fn variant(
     done(row, Some(variant))
 }
 
-fn done(row: SubmissionRow, variant: Option<VariantRow>) -> Verdict {
+fn done(row: SubmissionRow, variant: Option<VariantRow>) -> Ruling {
     (AuditAnswer::Done, Some(Write { row, variant }))
 }
 
-fn no_row(tx_id: &TxId) -> Verdict {
+fn no_row(tx_id: &TxId) -> Ruling {
     conflict(format!("{tx_id} has no PENDING row: it comes first"))
 }
 
-fn conflict(why: String) -> Verdict {
+fn conflict(why: String) -> Ruling {
     (AuditAnswer::Conflict(why), None)
 }
 
-fn unavailable(why: String) -> Verdict {
+fn unavailable(why: String) -> Ruling {
     (AuditAnswer::Unavailable(why), None)
 }

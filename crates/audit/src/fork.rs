@@ -1,10 +1,10 @@
-//! When the board went on without its latest past: it was put back to an older copy,
+//! When the log went on without its latest fork: it was put back to an older copy,
 //! and others wrote on (`quorate reconcile --accept-loss`). What was projected of the
-//! lost past is then set aside, never deleted, and the log is projected on from where
+//! lost fork is then quarantined, never deleted, and the log is projected on from where
 //! the two part.
 //!
-//! What is set aside still counts at the fences of a submission, for what was
-//! reserved in a lost past may have been sent, and the chain forgets nothing.
+//! What is quarantined still counts at the fences of a submission, for what was
+//! reserved in a lost fork may have been sent, and the chain forgets nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +18,12 @@ use crate::rows::SubmissionState;
 #[cfg(doc)]
 use crate::error::AuditError;
 
-/// A past that was lost: a row of `lost_pasts`.
+/// A fork that was lost: a row of `lost_pasts`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LostPast {
+pub struct LostFork {
     /// 1 for the first.
     pub id: u64,
-    /// When its rows were set aside: milliseconds since the Unix epoch.
+    /// When its rows were quarantined: milliseconds since the Unix epoch.
     pub found_at_ms: u64,
     /// The last revision that the log has, too.
     pub parted_at: u64,
@@ -31,18 +31,18 @@ pub struct LostPast {
     pub reached: u64,
 }
 
-impl LostPast {
-    /// Whether the log has all of it: then only rows were set aside that contradicted it.
+impl LostFork {
+    /// Whether the log has all of it: then only rows were quarantined that contradicted it.
     pub fn is_whole(&self) -> bool {
         self.parted_at == self.reached
     }
 }
 
-/// What was set aside: a row of `lost_rows`.
+/// What was quarantined: a row of `lost_rows`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostRow {
-    /// The [`LostPast`] that it is of.
-    pub past: u64,
+    /// The [`LostFork`] that it is of.
+    pub fork: u64,
     /// The table in which it was, or still is.
     pub table: String,
     /// Which row of it: a tx_id, a tx_id and a node_id, a peer_id, or a number.
@@ -58,12 +58,12 @@ pub struct LostRow {
     pub row: Option<serde_json::Value>,
 }
 
-/// Where a store's past and the log part, and what the store showed there.
+/// Where a store's fork and the log part, and what the store showed there.
 ///
 /// They may part nowhere, and rows contradict the log all the same: then it says what the
 /// log gives where the store stands.
 #[derive(Debug)]
-pub struct Parting {
+pub struct Divergence {
     /// Where the store stands.
     pub(crate) found: Mark,
     /// The last revision that both have.
@@ -86,13 +86,13 @@ pub(crate) struct Contradicted {
     pub(crate) knows_all: bool,
 }
 
-impl Parting {
-    /// The past that is lost by it. Its number is the next one that is free: `taken` are
+impl Divergence {
+    /// The fork that is lost by it. Its number is the next one that is free: `taken` are
     /// those in `lost_pasts` after the last that the store knows of, ascending.
-    pub(crate) fn past(&self, taken: &[u64], now_ms: u64) -> LostPast {
-        let next = self.found.past + 1;
+    pub(crate) fn fork(&self, taken: &[u64], now_ms: u64) -> LostFork {
+        let next = self.found.fork + 1;
         let forged = taken.iter().zip(next..).take_while(|(id, at)| *id == at);
-        LostPast {
+        LostFork {
             id: next + forged.count() as u64,
             found_at_ms: now_ms,
             parted_at: self.last.revision,
@@ -100,23 +100,23 @@ impl Parting {
         }
     }
 
-    /// The last revision that the store's past and the log both have.
+    /// The last revision that the store's fork and the log both have.
     pub fn parted_at(&self) -> u64 {
         self.last.revision
     }
 }
 
-/// What was lost, past by past, as a store keeps it.
+/// What was lost, fork by fork, as a store keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     /// Every past that was lost, oldest first.
-    pub pasts: Vec<LostPast>,
-    /// What was set aside, in that order.
+    pub forks: Vec<LostFork>,
+    /// What was quarantined, in that order.
     pub rows: Vec<LostRow>,
 }
 
 impl Losses {
-    /// The numbers of the violations that are of a lost past.
+    /// The numbers of the violations that are of a lost fork.
     pub(crate) fn violations(&self) -> BTreeSet<u64> {
         let rows = self.rows.iter().filter(|row| row.table == VIOLATIONS);
         rows.filter_map(|row| row.key.parse().ok()).collect()
@@ -124,21 +124,21 @@ impl Losses {
 
     /// The numbers of those that are of no past: somebody put them in.
     pub(crate) fn put_in(&self) -> BTreeSet<u64> {
-        let pasts = self.pasts.iter().filter(|past| past.is_whole());
-        let pasts: BTreeSet<_> = pasts.map(|past| past.id).collect();
-        let rows = self.rows.iter().filter(|row| pasts.contains(&row.past));
+        let forks = self.forks.iter().filter(|fork| fork.is_whole());
+        let forks: BTreeSet<_> = forks.map(|fork| fork.id).collect();
+        let rows = self.rows.iter().filter(|row| forks.contains(&row.fork));
         let rows = rows.filter(|row| row.table == VIOLATIONS);
         rows.filter_map(|row| row.key.parse().ok()).collect()
     }
 
-    /// How transactions ended in lost pasts.
+    /// How transactions ended in lost forks.
     pub(crate) fn ends(&self) -> BTreeSet<(&TxId, SubmissionState)> {
         let rows = self.rows.iter().filter(|row| row.table == KEYS);
         rows.filter_map(|row| row.tx_id.as_ref().zip(row.state))
             .collect()
     }
 
-    /// Submissions and ends that the board has lost: what people have to look at.
+    /// Submissions and ends that the log has lost: what people have to look at.
     pub fn submissions(&self) -> impl Iterator<Item = &LostRow> {
         let tables = [SUBMISSIONS, KEYS];
         self.rows
@@ -148,7 +148,7 @@ impl Losses {
 }
 
 /// Says in SQL, as both databases understand it, that a row of a table which is numbered by
-/// its column id is of a lost past.
+/// its column id is of a lost fork.
 pub(crate) fn is_lost(table: &str) -> String {
     format!(
         "EXISTS (SELECT 1 FROM lost_rows WHERE lost_rows.of_table = '{table}'
@@ -156,7 +156,7 @@ pub(crate) fn is_lost(table: &str) -> String {
     )
 }
 
-/// Asks in SQL for all such rows that are of no lost past.
+/// Asks in SQL for all such rows that are of no lost fork.
 pub(crate) fn all_but_lost(table: &str) -> String {
     format!(
         "SELECT * FROM {table} WHERE NOT {} ORDER BY id",
@@ -164,7 +164,7 @@ pub(crate) fn all_but_lost(table: &str) -> String {
     )
 }
 
-/// Asks in SQL for what lost pasts say of a transaction's submission; `tx_id` is the
+/// Asks in SQL for what lost forks say of a transaction's submission; `tx_id` is the
 /// parameter that names it.
 pub(crate) fn submissions_of(tx_id: &str) -> String {
     format!(

@@ -9,8 +9,8 @@ use crate::error::AuditError;
 /// A place in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// How many pasts were lost before: see `lost_pasts`.
-    pub past: u64,
+    /// How many forks were lost before: see `lost_pasts`.
+    pub fork: u64,
     /// The revision; 0 before the first entry.
     pub revision: u64,
     /// Over everything up to that revision; none where that is not known: the store was
@@ -19,10 +19,10 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// A revision of whose past nothing is said.
+    /// A revision of whose fork nothing is said.
     pub fn at(revision: u64) -> Self {
         Self {
-            past: 0,
+            fork: 0,
             revision,
             digest: None,
         }
@@ -40,7 +40,7 @@ impl Mark {
     ///
     /// # Errors
     /// [`AuditError::CursorMoved`] when it does not go on from here;
-    /// [`AuditError::OtherPast`] when what it goes on with has another past.
+    /// [`AuditError::OtherFork`] when what it goes on with has another fork.
     pub(crate) fn followed_by(&self, from: &Self) -> Result<Option<[u8; 32]>, AuditError> {
         if self.revision != from.revision {
             let found = self.revision;
@@ -48,7 +48,7 @@ impl Mark {
         }
         if self.contradicts(from) {
             let revision = self.revision;
-            return Err(AuditError::OtherPast { revision });
+            return Err(AuditError::OtherFork { revision });
         }
         Ok(self.digest.or(from.digest))
     }

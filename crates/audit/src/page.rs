@@ -117,7 +117,7 @@ pub(crate) struct Page {
     pub(crate) submissions: Table<TxId, SubmissionRow>,
     /// Rows of `blockchain_submissions_archive`.
     pub(crate) archive: Table<TxId, SubmissionRow>,
-    /// Needs not be loaded, but to be set aside.
+    /// Needs not be loaded, but to be quarantined.
     pub(crate) keys: Table<TxId, KeyRow>,
     pub(crate) votes: BTreeMap<TxId, Table<NodeId, VoteRow>>,
     pub(crate) decisions: Table<TxId, DecisionRow>,

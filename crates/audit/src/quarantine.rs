@@ -1,4 +1,4 @@
-//! What of a store's rows is of a lost past, and how the rows were before. Pure, and
+//! What of a store's rows is of a lost fork, and how the rows were before. Pure, and
 //! the same for every backend: a backend reads the rows, and writes what changed. Rows do not
 //! know which entry made them, so none is undone: they are compared with a page that has the
 //! log up to the fork.
@@ -11,7 +11,7 @@ use quorate_protocol::{Choice, TxId, Value};
 use serde_json::{Value as Json, json};
 
 use crate::fork::{
-    ACCUSATIONS, BANS, Contradicted, DECISIONS, KEYS, LostPast, LostRow, MEMBERS, Parting,
+    ACCUSATIONS, BANS, Contradicted, DECISIONS, Divergence, KEYS, LostFork, LostRow, MEMBERS,
     SUBMISSIONS, VIOLATIONS, VOTES,
 };
 use crate::page::{KeyRow, Page};
@@ -22,8 +22,8 @@ use crate::rows::{
 use crate::seal::{Head, canonical};
 use crate::time;
 
-/// The rows that a lost past can have touched. Violations, bans and accusations are all
-/// that are not set aside yet, by their numbers.
+/// The rows that a lost fork can have touched. Violations, bans and accusations are all
+/// that are not quarantined yet, by their numbers.
 pub(crate) struct Shown {
     /// The transactions that it is about.
     pub(crate) tx_ids: BTreeSet<TxId>,
@@ -35,23 +35,23 @@ pub(crate) struct Shown {
 }
 
 /// The state of the submissions that [`touched`] wants to see; none for all.
-pub(crate) fn looked_at(parting: &Parting) -> Option<SubmissionState> {
-    let lost = parting.contradicted.is_none();
+pub(crate) fn looked_at(divergence: &Divergence) -> Option<SubmissionState> {
+    let lost = divergence.contradicted.is_none();
     lost.then_some(SubmissionState::Pending)
 }
 
-/// The transactions that a lost past can have touched: those of its entries, parted by
+/// The transactions that a lost fork can have touched: those of its entries, parted by
 /// spaces as `projected_entries` has them, and those that engines wrote before the
 /// projection came to them. Where only rows contradict the log: those of the entries
 /// that they refuse, and those whose submission is not as the log says, for it may have
 /// the account and nonce of another.
 pub(crate) fn touched(
-    parting: &Parting,
+    divergence: &Divergence,
     entries: &[String],
     submissions: Vec<SubmissionRow>,
 ) -> BTreeSet<TxId> {
-    if let Some(Contradicted { tx_ids, .. }) = &parting.contradicted {
-        let expected = &parting.page.submissions;
+    if let Some(Contradicted { tx_ids, .. }) = &divergence.contradicted {
+        let expected = &divergence.page.submissions;
         let is_right = |row: &SubmissionRow| {
             let expected = expected.row(&row.tx_id);
             expected.is_some_and(|expected| says_the_same(row, expected))
@@ -69,43 +69,46 @@ pub(crate) fn touched(
         .collect()
 }
 
-/// What is set aside, beside what changes on the page.
+/// What is quarantined, beside what changes on the page.
 #[derive(Default)]
-pub(crate) struct Aside {
+pub(crate) struct Quarantined {
     pub(crate) rows: Vec<LostRow>,
     /// Bans by their number, and when they were lifted as far as the log says.
     pub(crate) lifted: Vec<(u64, Option<u64>)>,
 }
 
 impl Shown {
-    /// Brings the page back to what the store showed where the pasts part, and gives
+    /// Brings the page back to what the store showed where the forks part, and gives
     /// what is not of that, but of the lost `past`.
-    pub(crate) fn set_aside(&mut self, parting: &Parting, past: &LostPast) -> Aside {
-        let mut aside = Aside::default();
-        self.submissions(parting, &mut aside);
-        self.keys(parting, &mut aside);
-        self.votes(&parting.page, &mut aside);
-        self.decisions(&parting.page, &mut aside);
-        self.members(&parting.page, &mut aside);
-        match parting.contradicted {
-            None => self.in_their_tables(&parting.page, &mut aside),
-            Some(_) => self.in_the_way(&mut aside),
+    pub(crate) fn quarantine(&mut self, divergence: &Divergence, fork: &LostFork) -> Quarantined {
+        let mut quarantined = Quarantined::default();
+        self.submissions(divergence, &mut quarantined);
+        self.keys(divergence, &mut quarantined);
+        self.votes(&divergence.page, &mut quarantined);
+        self.decisions(&divergence.page, &mut quarantined);
+        self.members(&divergence.page, &mut quarantined);
+        match divergence.contradicted {
+            None => self.in_their_tables(&divergence.page, &mut quarantined),
+            Some(_) => self.in_the_way(&mut quarantined),
         }
-        aside.rows.iter_mut().for_each(|row| row.past = past.id);
-        aside
+        quarantined
+            .rows
+            .iter_mut()
+            .for_each(|row| row.fork = fork.id);
+        quarantined
     }
 
     /// A row stays that the log gives, before or after the parting. An engine's own
     /// columns (attempts, and the hash of what it signed) stay with the reservation.
-    fn submissions(&mut self, parting: &Parting, aside: &mut Aside) {
+    fn submissions(&mut self, divergence: &Divergence, quarantined: &mut Quarantined) {
         let page = &mut self.page;
         let live = page.submissions.rows().map(|row| (row.clone(), true));
         let archived = page.archive.rows().map(|row| (row.clone(), false));
         let found: Vec<_> = live.chain(archived).collect();
         for (found, live) in found {
             let tx_id = found.tx_id.clone();
-            let ahead = parting.ahead.get(&tx_id);
-            let expected = parting.page.submissions.row(&tx_id);
+            let ahead = divergence.ahead.get(&tx_id);
+            let expected = divergence.page.submissions.row(&tx_id);
             let is_right = |row: &SubmissionRow| expected.is_some_and(|it| says_the_same(row, it));
             // One is enough.
             let doubled = live && page.archive.row(&tx_id).is_some_and(is_right);
@@ -120,11 +123,11 @@ impl Shown {
             let same_place =
                 expected.is_some_and(|e| (&e.account, e.nonce, &e.payload) == place_of(&found));
             let lost = found.account.clone().zip(found.nonce);
-            let counts = parting
+            let counts = divergence
                 .contradicted
                 .as_ref()
                 .is_none_or(|it| it.counts(&found));
-            aside.rows.push(LostRow {
+            quarantined.rows.push(LostRow {
                 state: Some(found.state).filter(|_| counts),
                 place: lost.filter(|_| counts && !same_place && !reserved_ahead),
                 ..of_tx(SUBMISSIONS, &tx_id, submission_json(&found))
@@ -152,7 +155,7 @@ impl Shown {
         // Somebody took it away.
         for tx_id in &self.tx_ids {
             let there = page.submissions.row(tx_id).or(page.archive.row(tx_id));
-            if let (None, Some(expected)) = (there, parting.page.submissions.row(tx_id)) {
+            if let (None, Some(expected)) = (there, divergence.page.submissions.row(tx_id)) {
                 page.submissions.put(tx_id.clone(), expected.clone());
             }
         }
@@ -160,19 +163,19 @@ impl Shown {
 
     /// What has ended once is never forgotten: its row stays. Only where the log says
     /// of it something else, it says that.
-    fn keys(&mut self, parting: &Parting, aside: &mut Aside) {
-        let expected = &parting.page;
+    fn keys(&mut self, divergence: &Divergence, quarantined: &mut Quarantined) {
+        let expected = &divergence.page;
         let found: Vec<_> = self.page.keys.rows().cloned().collect();
         for found in found {
             let expected = expected.keys.row(&found.tx_id);
             if expected.is_some_and(|expected| expected.final_state == found.final_state) {
                 continue;
             }
-            // No past that was lost explains it: it stays, and is found wrong.
-            if expected.is_none() && parting.contradicted.is_some() {
+            // No fork that was lost explains it: it stays, and is found wrong.
+            if expected.is_none() && divergence.contradicted.is_some() {
                 continue;
             }
-            aside.rows.push(LostRow {
+            quarantined.rows.push(LostRow {
                 state: Some(found.final_state),
                 ..of_tx(KEYS, &found.tx_id, key_json(&found))
             });
@@ -180,7 +183,7 @@ impl Shown {
                 self.page.keys.put(found.tx_id, expected.clone());
             }
         }
-        // An end that the lost past undid.
+        // An end that the lost fork undid.
         for tx_id in &self.tx_ids {
             if let (None, Some(expected)) = (self.page.keys.row(tx_id), expected.keys.row(tx_id)) {
                 self.page.keys.put(tx_id.clone(), expected.clone());
@@ -188,7 +191,7 @@ impl Shown {
         }
     }
 
-    fn votes(&mut self, expected: &Page, aside: &mut Aside) {
+    fn votes(&mut self, expected: &Page, quarantined: &mut Quarantined) {
         for (tx_id, votes) in &mut self.page.votes {
             let found: Vec<_> = votes.rows().cloned().collect();
             for found in found {
@@ -197,7 +200,7 @@ impl Shown {
                 if expected.is_some_and(|expected| is_same_vote(&found, expected)) {
                     continue;
                 }
-                aside.rows.push(LostRow {
+                quarantined.rows.push(LostRow {
                     key: format!("{tx_id} {node_id}"),
                     ..of_tx(VOTES, tx_id, vote_json(&found))
                 });
@@ -211,7 +214,7 @@ impl Shown {
         }
     }
 
-    fn decisions(&mut self, expected: &Page, aside: &mut Aside) {
+    fn decisions(&mut self, expected: &Page, quarantined: &mut Quarantined) {
         for tx_id in &self.tx_ids {
             let expected = expected.decisions.row(tx_id);
             let found = self.page.decisions.row(tx_id).cloned();
@@ -220,7 +223,7 @@ impl Shown {
             }
             if let Some(found) = &found {
                 let row = of_tx(DECISIONS, tx_id, decision_json(found));
-                aside.rows.push(row);
+                quarantined.rows.push(row);
             }
             match expected {
                 Some(expected) => self.page.decisions.put(tx_id.clone(), expected.clone()),
@@ -231,14 +234,14 @@ impl Shown {
         }
     }
 
-    fn members(&mut self, expected: &Page, aside: &mut Aside) {
+    fn members(&mut self, expected: &Page, quarantined: &mut Quarantined) {
         let found: Vec<_> = self.page.members.rows().cloned().collect();
         for found in found {
             let Some(expected) = expected.members.row(&found.peer_id) else {
                 continue;
             };
             if *expected != found {
-                aside.rows.push(LostRow {
+                quarantined.rows.push(LostRow {
                     key: found.peer_id.to_string(),
                     ..lost(MEMBERS, Some(member_json(&found)))
                 });
@@ -249,7 +252,7 @@ impl Shown {
 
     /// Violations that stand where the next ones belong: nobody may delete them, so the
     /// next ones come behind them.
-    fn in_the_way(&mut self, aside: &mut Aside) {
+    fn in_the_way(&mut self, quarantined: &mut Quarantined) {
         let head = &mut self.page.head;
         for found in &self.violations {
             if head.id.checked_add(1) == Some(found.id) {
@@ -257,7 +260,7 @@ impl Shown {
                     id: found.id,
                     hash: found.hash,
                 };
-                aside.rows.push(LostRow {
+                quarantined.rows.push(LostRow {
                     key: found.id.to_string(),
                     tx_id: found.tx_id.clone(),
                     ..lost(VIOLATIONS, None)
@@ -267,11 +270,11 @@ impl Shown {
     }
 
     /// What no node may delete stays in its table, and is said to be lost.
-    fn in_their_tables(&self, expected: &Page, aside: &mut Aside) {
+    fn in_their_tables(&self, expected: &Page, quarantined: &mut Quarantined) {
         let mut wanted = Wanted::of(expected.violations.iter().map(|row| (said(row), ())));
         for found in &self.violations {
             if wanted.take(&said(found)).is_none() {
-                aside.rows.push(LostRow {
+                quarantined.rows.push(LostRow {
                     key: found.id.to_string(),
                     tx_id: found.tx_id.clone(),
                     ..lost(VIOLATIONS, None)
@@ -282,9 +285,11 @@ impl Shown {
         let mut wanted = Wanted::of(bans.map(|row| (said_of_ban(row), row.lifted_at_ms)));
         for (id, found) in &self.bans {
             match wanted.take(&said_of_ban(found)) {
-                Some(lifted) if lifted != found.lifted_at_ms => aside.lifted.push((*id, lifted)),
+                Some(lifted) if lifted != found.lifted_at_ms => {
+                    quarantined.lifted.push((*id, lifted))
+                }
                 Some(_) => {}
-                None => aside.rows.push(LostRow {
+                None => quarantined.rows.push(LostRow {
                     key: id.to_string(),
                     ..lost(BANS, None)
                 }),
@@ -294,7 +299,7 @@ impl Shown {
         let mut wanted = Wanted::of(accusations.map(|row| (said_of_accusation(row), ())));
         for (id, found) in &self.accusations {
             if wanted.take(&said_of_accusation(found)).is_none() {
-                aside.rows.push(LostRow {
+                quarantined.rows.push(LostRow {
                     key: id.to_string(),
                     tx_id: found.tx_id.clone(),
                     ..lost(ACCUSATIONS, None)
@@ -334,7 +339,7 @@ impl Contradicted {
 
 fn lost(table: &str, row: Option<Json>) -> LostRow {
     LostRow {
-        past: 0,
+        fork: 0,
         table: table.to_owned(),
         key: String::new(),
         tx_id: None,

@@ -120,7 +120,7 @@ pub enum ProofKind {
     Proven,
     /// t members accuse it.
     Accused,
-    /// Every reader of the board can count it.
+    /// Every reader of the log can count it.
     Counted,
 }
 
@@ -163,7 +163,7 @@ pub struct ViolationRow {
     /// The evidence. Where a stranger can check it, `proof` is the hexadecimal form of
     /// a `quorate.v1.Proof`, which `quorate verify` reads.
     pub evidence: serde_json::Value,
-    /// When the board saw it: milliseconds since the Unix epoch.
+    /// When the log saw it: milliseconds since the Unix epoch.
     pub detected_at_ms: u64,
     /// Over the row before and this one; see [`seal`](crate::seal).
     pub hash: [u8; 32],
@@ -188,7 +188,7 @@ pub struct VoteRow {
     pub expired: bool,
     /// The vote itself.
     pub vote: SignedStatement,
-    /// When the board recorded it: milliseconds since the Unix epoch.
+    /// When the log recorded it: milliseconds since the Unix epoch.
     pub received_at_ms: u64,
 }
 
@@ -225,7 +225,7 @@ pub struct ReputationRow {
     pub violations_count: u64,
     /// It is banned.
     pub banned: bool,
-    /// When the board last heard of it: milliseconds since the Unix epoch.
+    /// When the log last heard of it: milliseconds since the Unix epoch.
     pub last_seen_ms: Option<u64>,
 }
 
@@ -257,7 +257,7 @@ pub struct AccusationRow {
     pub tx_id: Option<TxId>,
     /// The accusation itself.
     pub accusation: SignedStatement,
-    /// When it came to the board: milliseconds since the Unix epoch.
+    /// When it came to the log: milliseconds since the Unix epoch.
     pub at_ms: u64,
 }
 
@@ -272,7 +272,7 @@ pub struct BanRow {
     pub violation_type: ViolationType,
     /// How sure.
     pub proof_kind: ProofKind,
-    /// The proof, as the board has it.
+    /// The proof, as the log has it.
     pub proof: BanProof,
     /// Since when: milliseconds since the Unix epoch.
     pub banned_at_ms: u64,

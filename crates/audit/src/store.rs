@@ -10,7 +10,7 @@ use quorate_protocol::{NodeId, TxId};
 
 use crate::archive::{Archived, Horizon};
 use crate::error::AuditError;
-use crate::fork::{Losses, LostPast, Parting};
+use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
@@ -45,7 +45,7 @@ pub trait AuditStore: Send + Sync + 'static {
     /// [`AuditError::Unavailable`].
     async fn mark(&self) -> Result<Mark, AuditError>;
 
-    /// The board's revision that the projection has reached; 0 before the first.
+    /// The log's revision that the projection has reached; 0 before the first.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`].
@@ -82,15 +82,15 @@ pub trait AuditStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`AuditError::CursorMoved`] unless the cursor stands at the revision of `from`;
-    /// [`AuditError::OtherPast`] when what was projected up to there is known, and is
+    /// [`AuditError::OtherFork`] when what was projected up to there is known, and is
     /// another log;
     /// [`AuditError::Gap`] unless the entries follow it without a gap;
     /// [`AuditError::Contradiction`] when a fence refuses them;
     /// [`AuditError::Unavailable`].
     async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError>;
 
-    /// Sets aside what was projected of a past that the board has lost, or what
-    /// contradicts the log, in one SQL transaction: then the store stands where the pasts
+    /// Quarantines what was projected of a fork that the log has lost, or what
+    /// contradicts the log, in one SQL transaction: then the store stands where the forks
     /// part. Nothing is deleted: rows are moved to `lost_rows`, or named there; how
     /// transactions ended, signed variants and violations stay where they are. It may take
     /// minutes.
@@ -99,9 +99,9 @@ pub trait AuditStore: Send + Sync + 'static {
     /// [`AuditError::CursorMoved`] unless the store stands where it was when
     /// [`find`](crate::divergence::find) or [`contradicted`](crate::divergence::contradicted)
     /// looked at it; [`AuditError::Unavailable`].
-    async fn set_aside(&self, parting: Arc<Parting>) -> Result<LostPast, AuditError>;
+    async fn quarantine(&self, divergence: Arc<Divergence>) -> Result<LostFork, AuditError>;
 
-    /// What was set aside.
+    /// What was quarantined.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
@@ -120,7 +120,7 @@ pub trait AuditStore: Send + Sync + 'static {
     /// [`AuditError::Unavailable`].
     async fn archive(&self, horizon: Horizon, limit: u32) -> Result<Archived, AuditError>;
 
-    /// The submission of a transaction, archived or not, unless it was set aside.
+    /// The submission of a transaction, archived or not, unless it was quarantined.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
@@ -150,26 +150,26 @@ pub trait AuditStore: Send + Sync + 'static {
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
     async fn head(&self) -> Result<Head, AuditError>;
 
-    /// Violations, oldest first; those of a lost past too.
+    /// Violations, oldest first; those of a lost fork too.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
     async fn violations(&self, filter: &Filter) -> Result<Vec<ViolationRow>, AuditError>;
 
-    /// Votes that are neither archived nor set aside, oldest first.
+    /// Votes that are neither archived nor quarantined, oldest first.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
     async fn votes(&self, filter: &Filter) -> Result<Vec<VoteRow>, AuditError>;
 
-    /// Accusations that are not of a lost past, oldest first; [`Filter::node_id`] is the accused.
+    /// Accusations that are not of a lost fork, oldest first; [`Filter::node_id`] is the accused.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
     async fn accusations(&self, filter: &Filter) -> Result<Vec<AccusationRow>, AuditError>;
 
     /// Bans, of one member or of all, oldest first; those that were lifted too, and not
-    /// those of a lost past.
+    /// those of a lost fork.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].

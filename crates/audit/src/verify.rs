@@ -78,7 +78,7 @@ impl fmt::Display for Finding {
 /// What was compared, and how it came out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The board's revision up to which the store was compared: its cursor.
+    /// The log's revision up to which the store was compared: its cursor.
     pub revision: u64,
     /// The log's last revision: what comes after `revision` is not projected yet.
     pub head: u64,
@@ -90,10 +90,10 @@ pub struct Report {
     pub submissions: Vec<SubmissionRow>,
     /// What is wrong; empty when all is well.
     pub findings: Vec<Finding>,
-    /// What was set aside because the board has lost it: not wrong, and not in the log.
+    /// What was quarantined because the log has lost it: not wrong, and not in the log.
     pub losses: Losses,
     /// The violations that were not compared with the log, by their numbers: `losses`
-    /// names them. Whoever may set a past aside can name what he likes.
+    /// names them. Whoever may quarantine a fork can name what he likes.
     pub exempt: BTreeSet<u64>,
 }
 
@@ -134,13 +134,13 @@ pub async fn verify(
             expected.read(&entries, lineage)?;
         }
         if Mark::of(expected.reached, expected.digest).contradicts(&mark) {
-            return Err(VerifyError::OtherPast { cursor });
+            return Err(VerifyError::OtherFork { cursor });
         }
         let losses = store.losses().await?;
         let mut findings = expected
             .compare(store, lineage, &losses, only.as_ref())
             .await?;
-        lost_pasts(&mark, &losses, &mut findings);
+        lost_forks(&mark, &losses, &mut findings);
         for id in losses.put_in() {
             let why = "it stood where the next one belonged, and no node may take it away";
             findings.add(FindingKind::Inserted, VIOLATIONS, &id, why);
@@ -192,15 +192,15 @@ async fn rest(
     }
 }
 
-/// The store says how many pasts were lost; each has its row.
-fn lost_pasts(mark: &Mark, losses: &Losses, out: &mut Findings) {
-    let there: BTreeSet<_> = losses.pasts.iter().map(|past| past.id).collect();
+/// The store says how many forks were lost; each has its row.
+fn lost_forks(mark: &Mark, losses: &Losses, out: &mut Findings) {
+    let there: BTreeSet<_> = losses.forks.iter().map(|fork| fork.id).collect();
     let mut before = 0;
-    for id in there.iter().filter(|id| (1..=mark.past).contains(*id)) {
+    for id in there.iter().filter(|id| (1..=mark.fork).contains(*id)) {
         out.missing(LOST_PASTS, before, id - 1);
         before = *id;
     }
-    out.missing(LOST_PASTS, before, mark.past);
+    out.missing(LOST_PASTS, before, mark.fork);
 }
 
 /// What a store must show that has projected the log up to a revision.
@@ -410,7 +410,7 @@ impl Findings {
         Some(first..=last)
     }
 
-    /// Compares with the log, number by number: those of lost pasts have theirs. What
+    /// Compares with the log, number by number: those of lost forks have theirs. What
     /// lies in a gap was told with it.
     fn violations(
         &mut self,

@@ -102,7 +102,7 @@ impl Client {
         Ok(summary.map(|rules| rules.encoding()).unwrap_or_default())
     }
 
-    /// Events of the board; the stream lasts until one of the two ends stops.
+    /// Events of the log; the stream lasts until one of the two ends stops.
     pub(crate) async fn watch(&self, request: WatchRequest) -> Outcome<Streaming<WatchResponse>> {
         let answer = self.inner.clone().watch(request).await;
         Ok(answer

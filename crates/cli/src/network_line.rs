@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 struct Line {
     cut: Vec<String>,
-    board_away: bool,
+    log_away: bool,
     delay_ms: u64,
 }
 
@@ -19,7 +19,7 @@ struct Line {
 pub(crate) fn line_of(hurt: &Hurt) -> String {
     let line = Line {
         cut: hurt.cut.iter().map(NodeId::to_string).collect(),
-        board_away: hurt.board_away,
+        log_away: hurt.log_away,
         delay_ms: u64::try_from(hurt.delay.as_millis()).unwrap_or(u64::MAX),
     };
     serde_json::to_string(&line).unwrap_or_default()
@@ -31,7 +31,7 @@ pub(crate) fn hurt_from_line(line: &str) -> Option<Hurt> {
     let cut = line.cut.iter().map(|name| NodeId::new(name).ok());
     Some(Hurt {
         cut: cut.collect::<Option<_>>()?,
-        board_away: line.board_away,
+        log_away: line.log_away,
         delay: Duration::from_millis(line.delay_ms),
     })
 }
@@ -44,7 +44,7 @@ mod tests {
     fn a_line_says_what_was_meant() {
         let hurt = Hurt {
             cut: [NodeId::new("node2").unwrap(), NodeId::new("node4").unwrap()].into(),
-            board_away: true,
+            log_away: true,
             delay: Duration::from_millis(200),
         };
         let line = line_of(&hurt);

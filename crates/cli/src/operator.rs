@@ -156,7 +156,7 @@ methods! {
     info: InfoRequest -> InfoResponse;
     /// The other trustees' nodes.
     peers: PeersRequest -> PeersResponse;
-    /// What the board says of trustees.
+    /// What the log says of trustees.
     reputation: ReputationRequest -> ReputationResponse;
     /// Violations, accusations and bans.
     violations: ViolationsRequest -> ViolationsResponse;

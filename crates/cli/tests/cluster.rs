@@ -82,7 +82,7 @@ async fn until_ballot(
 }
 
 /// Waits until all nodes tell the same of a confirmed ballot, and gives that: what comes
-/// onto the board after its end, as the return of a lease, reaches each in its own time.
+/// into the log after its end, as the return of a lease, reaches each in its own time.
 async fn agreed(dev: &Dev, tx_id: &str) -> Ballot {
     let mut told = Vec::new();
     let all_alike = tokio::time::timeout(PATIENCE, async {

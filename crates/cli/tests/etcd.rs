@@ -1,4 +1,4 @@
-//! `quorate dev --etcd`: five processes, their board in an etcd that `dev` starts.
+//! `quorate dev --etcd`: five processes, their log in an etcd that `dev` starts.
 
 use crate::common::{Dev, Home, signal, until};
 
@@ -27,11 +27,11 @@ fn five_processes_on_etcd_agree_also_after_kill_9_and_after_a_restart() {
     confirmed("node1", "tx");
     assert_eq!(dev.terminate(), 0);
 
-    // A board does not move from etcd to a file.
+    // A log does not move from etcd to a file.
     let refused = home.run(&["dev", "--data-dir", "cluster", "--base-port", "0"]);
     let refused = refused.expect(2);
     assert!(
-        refused.stderr.contains("keeps its board in etcd"),
+        refused.stderr.contains("keeps its log in etcd"),
         "{}",
         refused.stderr
     );

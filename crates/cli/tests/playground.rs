@@ -117,10 +117,10 @@ fn survives(home: &Home, hurt: impl Fn(&[&str]) -> Value) {
     vote(home, "tx_pause", &[1]);
     until_state(home, 1, "tx_pause", "CONFIRMED");
 
-    // Three of five decide nothing, and two without the board take no vote.
+    // Three of five decide nothing, and two without the log take no vote.
     let report = hurt(&["partition", "node1,node2", "node3,node4,node5"]);
-    let boards: Vec<_> = (1..=5).map(|n| node(&report, n)["board"].clone()).collect();
-    assert_eq!(boards, [false, false, true, true, true]);
+    let states: Vec<_> = (1..=5).map(|n| node(&report, n)["board"].clone()).collect();
+    assert_eq!(states, [false, false, true, true, true]);
     assert_eq!(node(&report, 1)["part"], 1);
     assert_eq!(node(&report, 5)["part"], 2);
     until_connected(home, 1, &["node2"]);
@@ -147,7 +147,7 @@ fn survives(home: &Home, hurt: impl Fn(&[&str]) -> Value) {
     vote(home, "tx_slow", &[1, 2, 3]);
     let began = Instant::now();
     vote(home, "tx_slow", &[4]);
-    // Its request to the board waited, at least.
+    // Its request to the log waited, at least.
     assert!(began.elapsed() >= Duration::from_millis(200));
     until_state(home, 1, "tx_slow", "CONFIRMED");
     assert_eq!(node(&hurt(&["heal"]), 4)["delay_ms"], 0);

@@ -1,4 +1,4 @@
-//! `quorate reconcile`: the board is put back to an older copy under five nodes.
+//! `quorate reconcile`: the log is put back to an older copy under five nodes.
 
 use std::path::Path;
 
@@ -11,8 +11,8 @@ fn decided(home: &Home, tx_id: &str) {
     home.vote(&[&["vote", tx_id, "--value", "42"][..], &wait].concat());
 }
 
-/// Copies the board, which no process has open. What is shared by processes is made anew.
-fn copy_board(from: &Path, to: &Path) {
+/// Copies the log, which no process has open. What is shared by processes is made anew.
+fn copy_log(from: &Path, to: &Path) {
     for (name, comes) in [
         ("board.db", true),
         ("board.db-wal", true),
@@ -26,7 +26,7 @@ fn copy_board(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_board_put_back_to_an_older_copy_is_made_whole_again() {
+fn a_log_put_back_to_an_older_copy_is_made_whole_again() {
     let home = Home::new();
     let dev = Dev::start(&home, &[]);
     decided(&home, "kept");
@@ -34,7 +34,7 @@ fn a_board_put_back_to_an_older_copy_is_made_whole_again() {
     let shared = home.path().join("cluster/shared");
     let backup = home.path().join("backup");
     std::fs::create_dir(&backup).unwrap();
-    copy_board(&shared, &backup);
+    copy_log(&shared, &backup);
 
     let dev = Dev::start(&home, &[]);
     decided(&home, "lost");
@@ -46,7 +46,7 @@ fn a_board_put_back_to_an_older_copy_is_made_whole_again() {
         running.stderr
     );
     assert_eq!(dev.terminate(), 0);
-    copy_board(&backup, &shared);
+    copy_log(&backup, &shared);
 
     let told = home
         .run(&["reconcile", "--config", &config(1), "--dry-run", "--json"])

@@ -179,7 +179,7 @@ pub enum Event {
 /// Something an operator must hear of.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Alert {
-    /// A trustee was caught; the board or this node has the details.
+    /// A trustee was caught; the log or this node has the details.
     Misbehaviour {
         /// Whose.
         node_id: NodeId,
@@ -356,7 +356,7 @@ pub enum Effect {
         /// What it says.
         data: Vec<u8>,
     },
-    /// Entries that this engine's own mirror of the board has derived and believes:
+    /// Entries that this engine's own mirror of the log has derived and believes:
     /// for watchers and logs.
     Believed {
         /// The entries, in order.

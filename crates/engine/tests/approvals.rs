@@ -34,7 +34,7 @@ fn decide(world: &mut World) -> TxId {
 }
 
 fn nonce(world: &World, id: &TxId) -> u64 {
-    let ballot = world.board.ballot(id).unwrap();
+    let ballot = world.state.ballot(id).unwrap();
     ballot.reservation.as_ref().unwrap().nonce
 }
 
@@ -106,7 +106,7 @@ fn t_operators_give_a_payment_up() {
         world.operate(i, give_up(&id));
         world.run(5_000);
         assert!(
-            !world.board.ballot(&id).unwrap().given_up,
+            !world.state.ballot(&id).unwrap().given_up,
             "two are not enough"
         );
     }
@@ -114,10 +114,10 @@ fn t_operators_give_a_payment_up() {
         world.operated[&unknown],
         Err(Reject::Invalid { field: "tx_id", .. })
     ));
-    let ballot = world.engine(3).board().ballot(&id).unwrap();
+    let ballot = world.engine(3).state().ballot(&id).unwrap();
     assert_eq!(world.engine(3).give_up_acts(ballot).len(), 2);
     world.operate(2, give_up(&id));
-    world.until(|w| w.board.ballot(&id).unwrap().given_up && w.chain.delivered.len() == 8);
+    world.until(|w| w.state.ballot(&id).unwrap().given_up && w.chain.delivered.len() == 8);
     let (payment, cancellation) = (&world.chain.delivered[0].1, &world.chain.delivered[7].1);
     assert_eq!(payment.nonce, cancellation.nonce);
     assert_ne!(payment.call, cancellation.call);
@@ -163,7 +163,7 @@ fn give_up_undecided(world: &mut World) -> TxId {
 }
 
 fn is_proven(world: &World, id: &TxId) -> bool {
-    world.board.ballot(id).unwrap().is_proven()
+    world.state.ballot(id).unwrap().is_proven()
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn what_was_given_up_is_decided_only_when_its_nonce_is_used() {
 fn a_liar_pays_what_was_given_up_and_it_is_confirmed() {
     let mut world = four();
     let id = give_up_undecided(&mut world);
-    // Two approvals and its own were enough; the board never saw them.
+    // Two approvals and its own were enough; the log never saw them.
     world.chain.finals.insert(0, ChainOutcome::Confirmed);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
 }

@@ -90,7 +90,7 @@ fn a_taken_nonce_is_an_alarm_and_reserved_anew() {
     let first = take_first_nonce(&mut world);
     let id = decide(&mut world, "tx_001");
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    let ballot = world.board.ballot(&id).unwrap();
+    let ballot = world.state.ballot(&id).unwrap();
     assert_eq!(ballot.reservation.as_ref().unwrap().nonce, first + 1);
     assert!(world.nodes.iter().all(|node| {
         node.alerts
@@ -215,7 +215,7 @@ fn another_submits_at_once_when_the_holder_of_the_lease_dies() {
     }
     world.until(|_| !walkers.borrow().is_empty());
     let dead = world.cluster.node_id(walkers.borrow()[0]);
-    let lease = world.board.ballot(&id).unwrap().lease.clone().unwrap();
+    let lease = world.state.ballot(&id).unwrap().lease.clone().unwrap();
     assert_eq!(lease.holder, dead);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     assert!(
@@ -263,7 +263,7 @@ fn a_submission_that_was_given_up_is_sent_by_nobody() {
     let mut world = four();
     world.chain.refuse = true;
     let id = decide(&mut world, "tx_001");
-    world.until(|w| w.board.ballot(&id).is_some_and(|b| b.certificate.is_some()));
+    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.certificate.is_some()));
     let acts = (0..3)
         .map(|i| {
             let now = world.wall();
@@ -278,7 +278,7 @@ fn a_submission_that_was_given_up_is_sent_by_nobody() {
     assert!(world.chain.included.is_empty());
     // The cancellation that an operator sent at the same nonce carries nothing.
     let nonce = world
-        .board
+        .state
         .ballot(&id)
         .unwrap()
         .reservation

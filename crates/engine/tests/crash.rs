@@ -21,7 +21,7 @@ fn four() -> World {
 /// What must hold of everything that was ever signed.
 fn check_signatures(world: &World) {
     let mut choices: BTreeMap<(usize, TxId), Choice> = BTreeMap::new();
-    let mut verdicts: BTreeMap<(usize, String), Domain> = BTreeMap::new();
+    let mut outcomes: BTreeMap<(usize, String), Domain> = BTreeMap::new();
     for (node, domain, bytes) in &world.signed {
         match domain {
             Domain::Vote => {
@@ -47,7 +47,7 @@ fn check_signatures(world: &World) {
                             .tx_id
                     }
                 };
-                let first = verdicts
+                let first = outcomes
                     .entry((*node, tx_id.to_string()))
                     .or_insert(*domain);
                 assert_eq!(first, domain, "node {node} signed a decision and an abort");
@@ -77,7 +77,7 @@ fn run_with_crash(at: Option<u64>) -> u64 {
     while (0..4).any(|i| {
         world.nodes[i].engine.as_ref().is_none_or(|engine| {
             engine
-                .board()
+                .state()
                 .ballot(&id)
                 .is_none_or(|b| b.state != BallotState::Confirmed)
         })
@@ -104,7 +104,7 @@ fn run_with_crash(at: Option<u64>) -> u64 {
     check_signatures(&world);
     assert_eq!(world.chain.included.len(), 1, "crash at {at:?}");
     assert_eq!(world.rows.len(), 1);
-    let ballot = world.board.ballot(&id).unwrap();
+    let ballot = world.state.ballot(&id).unwrap();
     assert!(
         ballot.violations.is_empty(),
         "crash at {at:?}: an honest node is blamed"
@@ -146,7 +146,7 @@ fn after_a_crash_another_value_is_no_second_choice() {
         world.submit(0, &id, number(43), Wait::Recorded);
         world.run(2_000);
         check_signatures(&world);
-        assert!(!world.board.is_banned(&world.cluster.node_id(0)));
+        assert!(!world.state.is_banned(&world.cluster.node_id(0)));
     }
 }
 
@@ -316,10 +316,10 @@ fn a_newer_process_of_the_same_trustee_silences_this_one() {
 }
 
 #[test]
-fn a_vote_outlives_an_absence_of_the_board() {
+fn a_vote_outlives_an_absence_of_the_log() {
     let mut world = four();
     let id = tx("tx_001");
-    world.board_away = true;
+    world.log_away = true;
     let request = world.submit(0, &id, number(1), Wait::Recorded);
     world.run(2_000);
     assert!(matches!(
@@ -327,7 +327,7 @@ fn a_vote_outlives_an_absence_of_the_board() {
         Err(Reject::Unavailable { .. })
     ));
     assert_eq!(world.state(&id), None);
-    world.board_away = false;
+    world.log_away = false;
     world.until(|w| w.state(&id).is_some());
     world.run(10);
     let again = world.submit(0, &id, number(1), Wait::Recorded);
@@ -409,7 +409,7 @@ fn who_holds_another_log_than_the_others_leaves_it() {
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(60_000);
-    let heads = (0..4).map(|i| world.engine(i).board().head());
+    let heads = (0..4).map(|i| world.engine(i).state().head());
     let heads: std::collections::BTreeSet<_> = heads.collect();
     assert_eq!(heads.len(), 1, "{heads:?}");
 }

@@ -59,7 +59,7 @@ fn dissent_before_the_threshold_aborts_and_bans() {
     world.run(100);
     assert_eq!(world.state(&id), Some(BallotState::Collecting));
     world.submit(3, &id, number(1), Wait::Recorded);
-    world.until(|w| w.board.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
     assert_eq!(world.state(&id), Some(BallotState::AbortedByzantine));
     world.until(|w| w.engine(0).proof(&id).is_some());
     assert_eq!(world.engine(0).evidence(&id).len(), 1);
@@ -86,7 +86,7 @@ fn a_split_ends_without_a_ban() {
     }
     world.until(|w| w.state(&id) == Some(BallotState::AbortedSplit));
     world.run(1_000);
-    assert!((0..5).all(|i| !world.board.is_banned(&world.cluster.node_id(i))));
+    assert!((0..5).all(|i| !world.state.is_banned(&world.cluster.node_id(i))));
 }
 
 #[test]
@@ -102,9 +102,9 @@ fn a_started_ballot_times_out_and_an_outage_is_nobodys_fault() {
         .expect("a state, not an error");
     assert_eq!(answer.ballot.state(), BallotState::AbortedTimeout);
     world.run(3_000);
-    let ballot = world.board.ballot(&id).unwrap();
+    let ballot = world.state.ballot(&id).unwrap();
     assert!(ballot.roll_called && ballot.silent.is_empty());
-    world.until(|w| !w.board.ballot(&id).unwrap().aborts.is_empty());
+    world.until(|w| !w.state.ballot(&id).unwrap().aborts.is_empty());
 }
 
 #[test]
@@ -114,12 +114,12 @@ fn a_silent_trustee_is_marked_at_the_deadline() {
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| w.board.ballot(&id).is_some_and(|b| b.roll_called));
+    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.roll_called));
     assert_eq!(world.state(&id), Some(BallotState::Confirmed));
     world.run(10);
     let view = world.engine(2).view(&id).unwrap();
     assert_eq!(view.trustees[4].standing(), Standing::Silent);
-    let silent = world.board.member(&world.cluster.node_id(4)).unwrap();
+    let silent = world.state.member(&world.cluster.node_id(4)).unwrap();
     assert_eq!(silent.reputation, 900);
 }
 
@@ -150,7 +150,7 @@ fn an_abstention_is_neither_dissent_nor_agreement() {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert!(world.board.ballot(&id).unwrap().violations.is_empty());
+    assert!(world.state.ballot(&id).unwrap().violations.is_empty());
 }
 
 #[test]
@@ -168,8 +168,8 @@ fn repeating_is_idempotent_and_a_second_choice_is_refused() {
         world.answer(other),
         Err(Reject::SecondChoice { .. })
     ));
-    assert_eq!(world.board.ballot(&id).unwrap().votes.len(), 1);
-    // Before the board has answered, the guard alone holds.
+    assert_eq!(world.state.ballot(&id).unwrap().votes.len(), 1);
+    // Before the log has answered, the guard alone holds.
     let id = tx("tx_002");
     let one = world.submit(1, &id, number(1), Wait::Recorded);
     let two = world.submit(1, &id, number(2), Wait::Recorded);
@@ -206,7 +206,7 @@ fn fifth_vote_in_the_settle_window(options: Options, choice: impl Into<Choice>) 
     }
     world.until(|w| w.state(&id) == Some(BallotState::ThresholdReached));
     world.submit(4, &id, choice, Wait::Recorded);
-    world.until(|w| w.board.ballot(&id).is_some_and(|b| b.votes.len() == 5));
+    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.votes.len() == 5));
     world.run(5_000);
     world
 }
@@ -214,10 +214,10 @@ fn fifth_vote_in_the_settle_window(options: Options, choice: impl Into<Choice>) 
 #[test]
 fn dissent_in_the_settle_window_aborts() {
     let world = fifth_vote_in_the_settle_window(Options::default(), number(2));
-    let ballot = world.board.ballot(&tx("tx_001")).unwrap();
+    let ballot = world.state.ballot(&tx("tx_001")).unwrap();
     assert_eq!(ballot.state, BallotState::AbortedByzantine);
     assert_eq!(ballot.path.last().unwrap().row, 8);
-    assert!(world.board.is_banned(&world.cluster.node_id(4)));
+    assert!(world.state.is_banned(&world.cluster.node_id(4)));
     assert!(world.chain.included.is_empty());
 }
 
@@ -225,14 +225,14 @@ fn dissent_in_the_settle_window_aborts() {
 fn under_outvote_dissent_in_the_settle_window_changes_nothing_but_bans() {
     let world = fifth_vote_in_the_settle_window(Options::default().outvote(), number(2));
     assert_eq!(world.state(&tx("tx_001")), Some(BallotState::Confirmed));
-    assert!(world.board.is_banned(&world.cluster.node_id(4)));
+    assert!(world.state.is_banned(&world.cluster.node_id(4)));
 }
 
 #[test]
 fn agreement_and_abstention_in_the_settle_window_are_recorded() {
     for choice in [Choice::from(number(1)), Choice::Abstention] {
         let world = fifth_vote_in_the_settle_window(Options::default(), choice);
-        let ballot = world.board.ballot(&tx("tx_001")).unwrap();
+        let ballot = world.state.ballot(&tx("tx_001")).unwrap();
         assert_eq!(ballot.state, BallotState::Confirmed);
         assert!(ballot.violations.is_empty() && !ballot.votes.values().any(|v| v.late));
     }
@@ -248,11 +248,11 @@ fn late_dissent_changes_no_state_and_is_found_all_the_same() {
     }
     world.until(|w| w.state(&id) == Some(BallotState::Submitted));
     world.submit(4, &id, number(2), Wait::Recorded);
-    world.until(|w| w.board.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
     assert_eq!(world.state(&id), Some(BallotState::Submitted));
     world.chain.refuse = false;
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert!(world.board.ballot(&id).unwrap().votes[&world.cluster.node_id(4)].late);
+    assert!(world.state.ballot(&id).unwrap().votes[&world.cluster.node_id(4)].late);
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn two_hundred_members_decide() {
         world.start(i);
     }
     world.until(|w| (0..101).all(|i| w.engine(i).is_in_service()));
-    // A star is enough: the board carries the votes.
+    // A star is enough: the log carries the votes.
     for i in 1..101 {
         world.connect(0, i);
     }
@@ -319,9 +319,9 @@ fn aborted_without_a_proof() -> World {
     for i in 0..2 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| w.board.ballot(&id).is_some_and(|b| b.roll_called));
+    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.roll_called));
     world.run(5_000);
-    let ballot = world.board.ballot(&id).unwrap();
+    let ballot = world.state.ballot(&id).unwrap();
     assert_eq!(ballot.state, BallotState::AbortedTimeout);
     assert!(!ballot.is_proven());
     world
@@ -331,7 +331,7 @@ fn aborted_without_a_proof() -> World {
 fn an_end_is_not_forgotten_before_it_is_proven() {
     let mut world = aborted_without_a_proof();
     world.unsigned = None;
-    world.until(|w| w.board.ballot(&tx("tx_001")).unwrap().is_proven());
+    world.until(|w| w.state.ballot(&tx("tx_001")).unwrap().is_proven());
 }
 
 #[test]
@@ -341,11 +341,11 @@ fn an_end_that_is_not_proven_is_proven_after_a_restart() {
         world.restart(i);
     }
     world.unsigned = None;
-    world.until(|w| w.board.ballot(&tx("tx_001")).unwrap().is_proven());
+    world.until(|w| w.state.ballot(&tx("tx_001")).unwrap().is_proven());
 }
 
 #[test]
-fn a_vote_that_the_board_had_not_is_no_repetition() {
+fn a_vote_that_the_log_had_not_is_no_repetition() {
     let mut world = five();
     let id = tx("tx_001");
     let first = world.submit(0, &id, number(1), Wait::Recorded);
@@ -355,7 +355,7 @@ fn a_vote_that_the_board_had_not_is_no_repetition() {
     let again = world.submit(0, &id, number(1), Wait::Recorded);
     world.run(100);
     assert!(repeated(&world, again));
-    // Alone it expires; the guard remains, and the board has nothing.
+    // Alone it expires; the guard remains, and the log has nothing.
     world.until(|w| w.state(&id).is_none());
     world.run(100);
     let anew = world.submit(0, &id, number(1), Wait::Recorded);

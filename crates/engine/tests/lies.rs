@@ -35,16 +35,16 @@ fn a_forged_vote_condemns_its_sender() {
         assert_eq!(world.goodbye(stream), Some(GoodbyeReason::Protocol));
     }
     world.run(2_000);
-    assert!(world.board.is_banned(&world.cluster.node_id(4)));
+    assert!(world.state.is_banned(&world.cluster.node_id(4)));
     let ban = world
-        .board
+        .state
         .member(&world.cluster.node_id(4))
         .unwrap()
         .ban
         .clone()
         .unwrap();
     assert_eq!(ban.kind, ViolationType::InvalidSignature);
-    let victim = world.board.member(&world.cluster.node_id(0)).unwrap();
+    let victim = world.state.member(&world.cluster.node_id(0)).unwrap();
     assert_eq!((victim.reputation, victim.violations), (1_000, 0));
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
@@ -69,7 +69,7 @@ fn three_accusers_of_five_do_not_ban() {
         world.say_votes(i, stream, vec![forged.clone()]);
     }
     world.run(5_000);
-    let accused = world.board.member(&world.cluster.node_id(4)).unwrap();
+    let accused = world.state.member(&world.cluster.node_id(4)).unwrap();
     assert_eq!(accused.accusations.len(), 3);
     assert!(accused.ban.is_none());
 }
@@ -87,9 +87,9 @@ fn two_choices_to_two_peers_are_evidence() {
         let (a, b) = (world.tap_as_member(0, 4), world.tap_as_member(1, 4));
         world.say_votes(0, a, vec![one]);
         world.say_votes(1, b, vec![two]);
-        world.until(|w| w.board.is_banned(&w.cluster.node_id(4)));
+        world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
         let ban = world
-            .board
+            .state
             .member(&world.cluster.node_id(4))
             .unwrap()
             .ban
@@ -124,18 +124,18 @@ fn a_second_choice_is_a_lie_however_late_it_is_shown() {
     let lifetime_ms = world.cluster.rules().vote_lifetime_ms();
     world.run(lifetime_ms + 1_000);
     world.say_votes(0, stream, vec![two]);
-    world.until(|w| w.board.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
 }
 
 #[test]
-fn a_vote_that_its_origin_keeps_from_the_board_is_recorded_by_others() {
+fn a_vote_that_its_origin_keeps_from_the_log_is_recorded_by_others() {
     let mut world = with_liar(options());
     let id = tx("tx_001");
     let vote = world.cluster.vote(4, &id, number(1), world.wall());
     let stream = world.tap_as_member(2, 4);
     world.say_votes(2, stream, vec![vote]);
     world.until(|w| w.state(&id).is_some());
-    assert_eq!(world.board.ballot(&id).unwrap().votes.len(), 1);
+    assert_eq!(world.state.ballot(&id).unwrap().votes.len(), 1);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn under_outvote_dissent_is_outvoted_and_banned() {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    world.until(|w| w.board.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn what_is_only_foreign_or_old_accuses_nobody() {
     world.say_votes(0, stream, vec![epoch2, old, early]);
     world.run(3_000);
     assert_eq!(world.goodbye(stream), None);
-    assert_eq!(world.board.ballots().count(), 0);
+    assert_eq!(world.state.ballots().count(), 0);
     assert!(world.nodes[0].alerts.is_empty());
 }
 
@@ -225,7 +225,7 @@ fn malformed_statements_and_frames_are_accused() {
             ..
         })
     )));
-    assert_eq!(world.board.ballots().count(), 0);
+    assert_eq!(world.state.ballots().count(), 0);
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn only_a_fresh_hello_by_the_members_node_key_opens_a_stream() {
         world.nodes[0].alerts.is_empty(),
         "nobody is accused before a hello"
     );
-    assert_eq!(world.board.ballots().count(), 0);
+    assert_eq!(world.state.ballots().count(), 0);
 }
 
 #[test]
@@ -306,9 +306,9 @@ fn a_clock_that_is_behind_keeps_nobody_from_reading() {
     let id = tx("tx_001");
     world.submit(1, &id, number(1), Wait::Recorded);
     world.run(1_000);
-    assert!(world.engine(0).board().ballot(&id).is_some());
+    assert!(world.engine(0).state().ballot(&id).is_some());
     let now = world.now(0);
-    assert!(world.engine(0).board_is_ahead(now).is_some());
+    assert!(world.engine(0).log_is_ahead(now).is_some());
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn statements_signed_elsewhere_are_checked() {
         Err(Reject::Invalid { field: "tx_id", .. })
     ));
     assert_eq!(
-        world.board.ballots().count(),
+        world.state.ballots().count(),
         0,
         "bad input leaves no trace"
     );
@@ -385,10 +385,10 @@ fn a_first_vote_after_the_end_and_before_the_deadline_is_recorded_late() {
         let answer = world.answer(late).as_ref().expect("taken");
         assert_eq!((answer.ballot.state(), answer.repeated), (end, false));
         let slow = world.cluster.node_id(4);
-        assert!(world.board.ballot(&id).unwrap().votes[&slow].late);
-        world.until(|w| w.board.ballot(&id).unwrap().roll_called);
-        assert!(world.board.ballot(&id).unwrap().silent.is_empty());
-        assert_eq!(world.board.member(&slow).unwrap().violations, 0);
+        assert!(world.state.ballot(&id).unwrap().votes[&slow].late);
+        world.until(|w| w.state.ballot(&id).unwrap().roll_called);
+        assert!(world.state.ballot(&id).unwrap().silent.is_empty());
+        assert_eq!(world.state.member(&slow).unwrap().violations, 0);
     }
 }
 
@@ -403,9 +403,9 @@ fn a_ballot_is_closed_to_first_votes_once_its_deadline_has_passed() {
         }
         world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
         world.run(50);
-        world.board_away = away;
+        world.log_away = away;
         world.run(11_000);
-        assert_eq!(world.board.ballot(&id).unwrap().roll_called, !away);
+        assert_eq!(world.state.ballot(&id).unwrap().roll_called, !away);
         let late = world.submit(4, &id, number(1), Wait::Recorded);
         world.run(100);
         assert!(matches!(
@@ -471,7 +471,7 @@ fn an_unknown_accuser_or_kind_is_refused() {
     world.say(0, stream, frame::Body::Batch(batch));
     world.run(5_000);
     // A false accusation is the accuser's word and nothing more.
-    let accused = world.board.member(&world.cluster.node_id(1)).unwrap();
+    let accused = world.state.member(&world.cluster.node_id(1)).unwrap();
     assert_eq!(
         (accused.accusations.len(), accused.ban.is_none()),
         (1, true)
@@ -527,7 +527,7 @@ fn who_waits_for_a_vote_of_a_banned_trustee_is_told_of_the_ban() {
     let hello = world.hello(1, 4, stream);
     world.say(1, stream, frame::Body::Hello(hello));
     world.say_votes(1, stream, vec![one, two]);
-    world.until(|w| w.board.is_banned(&w.cluster.node_id(0)));
+    world.until(|w| w.state.is_banned(&w.cluster.node_id(0)));
     world.run(100);
     let told = match world.answer(waiting) {
         Err(reject @ Reject::Banned { .. }) => reject.to_string(),
@@ -571,7 +571,7 @@ fn a_second_choice_that_the_log_never_takes_is_not_told_on() {
     let choices = [quorate_protocol::Choice::Abstention, number(9).into()];
     let [first, second] = choices.map(|choice| world.cluster.vote(4, &id, choice, world.wall()));
     world.say_votes(0, stream, vec![first]);
-    world.until(|w| w.engine(0).board().ballot(&id).is_some());
+    world.until(|w| w.engine(0).state().ballot(&id).is_some());
 
     let dropped = world.engine(0).load().duplicates_dropped;
     world.say_votes(0, stream, vec![second.clone(), second]);

@@ -159,7 +159,7 @@ fn nothing_of_a_frame_with_a_forged_vote_goes_on() {
 }
 
 #[test]
-fn a_vote_that_the_board_can_take_no_more_goes_nowhere() {
+fn a_vote_that_the_log_can_take_no_more_goes_nowhere() {
     let (mut world, talker, listener) = with_two_of_the_tests_own();
     let lifetime = world.cluster.rules().vote_lifetime_ms();
     let old = world.wall() - lifetime - 1;
@@ -204,7 +204,7 @@ fn an_id_of_another_length_is_malformed() {
     world.run(20);
     assert_eq!(world.goodbye(talker), Some(GoodbyeReason::Protocol));
     world.run(2_000);
-    let accused = world.board.member(&world.cluster.node_id(12)).unwrap();
+    let accused = world.state.member(&world.cluster.node_id(12)).unwrap();
     assert_eq!(accused.accusations.len(), 1);
 }
 

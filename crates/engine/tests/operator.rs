@@ -45,7 +45,7 @@ fn unban_with(
 }
 
 fn is_banned(world: &World, whom: usize) -> bool {
-    world.board.is_banned(&world.cluster.node_id(whom))
+    world.state.is_banned(&world.cluster.node_id(whom))
 }
 
 /// The cluster has banned it, and every node has read that.
@@ -61,7 +61,7 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     let request = ban(&mut world, 1, 0);
     world.run(100);
     assert_eq!(world.operated[&request], Ok(()));
-    let accused = world.board.member(&whom).unwrap();
+    let accused = world.state.member(&whom).unwrap();
     let by: Vec<_> = accused.accusations.values().collect();
     assert_eq!(by.len(), 1);
     assert_eq!(by[0].body.kind, AccusationKind::Operator);
@@ -79,7 +79,7 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     let again = ban(&mut world, 1, 0);
     world.run(100);
     assert_eq!(world.operated[&again], Ok(()));
-    assert_eq!(world.board.member(&whom).unwrap().accusations.len(), 1);
+    assert_eq!(world.state.member(&whom).unwrap().accusations.len(), 1);
 
     ban(&mut world, 2, 0);
     ban(&mut world, 3, 0);
@@ -87,7 +87,7 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     assert!(!is_banned(&world, 0), "three of five do not ban");
     ban(&mut world, 4, 0);
     until_banned(&mut world, 0);
-    let member = world.board.member(&whom).unwrap();
+    let member = world.state.member(&whom).unwrap();
     assert_eq!(member.ban.as_ref().unwrap().kind, ViolationType::Operator);
     // The others decide without it.
     let id = tx("tx_001");
@@ -130,7 +130,7 @@ fn t_operators_lift_a_ban_and_it_stays_lifted() {
     world.until(|w| !is_banned(w, 0));
     world.run(20_000);
     assert!(!is_banned(&world, 0), "what was pardoned bans again");
-    assert_eq!(world.board.member(&whom).unwrap().reputation, 500);
+    assert_eq!(world.state.member(&whom).unwrap().reputation, 500);
     for i in 1..5 {
         assert!(world.engine(i).unban_acts(&whom).is_empty());
         assert!(!world.engine(i).refuses(&whom));
@@ -206,7 +206,7 @@ fn what_cannot_be_is_refused_with_its_reason() {
     }
     until_banned(&mut world, 0);
     let whom = world.cluster.node_id(0);
-    let member = world.board.member(&whom).unwrap();
+    let member = world.state.member(&whom).unwrap();
     let digest = proof_digest(&member.ban.as_ref().unwrap().proof);
     let other = unban_with(&mut world, 1, 0, vec![[7; 32]], Vec::new());
     let both = unban_with(&mut world, 1, 0, vec![[7; 32], digest], Vec::new());
@@ -320,7 +320,7 @@ fn an_act_for_another_ban_or_from_before_it_counts_for_nothing() {
     }
     until_banned(&mut world, 0);
     let whom = world.cluster.node_id(0);
-    let member = world.board.member(&whom).unwrap();
+    let member = world.state.member(&whom).unwrap();
     let in_force = member.ban.as_ref().unwrap().clone();
     let digest = proof_digest(&in_force.proof);
     let skew = world.cluster.rules().clock_skew_ms();

@@ -1,4 +1,4 @@
-//! Keys and journals that are slow or away, and what a liar wants kept from the board
+//! Keys and journals that are slow or away, and what a liar wants kept from the log
 //! or asked of it for ever.
 
 use crate::world::World;
@@ -15,7 +15,7 @@ fn five() -> World {
 
 fn nobody_is_blamed(world: &World) {
     for i in 0..world.nodes.len() {
-        let member = world.board.member(&world.cluster.node_id(i)).unwrap();
+        let member = world.state.member(&world.cluster.node_id(i)).unwrap();
         assert!(member.ban.is_none(), "node {i} is banned");
         assert!(member.accusations.is_empty(), "node {i} is accused");
     }
@@ -40,7 +40,7 @@ fn a_signature_that_comes_late_is_not_joined_to_later_words() {
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(5_000);
     nobody_is_blamed(&world);
-    let observed = world.board.ballot(&id).unwrap().observed.clone().unwrap();
+    let observed = world.state.ballot(&id).unwrap().observed.clone().unwrap();
     assert_eq!(observed.block_number, head);
 }
 
@@ -71,22 +71,22 @@ fn another_reason_does_not_keep_an_abort_from_being_proven() {
         };
         world.say(i, stream, frame::Body::Batch(batch));
     }
-    world.until(|w| !w.board.ballot(&id).unwrap().aborts.is_empty());
+    world.until(|w| !w.state.ballot(&id).unwrap().aborts.is_empty());
 }
 
 #[test]
-fn a_key_that_was_away_signs_the_verdict_later() {
+fn a_key_that_was_away_signs_the_outcome_later() {
     let mut world = five();
     let id = tx("tx_001");
     for i in 0..4 {
         world.submit(i, &id, number(i as u64 % 2), Wait::Recorded);
     }
     // The votes are signed by now, the abort statements are not.
-    world.until(|w| w.board.ballot(&id).is_some_and(|b| b.votes.len() == 4));
+    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.votes.len() == 4));
     world.failing_signatures = 5;
-    world.until(|w| !w.board.ballot(&id).unwrap().aborts.is_empty());
+    world.until(|w| !w.state.ballot(&id).unwrap().aborts.is_empty());
     assert_eq!(world.failing_signatures, 0);
-    let took = world.wall() - world.board.ballot(&id).unwrap().since_ms;
+    let took = world.wall() - world.state.ballot(&id).unwrap().since_ms;
     assert!(took < 5_000, "{took} ms");
 }
 
@@ -126,7 +126,7 @@ fn an_older_answer_of_the_journal_does_not_forget_the_guard() {
     let id = about_to_expire(&mut world);
     world.until(|w| w.state(&id).is_none());
     world.run(20);
-    world.board_away = true;
+    world.log_away = true;
     world.submit(0, &id, number(42), Wait::Recorded);
     world.run(30_000);
     let other = world.submit(0, &id, number(43), Wait::Recorded);
@@ -173,7 +173,7 @@ fn an_undone_submission_is_told_to_whoever_was_cut_off() {
     world.run(15_000);
     assert_eq!(world.state(&id), Some(BallotState::Confirmed));
     world.heal();
-    let passed = |w: &World| w.board.ballot(&id).unwrap().path.len();
+    let passed = |w: &World| w.state.ballot(&id).unwrap().path.len();
     let before = passed(&world);
     world.until(|w| passed(w) > before);
     world.run(10);
@@ -211,7 +211,7 @@ fn an_accusation_by_a_banned_member_is_not_written() {
     world.say(0, stream, frame::Body::Batch(batch));
     world.run(10_000);
     assert_eq!(world.segments.len(), written);
-    let accused = world.board.member(&world.cluster.node_id(1)).unwrap();
+    let accused = world.state.member(&world.cluster.node_id(1)).unwrap();
     assert!(accused.accusations.is_empty());
 }
 
@@ -223,7 +223,7 @@ fn a_store_that_was_put_back_gets_what_it_has_lost() {
     for i in 0..3 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| w.board.ballot(&id).is_some_and(|b| b.certificate.is_some()));
+    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.certificate.is_some()));
     let written = world.segments.clone();
     world.put_back_store(4);
     world.chain.refuse = false;
@@ -327,11 +327,11 @@ fn an_answer_that_was_given_up_is_not_taken_for_the_one_asked_again() {
 fn an_answer_to_an_earlier_try_does_not_turn_a_recorded_vote_away() {
     let mut world = four();
     let id = tx("tx_001");
-    world.board_away = true;
+    world.log_away = true;
     world.write_ms = 1_500;
     let waiting = world.submit(0, &id, number(1), Wait::Confirmed);
     world.run(100);
-    world.board_away = false;
+    world.log_away = false;
     world.write_ms = 1;
     world.run(2_000);
     for i in 1..3 {
@@ -344,7 +344,7 @@ fn an_answer_to_an_earlier_try_does_not_turn_a_recorded_vote_away() {
 }
 
 #[test]
-fn who_asked_for_another_choice_than_the_board_has_is_told_so() {
+fn who_asked_for_another_choice_than_the_log_has_is_told_so() {
     let mut world = four();
     let id = tx("tx_001");
     world.sign_ms = 500;
@@ -381,15 +381,15 @@ fn a_statement_that_has_become_too_old_must_be_signed_again() {
         world.run(2_000);
         world.answer(request).clone()
     };
-    world.board_away = true;
+    world.log_away = true;
     let first = hand_in(&mut world, vote.clone());
     assert!(
         matches!(first, Err(Reject::Unavailable { .. })),
         "{first:?}"
     );
     world.run(30_000);
-    world.board_away = false;
-    // The guard holds its choice; but no repetition brings this one onto the board.
+    world.log_away = false;
+    // The guard holds its choice; but no repetition brings this one into the log.
     let again = hand_in(&mut world, vote);
     assert!(matches!(again, Err(Reject::ClockOff { .. })), "{again:?}");
     let fresh = world.cluster.vote(0, &id, number(1), world.wall());

@@ -23,7 +23,7 @@ const MOST: usize = 24;
 /// |---|---|
 /// | 0 | a message on a member's stream |
 /// | 1 | the same, its signatures put right |
-/// | 2 | an operation of the board by another writer, its signatures put right |
+/// | 2 | an operation of the log by another writer, its signatures put right |
 /// | 3 | nothing: so many milliseconds pass |
 /// | 4 | a message on a stream that nobody has greeted on |
 /// | 5 | nothing: this node's client votes |
@@ -68,7 +68,7 @@ pub fn frames(mut bytes: &[u8]) {
                     continue;
                 };
                 resign::operation(&world.cluster, &mut op);
-                // Most have no effect, as the board's table says.
+                // Most have no effect, as the log's table says.
                 if op.op.is_some() {
                     world.write(2, &op);
                 }

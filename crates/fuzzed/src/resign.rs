@@ -72,7 +72,7 @@ fn lie(cluster: &Cluster, evidence: &mut wire::Misbehaviour) {
     }
 }
 
-/// An operation of the board.
+/// An operation of the log.
 pub(crate) fn operation(cluster: &Cluster, op: &mut wire::BoardOp) {
     use wire::ban_proof::Kind;
     match &mut op.op {

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::sync::LazyLock;
 
 use prost::Message;
-use quorate_protocol::board::subject;
 use quorate_protocol::proof::{self, verify_rules};
+use quorate_protocol::state::subject;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, Body, BootBody, CheckpointBody, DecisionBody,
     HelloBody, ObservationBody, OperatorActBody, VoteBody, parse,

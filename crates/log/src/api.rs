@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_engine::Written;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{ClusterId, Verifier};
 use tokio::sync::watch;
@@ -98,8 +98,8 @@ pub struct MemberStatus {
 
 /// What is derived from a log: where it stands, and its last entry.
 pub struct Derived<'a> {
-    /// The board.
-    pub board: &'a Board,
+    /// The log.
+    pub state: &'a LogState,
     /// The last entry that changed it.
     pub last: Option<&'a BoardEntry>,
     /// Checks statements.

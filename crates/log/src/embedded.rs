@@ -156,7 +156,7 @@ impl LogStore for Embedded {
     }
 
     async fn earlier(&self, derived: Derived<'_>) -> Result<Vec<BoardEntry>, StoreError> {
-        let after = derived.board.revision();
+        let after = derived.state.revision();
         self.ask(move |file| file.earlier(after)).await
     }
 

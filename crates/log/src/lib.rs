@@ -1,8 +1,8 @@
 //! What keeps the replicated log: the [`LogStore`] trait, and SQLite, etcd and PBFT behind it.
 //!
 //! A store does one thing, it keeps numbered segments in one order that everybody sees
-//! alike. What a segment means is the pure board's business
-//! ([`quorate_protocol::board`]), and no reader has to believe a store.
+//! alike. What a segment means is the pure state's business
+//! ([`quorate_protocol::state`]), and no reader has to believe a store.
 
 mod api;
 pub mod embedded;

@@ -9,7 +9,7 @@ use prost::Message as _;
 use quorate_engine::Written;
 use quorate_log::etcd::{Options, Plain, User};
 use quorate_log::{Derived, Etcd, LogStore, StoreError};
-use quorate_protocol::board::{Board, Outcome};
+use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::statement::CheckpointBody;
 use quorate_protocol::wire::{BoardEntry, Checkpoint, StoreRecord};
 use quorate_testkit::servers::etcd::EtcdOptions;
@@ -233,8 +233,8 @@ async fn an_older_copy_of_the_store_ends_earlier() {
 }
 
 /// Puts operations as the version before segments did, the log with them.
-async fn earlier_layout(cluster: &Cluster, client: &mut Client) -> (Board, Vec<BoardEntry>) {
-    let mut board = Board::new(Arc::clone(cluster.rules()));
+async fn earlier_layout(cluster: &Cluster, client: &mut Client) -> (LogState, Vec<BoardEntry>) {
+    let mut state = LogState::new(Arc::clone(cluster.rules()));
     let mut entries = Vec::new();
     for i in 0..8 {
         let name = if i < 5 { "a" } else { "b" };
@@ -253,11 +253,11 @@ async fn earlier_layout(cluster: &Cluster, client: &mut Client) -> (Board, Vec<B
             .put(key, record.encode_to_vec(), None)
             .await
             .expect("a put");
-        if let Ok(Outcome::Applied(entry)) = board.apply(&op, record.time_ms, &FakeVerifier) {
+        if let Ok(Outcome::Applied(entry)) = state.apply(&op, record.time_ms, &FakeVerifier) {
             entries.push(entry);
         }
     }
-    (board, entries)
+    (state, entries)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -271,12 +271,12 @@ async fn the_log_of_an_earlier_version_is_read_on_from_anywhere() {
     assert_eq!(entries.len(), 7);
     let log = open(&cluster, options(servers.endpoints())).await;
     for known in 0..=entries.len() {
-        let mut board = Board::new(Arc::clone(cluster.rules()));
+        let mut state = LogState::new(Arc::clone(cluster.rules()));
         for entry in &entries[..known] {
-            board.replay(entry.clone(), &FakeVerifier).expect("it fits");
+            state.replay(entry.clone(), &FakeVerifier).expect("it fits");
         }
         let derived = Derived {
-            board: &board,
+            state: &state,
             last: entries[..known].last(),
             verifier: &FakeVerifier,
         };
@@ -304,18 +304,18 @@ async fn the_log_of_an_earlier_version_is_read_on_from_anywhere() {
         .put(key, checkpoint.encode_to_vec(), None)
         .await
         .expect("a put");
-    let mut board = Board::new(Arc::clone(cluster.rules()));
+    let mut state = LogState::new(Arc::clone(cluster.rules()));
     let new = log.earlier(Derived {
-        board: &board,
+        state: &state,
         last: None,
         verifier: &FakeVerifier,
     });
     assert_eq!(new.await, Err(StoreError::Left(5)));
     for entry in &entries[..5] {
-        board.replay(entry.clone(), &FakeVerifier).expect("it fits");
+        state.replay(entry.clone(), &FakeVerifier).expect("it fits");
     }
     let behind = log.earlier(Derived {
-        board: &board,
+        state: &state,
         last: entries[..5].last(),
         verifier: &FakeVerifier,
     });

@@ -5,7 +5,7 @@
 //! cargo run --release -p quorate-node --example payments [payments] [seconds per block]
 //! ```
 //!
-//! Five nodes in this process, with the embedded board and audit store, decide with three
+//! Five nodes in this process, with the embedded log and audit store, decide with three
 //! votes and pay on anvil, whose blocks are final two blocks later. Singly, each payment is
 //! voted for when the one before it is in a block. Together, each trustee votes for the next one
 //! as soon as fewer than 1,500 are under way; the time is from the first vote to the last

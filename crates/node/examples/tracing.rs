@@ -5,8 +5,8 @@
 //! cargo run --release -p quorate-node --example tracing [seconds per slice] [rounds]
 //! ```
 //!
-//! Four nodes in this process, each with an embedded board, decide with three votes;
-//! 32 ballots are under way at once, and a vote counts when the board has recorded it.
+//! Four nodes in this process, each with an embedded log, decide with three votes;
+//! 32 ballots are under way at once, and a vote counts when the log has recorded it.
 //! The collector runs in this process too and throws away what it gets, so what it
 //! costs is in the figures. The three modes take turns, each slice on a fresh cluster.
 

@@ -17,7 +17,7 @@ pub mod watch;
 
 pub use crate::serve::limits::Limits;
 pub use crate::shared::beats::Loop;
-pub use crate::shared::faults::{Faults, Freezer, OnEffect, Verdict};
+pub use crate::shared::faults::{Fate, Faults, Freezer, OnEffect};
 pub use crate::shared::network::{Hurt, Network};
 pub use config::{Config, ConfigError};
 pub use run::chains::with_wallet;

@@ -14,7 +14,7 @@ use quorate_protocol::{Domain, Value, rules};
 use tonic::Code;
 
 async fn revision(node: &quorate_node::NodeHandle) -> u64 {
-    node.look(|engine| engine.board().revision()).await.unwrap()
+    node.look(|engine| engine.state().revision()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,7 +189,7 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
     assert_eq!(
         revision(&nodes[0]).await,
         before,
-        "nothing may reach the board"
+        "nothing may reach the log"
     );
     // And the node still does its work.
     vote_at(&cluster, 1..3, "open", 1).await;

@@ -1,4 +1,4 @@
-//! Ballots that ended long ago leave the board, and are answered for all the same.
+//! Ballots that ended long ago leave the state, and are answered for all the same.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn later(cluster: &mut Cluster, ahead: Duration) -> Vec<NodeHandle> {
 
 async fn collected(node: &NodeHandle, tx_id: &str) -> BallotState {
     let tx_id = TxId::new(tx_id).unwrap();
-    let look = move |engine: &quorate_engine::Engine| engine.board().collected(&tx_id);
+    let look = move |engine: &quorate_engine::Engine| engine.state().collected(&tx_id);
     soon("it is collected", node.until(look)).await.unwrap()
 }
 
@@ -57,7 +57,7 @@ async fn what_ended_long_ago_is_collected_answered_for_and_never_starts_again() 
         ballot_in(node, "good", &[BallotState::Confirmed]).await;
         ballot_in(node, "bad", &[BallotState::AbortedByzantine]).await;
         let proven = |engine: &quorate_engine::Engine| {
-            let mut ballots = engine.board().ballots();
+            let mut ballots = engine.state().ballots();
             ballots.all(|ballot| ballot.is_proven()).then_some(())
         };
         soon("both are proven", node.until(proven)).await.unwrap();
@@ -71,7 +71,7 @@ async fn what_ended_long_ago_is_collected_answered_for_and_never_starts_again() 
     // Their deadlines are over: who was silent is noted before they can be collected,
     // which is tried once an hour.
     let called = |engine: &quorate_engine::Engine| {
-        let mut ballots = engine.board().ballots();
+        let mut ballots = engine.state().ballots();
         let old = ballots.all(|b| b.tx_id.as_str() == "meanwhile" || b.roll_called);
         old.then_some(())
     };
@@ -79,7 +79,7 @@ async fn what_ended_long_ago_is_collected_answered_for_and_never_starts_again() 
         .await
         .unwrap();
     assert_eq!(
-        nodes[0].look(|e| e.board().ballots().count()).await,
+        nodes[0].look(|e| e.state().ballots().count()).await,
         Some(3)
     );
     let audit = cluster.audit();
@@ -102,12 +102,12 @@ async fn what_ended_long_ago_is_collected_answered_for_and_never_starts_again() 
     for node in &nodes[..3] {
         assert_eq!(collected(node, "good").await, BallotState::Confirmed);
         assert_eq!(collected(node, "bad").await, BallotState::AbortedByzantine);
-        assert_eq!(node.look(|e| e.board().ballots().count()).await, Some(1));
+        assert_eq!(node.look(|e| e.state().ballots().count()).await, Some(1));
     }
     answered_for(&cluster).await;
     shut_down(nodes).await;
 
-    // A node that has lost its journal reads it from the board.
+    // A node that has lost its journal reads it from the log.
     std::fs::remove_dir_all(cluster.home(0).join("data")).unwrap();
     let nodes = later(&mut cluster, DAY + DAY / 4).await;
     let again = cluster.client(0).submit(number("good", 2)).await;

@@ -108,24 +108,27 @@ async fn what_is_old_leaves_etcd_and_who_comes_anew_has_it_from_its_peers() {
     let nodes = start_later(&mut cluster).await;
     assert!(!has(etcd, &first));
     ballot_in(&nodes[3], "new", &[BallotState::Confirmed]).await;
-    let board = nodes[3]
-        .look(|engine| engine.board().clone())
+    let log_state = nodes[3]
+        .look(|engine| engine.state().clone())
         .await
         .unwrap();
     let old = TxId::new("old").unwrap();
     // By now it may be collected.
-    let state = board.ballot(&old).map(|ballot| ballot.state);
+    let state = log_state.ballot(&old).map(|ballot| ballot.state);
     assert_eq!(
-        state.or(board.collected(&old)),
+        state.or(log_state.collected(&old)),
         Some(BallotState::Confirmed)
     );
-    assert_eq!((board.reservations(), board.rules().epoch()), (2, 2));
+    assert_eq!(
+        (log_state.reservations(), log_state.rules().epoch()),
+        (2, 2)
+    );
     let again = cluster.client(3).submit(number("old", 2)).await;
     assert_eq!(again.unwrap_err().code(), Code::FailedPrecondition);
     let report = check_record(cluster.config(3)).await.unwrap().report;
     assert_eq!(report.findings, []);
     // The first to start must hold all of the log.
-    let end = board.head().number;
+    let end = log_state.head().number;
     let read = async {
         while nodes[0].look(|engine| engine.position()).await.unwrap() < end {
             tokio::task::yield_now().await;

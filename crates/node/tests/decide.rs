@@ -158,7 +158,7 @@ async fn watchers_see_everything_in_order_from_any_revision() {
     ballot_in(&nodes[3], "a", &[BallotState::Confirmed]).await;
     ballot_in(&nodes[3], "b", &[BallotState::Collecting]).await;
 
-    // Until the ballot is confirmed, in the order of the board.
+    // Until the ballot is confirmed, in the order of the log.
     let mut seen = Vec::new();
     soon("the live watch", async {
         while let Some(response) = live.message().await.unwrap() {

@@ -1,4 +1,4 @@
-//! Real nodes whose board is in a real etcd: of three members, the leading one of which
+//! Real nodes whose log is in a real etcd: of three members, the leading one of which
 //! is killed; by TLS and with a user; and put back to an older copy under them.
 
 use std::sync::Arc;
@@ -182,7 +182,7 @@ async fn by_tls_and_with_a_user() {
     cluster.etcd = Some(format!("{lines}\netcd_password = \"wrong\""));
     let config = cluster.config(0);
     let refused = apart(move || Parts::open(&config).err().unwrap()).await;
-    let StartError::Board(error) = refused else {
+    let StartError::Log(error) = refused else {
         panic!("{refused}");
     };
     assert!(

@@ -157,7 +157,7 @@ async fn etcd_is_stopped_and_comes_back() {
     ready(&node).await;
     let breaking = etcd.clone();
     apart(move || breaking.kill(1)).await;
-    not_ready(&node, Cause::BoardUnavailable).await;
+    not_ready(&node, Cause::LogUnavailable).await;
     serving(&cluster, 0, SERVICE_NAME, false).await;
     serving(&cluster, 0, "quorate.board", false).await;
     serving(&cluster, 0, "quorate.audit", true).await;
@@ -191,7 +191,7 @@ async fn a_quota_near_its_end_is_named() {
     // Members before 3.6 do not tell their quota.
     let tells = !etcd.version().starts_with("3.4") && !etcd.version().starts_with("3.5");
     match tells {
-        true => not_ready(&node, Cause::BoardQuota).await,
+        true => not_ready(&node, Cause::LogQuota).await,
         false => ready(&node).await,
     }
     node.shutdown().await;

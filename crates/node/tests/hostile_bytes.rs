@@ -297,7 +297,7 @@ async fn the_stream_takes_any_bytes() {
     let liar = cluster.ids[3].clone();
     let look = move |engine: &quorate_engine::Engine| {
         engine
-            .board()
+            .state()
             .member(&liar)
             .map_or(0, |m| m.accusations.len())
     };

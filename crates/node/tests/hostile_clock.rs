@@ -67,10 +67,10 @@ async fn five_minutes(ahead_ms: i64, side: &str) {
     for node in &nodes {
         ballot_in(node, "tx", &[BallotState::Confirmed]).await;
     }
-    let time_ms = nodes[0].look(|engine| engine.board().time_ms()).await;
+    let time_ms = nodes[0].look(|engine| engine.state().time_ms()).await;
     assert!(
         time_ms.unwrap() < now_ms() + 60_000,
-        "the board's time is right"
+        "the log's time is right"
     );
 }
 
@@ -87,7 +87,7 @@ async fn five_minutes_behind_are_refused_and_hold_up_nobody() {
 /// No clock moves the log's time alone, but those of all who run do: who finds it ahead says
 /// so, and until when.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_board_that_is_ahead_says_until_when() {
+async fn a_log_that_is_ahead_says_until_when() {
     let mut cluster = Cluster::new(4, 2);
     let mut early = Vec::new();
     for i in 0..2 {
@@ -100,18 +100,16 @@ async fn a_board_that_is_ahead_says_until_when() {
         node.shutdown().await;
     }
     let node = cluster.start(2).await;
-    let found = node.until_found(|found| found.has(Cause::BoardAhead));
-    let found = soon("the board's time is found ahead", found)
-        .await
-        .unwrap();
-    let finding = found.findings.iter().find(|f| f.cause == Cause::BoardAhead);
+    let found = node.until_found(|found| found.has(Cause::LogAhead));
+    let found = soon("the log's time is found ahead", found).await.unwrap();
+    let finding = found.findings.iter().find(|f| f.cause == Cause::LogAhead);
     let detail = &finding.unwrap().detail;
     assert!(
         detail.contains(" s ahead of this node's clock, until 20"),
         "{detail}"
     );
     let config = cluster.config(1);
-    let look = quorate_node::offline::audit::look_at_board(config)
+    let look = quorate_node::offline::audit::look_at_log(config)
         .await
         .unwrap();
     assert!(look.ahead.is_some_and(|ahead| ahead.contains("until 20")));

@@ -52,8 +52,8 @@ async fn of_two_machines_with_one_trustees_keys_none_signs_against_the_other() {
     ballot_in(&nodes[1], "open", &[BallotState::Confirmed]).await;
     let (id, tx_id) = (cluster.ids[0].clone(), TxId::new("open").unwrap());
     let look = move |engine: &quorate_engine::Engine| {
-        let ballot = engine.board().ballot(&tx_id).unwrap();
-        (engine.board().is_banned(&id), ballot.second_votes.len())
+        let ballot = engine.state().ballot(&tx_id).unwrap();
+        (engine.state().is_banned(&id), ballot.second_votes.len())
     };
     assert_eq!(nodes[1].look(look).await, Some((false, 0)));
 }

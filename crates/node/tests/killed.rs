@@ -46,7 +46,7 @@ const STEPS: [(&str, IsStep); 14] = [
         |e| matches!(e, Effect::Persist(Record::Segment { segment, .. }) if has_a_vote(segment)),
     ),
     ("verdict", |e| {
-        matches!(e, Effect::Persist(Record::Verdict { .. }))
+        matches!(e, Effect::Persist(Record::Outcome { .. }))
     }),
     ("certify", |e| {
         writes(e, |said| matches!(said, Said::Decision(_)))
@@ -129,7 +129,7 @@ async fn the_child_process() {
                     // Nothing is flushed, unwound or answered, as with kill -9.
                     std::process::abort();
                 }
-                quorate_node::Verdict::Go
+                quorate_node::Fate::Go
             })),
             ..Faults::default()
         };

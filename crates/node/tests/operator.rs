@@ -238,7 +238,7 @@ async fn one_bans_for_its_own_node_and_t_for_the_cluster_and_t_lift_it() {
     };
     let accused = whom.clone();
     let accused = nodes[1].until(move |engine| {
-        let member = engine.board().member(&accused)?;
+        let member = engine.state().member(&accused)?;
         (!member.accusations.is_empty()).then_some(())
     });
     soon("the second reads the accusation", accused)
@@ -309,7 +309,7 @@ async fn one_bans_for_its_own_node_and_t_for_the_cluster_and_t_lift_it() {
     assert!(three.lifted, "{three:?}");
     for node in &nodes {
         let whom = whom.clone();
-        let lifted = node.until(move |engine| (!engine.board().is_banned(&whom)).then_some(()));
+        let lifted = node.until(move |engine| (!engine.state().is_banned(&whom)).then_some(()));
         soon("the ban lifted", lifted).await.unwrap();
         connected(node, 3).await;
     }

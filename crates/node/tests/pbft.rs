@@ -290,7 +290,7 @@ async fn when_all_have_lost_their_votes_people_restart_it() {
         let held = node.look(|engine| engine.position()).await.unwrap();
         let says_so = |it: &quorate_node::Readiness| {
             it.findings.iter().any(|it| {
-                it.cause == Cause::BoardUnavailable
+                it.cause == Cause::LogUnavailable
                     && it.detail.contains(&format!("up to segment {held}"))
             })
         };

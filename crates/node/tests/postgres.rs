@@ -92,7 +92,7 @@ async fn votes_are_taken_while_the_server_is_away_and_submitted_once_when_it_is_
             false => server.kill(),
         }
         vote_at(&cluster, 0..4, tx_id, 2).await;
-        // The board goes on; the way to the chain waits for its fence.
+        // The log goes on; the way to the chain waits for its fence.
         ballot_in(&nodes[0], tx_id, &[BallotState::Submitted]).await;
         server.start_again();
         confirmed(&*audit, tx_id).await;
@@ -199,7 +199,7 @@ async fn a_row_that_was_edited_behind_the_nodes_is_found() {
     let audit = cluster.audit();
     confirmed(&*audit, "tx_001").await;
     // What still comes of the ballot would be written over what is edited below.
-    let head = nodes[0].look(|engine| engine.board().revision()).await;
+    let head = nodes[0].look(|engine| engine.state().revision()).await;
     soon("the whole log in the record", async {
         while audit.cursor().await.unwrap() < head.unwrap() {
             tokio::task::yield_now().await;

@@ -1,4 +1,4 @@
-//! A board put back to an older copy under nodes that know better, and `reconcile`.
+//! A log put back to an older copy under nodes that know better, and `reconcile`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const ACCEPT_LOSS: Options = Options {
     accept_loss: true,
 };
 
-/// These tests copy the board's file.
+/// These tests copy the log's file.
 fn with_a_file(n: usize, t: u32) -> Cluster {
     let mut cluster = Cluster::new(n, t);
     cluster.etcd = None;
@@ -49,20 +49,20 @@ async fn shut_down(nodes: Vec<NodeHandle>) {
 /// SQLite then removes its write-ahead log, and it is one file. Of two handles that close
 /// at once each may leave that to the other one; so the last handle is one of its own.
 async fn closed(cluster: &Cluster, file: &str) -> PathBuf {
-    let board = cluster.shared().join(file);
+    let log_store = cluster.shared().join(file);
     let log = cluster.shared().join(format!("{file}-wal"));
     let gone = async {
         while log.exists() {
-            let looked = Connection::open(&board).and_then(|board| {
+            let looked = Connection::open(&log_store).and_then(|log_store| {
                 let sql = "SELECT count(*) FROM sqlite_schema";
-                board.query_row(sql, [], |row| row.get::<_, i64>(0))
+                log_store.query_row(sql, [], |row| row.get::<_, i64>(0))
             });
             drop(looked);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     soon("it is closed", gone).await;
-    board
+    log_store
 }
 
 async fn reconciled(cluster: &Cluster, i: usize, options: Options) -> Reconciliation {
@@ -76,7 +76,7 @@ async fn payments(cluster: &Cluster) -> u64 {
     blocks.iter().map(|b| b.transactions.len() as u64).sum()
 }
 
-/// A copy of the board, or of another file, as it is.
+/// A copy of the log, or of another file, as it is.
 fn backed_up(cluster: &Cluster, file: &str) -> PathBuf {
     let backup = cluster.shared().join(format!("{file}.backup"));
     let file = Connection::open(cluster.shared().join(file)).unwrap();
@@ -85,9 +85,9 @@ fn backed_up(cluster: &Cluster, file: &str) -> PathBuf {
     backup
 }
 
-/// The board as a store whose nodes have confirmed "kept" and "lost" shows it after it
+/// The log as a store whose nodes have confirmed "kept" and "lost" shows it after it
 /// was put back to where it had only the first.
-async fn with_an_older_board() -> Cluster {
+async fn with_an_older_log() -> Cluster {
     let mut cluster = with_a_file(3, 2);
     let nodes = cluster.start_all().await;
     decided(&cluster, &nodes, "kept").await;
@@ -101,7 +101,7 @@ async fn with_an_older_board() -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_put_back_what_an_older_copy_has_lost_and_nothing_is_paid_twice() {
-    let mut cluster = with_an_older_board().await;
+    let mut cluster = with_an_older_log().await;
     let told = reconciled(&cluster, 0, DRY_RUN).await;
     assert_eq!((told.same, told.others), (told.found, 0));
     assert_eq!(told.lost.len() as u64, told.kept - told.found);
@@ -131,7 +131,7 @@ async fn nodes_put_back_what_an_older_copy_has_lost_and_nothing_is_paid_twice() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_lost_can_be_put_back_while_no_node_runs() {
-    let cluster = with_an_older_board().await;
+    let cluster = with_an_older_log().await;
     let done = reconciled(&cluster, 0, Options::default()).await;
     assert!(
         !done.lost.is_empty() && done.is_whole() && done.may_sign,
@@ -158,7 +158,7 @@ async fn goes_on_alone(cluster: &mut Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_t_nodes_hold_replaces_another_that_one_has_begun() {
-    let mut cluster = with_an_older_board().await;
+    let mut cluster = with_an_older_log().await;
     goes_on_alone(&mut cluster).await;
     let told = reconciled(&cluster, 0, DRY_RUN).await;
     let [conflict, ..] = &*told.conflicts else {
@@ -192,7 +192,7 @@ async fn a_log_that_t_nodes_hold_replaces_another_that_one_has_begun() {
     assert_eq!(payments(&cluster).await, 3);
 }
 
-/// How old a vote may be that the board still takes: short, for a test waits for it.
+/// How old a vote may be that the log still takes: short, for a test waits for it.
 const VOTE_TIMEOUT_MS: u64 = 10_000;
 const SKEW_MS: u64 = 5_000;
 const WINDOW_MS: u64 = VOTE_TIMEOUT_MS + 2 * SKEW_MS;
@@ -224,8 +224,8 @@ enum Lost {
 }
 
 /// Reserved and recorded, and then lost: the record must let another transaction have
-/// the nonce that the board gives it, and forget nothing.
-async fn the_record_follows_the_board(mut cluster: Cluster, fate: Lost) {
+/// the nonce that the log gives it, and forget nothing.
+async fn the_record_follows_the_log(mut cluster: Cluster, fate: Lost) {
     let nodes = cluster.start_all().await;
     decided(&cluster, &nodes, "kept").await;
     let files = match fate {
@@ -267,7 +267,7 @@ async fn the_record_follows_the_board(mut cluster: Cluster, fate: Lost) {
     }
     let row = audit.submission(&other).await.unwrap().expect("a row");
     match fate {
-        // Its first nonce was used on the chain by what the board has lost.
+        // Its first nonce was used on the chain by what the log has lost.
         Lost::Paid => assert_eq!((row.nonce, payments(&cluster).await), (Some(2), 3)),
         Lost::Unpaid => assert_eq!((row.nonce, payments(&cluster).await), (Some(1), 2)),
     }
@@ -276,10 +276,10 @@ async fn the_record_follows_the_board(mut cluster: Cluster, fate: Lost) {
 
     let report = check_record(cluster.config(0)).await.unwrap().report;
     assert_eq!(report.findings, []);
-    let [past] = &*report.losses.pasts else {
-        panic!("{:?}", report.losses.pasts);
+    let [fork] = &*report.losses.forks else {
+        panic!("{:?}", report.losses.forks);
     };
-    assert!(past.parted_at < past.reached);
+    assert!(fork.parted_at < fork.reached);
     let named: Vec<_> = report.losses.submissions().collect();
     let row = named.iter().find(|row| row.place.is_some());
     let row = row.expect("the lost reservation");
@@ -289,19 +289,19 @@ async fn the_record_follows_the_board(mut cluster: Cluster, fate: Lost) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_in_sqlite_follows_the_board() {
-    the_record_follows_the_board(with_a_short_window(), Lost::Unpaid).await;
+async fn the_record_in_sqlite_follows_the_log() {
+    the_record_follows_the_log(with_a_short_window(), Lost::Unpaid).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_board_has_lost_and_the_chain_has_is_not_paid_twice() {
-    the_record_follows_the_board(with_a_short_window(), Lost::Paid).await;
+async fn what_the_log_has_lost_and_the_chain_has_is_not_paid_twice() {
+    the_record_follows_the_log(with_a_short_window(), Lost::Paid).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_in_postgres_follows_the_board() {
+async fn the_record_in_postgres_follows_the_log() {
     let database = Postgres::shared().database();
     let mut cluster = with_a_short_window();
     cluster.postgres_url = Some(database.url());
-    the_record_follows_the_board(cluster, Lost::Unpaid).await;
+    the_record_follows_the_log(cluster, Lost::Unpaid).await;
 }

@@ -1,4 +1,4 @@
-//! What survives: kills, a crash after the sign guard, drains, a cut from the board.
+//! What survives: kills, a crash after the sign guard, drains, a cut from the log.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ async fn a_node_killed_in_a_ballot_comes_back_and_agrees() {
     assert!(again.look(|engine| engine.generation()).await.unwrap() > generation);
     assert_eq!(
         again
-            .look(|engine| engine.board().is_banned(engine.node_id()))
+            .look(|engine| engine.state().is_banned(engine.node_id()))
             .await,
         Some(false)
     );
@@ -152,7 +152,7 @@ async fn parts_that_do_not_belong_together_do_not_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_node_projects_when_the_one_that_did_is_cut_off_from_the_board() {
+async fn another_node_projects_when_the_one_that_did_is_cut_off_from_the_log() {
     let mut cluster = Cluster::new(4, 3);
     let networks = [(); 4].map(|()| Network::default());
     let mut nodes = Vec::new();
@@ -195,7 +195,7 @@ async fn another_node_projects_when_the_one_that_did_is_cut_off_from_the_board()
     let cut = soon("one node that projects", one).await;
     // Its peers and the audit store it still reaches.
     networks[cut].set(Hurt {
-        board_away: true,
+        log_away: true,
         ..Hurt::default()
     });
     let rest: Vec<_> = (0..4).filter(|i| *i != cut).collect();

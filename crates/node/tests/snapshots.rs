@@ -53,7 +53,7 @@ async fn a_node_answers_the_same_from_its_snapshot() {
         .await;
     let before = listed(&cluster).await;
     assert_eq!(before.len(), BALLOTS);
-    let resident = node.look(|engine| engine.board().ballots().count()).await;
+    let resident = node.look(|engine| engine.state().ballots().count()).await;
     assert!(resident.unwrap() < 700, "{resident:?}");
     node.kill().await;
 
@@ -97,7 +97,7 @@ async fn a_node_answers_the_same_from_its_snapshot() {
 
     vote_at(&cluster, [0], "next", 1).await;
     ballot_in(&node, "next", &[BallotState::Confirmed]).await;
-    let head = node.look(|engine| engine.board().revision()).await.unwrap();
+    let head = node.look(|engine| engine.state().revision()).await.unwrap();
     let audit = cluster.audit();
     soon("the record", async {
         while audit.cursor().await.unwrap() < head {}

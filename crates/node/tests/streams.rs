@@ -58,11 +58,11 @@ async fn not_greeted(
     }
 }
 
-/// Waits until `node`'s board shows that `by` accuses the liar; gives of what.
+/// Waits until `node`'s log shows that `by` accuses the liar; gives of what.
 async fn accused(node: &NodeHandle, liar: &NodeId, by: &NodeId) -> AccusationKind {
     let (liar, by) = (liar.clone(), by.clone());
     let look = move |engine: &quorate_engine::Engine| {
-        let member = engine.board().member(&liar)?;
+        let member = engine.state().member(&liar)?;
         Some(member.accusations.get(&by)?.body.kind)
     };
     soon("an accusation", node.until(look)).await.unwrap()
@@ -72,7 +72,7 @@ async fn accusations(node: &NodeHandle, liar: &NodeId) -> usize {
     let liar = liar.clone();
     let look = move |engine: &quorate_engine::Engine| {
         engine
-            .board()
+            .state()
             .member(&liar)
             .map_or(0, |m| m.accusations.len())
     };
@@ -99,7 +99,7 @@ async fn a_forged_vote_bans_its_sender_and_nobody_else() {
         ballot_in(node, "tx", &[BallotState::Confirmed]).await;
         let victim = cluster.ids[0].clone();
         let banned = node
-            .look(move |engine| engine.board().is_banned(&victim))
+            .look(move |engine| engine.state().is_banned(&victim))
             .await;
         assert_eq!(banned, Some(false));
     }
@@ -252,7 +252,7 @@ async fn what_is_excused_or_old_is_dropped_and_changes_nothing() {
     });
     pong.await.unwrap();
     assert_eq!(accusations(&nodes[0], liar).await, 0);
-    let known = nodes[0].look(|engine| engine.board().ballots().count());
+    let known = nodes[0].look(|engine| engine.state().ballots().count());
     assert_eq!(known.await, Some(0));
 
     // A good vote on the same stream is recorded by the node that heard it, although

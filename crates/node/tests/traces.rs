@@ -283,7 +283,7 @@ async fn an_equivocation_can_be_read_in_its_trace_alone_also_when_it_is_not_samp
         assert_eq!(values, ["1", "22"].into());
         assert!(violation.error.is_some());
     }
-    // Which node saw it first: it had the second vote, and told the board.
+    // Which node saw it first: it had the second vote, and told the log.
     let receives = named(&trace, "vote.receive");
     let lies: Vec<_> = receives.iter().filter(|s| s.error.is_some()).collect();
     assert_eq!(lies.len(), 4);

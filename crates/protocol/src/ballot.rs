@@ -14,7 +14,7 @@ use crate::wire::{
 };
 use crate::words::without;
 
-/// A vote as the board recorded it.
+/// A vote as the state recorded it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedVote {
     /// The verified vote.
@@ -33,7 +33,7 @@ pub struct Violation {
     pub node_id: NodeId,
     /// Which.
     pub kind: ViolationType,
-    /// When the board saw it: milliseconds since the Unix epoch.
+    /// When the state saw it: milliseconds since the Unix epoch.
     pub detected_ms: u64,
     /// The statements that prove it, where that can be.
     pub misbehaviour: Option<wire::Misbehaviour>,
@@ -61,7 +61,7 @@ pub struct Ballot {
     pub since_ms: u64,
     /// When it opened: milliseconds since the Unix epoch.
     pub opened_ms: u64,
-    /// Revision of the board that last changed it.
+    /// Revision of the state that last changed it.
     pub revision: u64,
     /// One sentence for people: why it is in this state.
     pub reason: String,
@@ -319,7 +319,7 @@ impl Ballot {
     }
 
     /// Its unstarted, open state is what a trustee may cause only so often
-    /// ([`crate::board::MAX_UNSTARTED`]).
+    /// ([`crate::state::MAX_UNSTARTED`]).
     pub(crate) fn is_unstarted(&self) -> bool {
         self.is_open() && !self.is_started()
     }

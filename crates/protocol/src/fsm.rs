@@ -26,7 +26,7 @@
 //! | 17 | SUBMITTED | a change of rules on the ledger: certified, and nothing else is SUBMITTED | CONFIRMED | the next epoch |
 //!
 //! [`next_move`] gives rows 2 to 6 and 8, which follow from the votes alone. The
-//! others are operations of their own on the [board](crate::board), for they need a
+//! others are operations of their own on the [state](crate::state), for they need a
 //! vote (1, 9, 14), a proof (10 to 13, 16, 17) or a clock and nothing else (7, 15).
 
 use crate::ballot::Ballot;

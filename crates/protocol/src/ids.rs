@@ -58,7 +58,7 @@ fn check(
 /// How many characters a [`Name`] holds in place.
 const HEAD: usize = 31;
 
-/// A name that was checked. Engines and boards look everything up by names, so those that are
+/// A name that was checked. Engines and states look everything up by names, so those that are
 /// short, as most are, need no allocation and are compared as numbers.
 #[derive(Clone, PartialEq, Eq)]
 struct Name {

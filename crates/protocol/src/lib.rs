@@ -1,10 +1,10 @@
 //! The pure heart of Quorate: what a vote, a ballot, a rules document, a proof and
-//! the board mean. No clock, no randomness, no socket, no file, no async; hashes
+//! the state mean. No clock, no randomness, no socket, no file, no async; hashes
 //! are computed here, signatures come in through [`Verifier`].
 //!
 //! Reading order: [`ids`] and [`choice`] are the words, [`statement`] what somebody
 //! signed, [`rules`] who may decide, [`ballot`] one transaction's votes, [`fsm`] the
-//! table of moves, [`detector`] what proves a lie, [`board`] the ordered record,
+//! table of moves, [`detector`] what proves a lie, [`state`] the ordered record,
 //! [`segment`] the log that it comes from, [`log`] its digest, [`proof`] what a stranger can check offline, [`evm`] what that means
 //! on Ethereum, [`batch`] what peers say to each other, [`words`] what people read.
 #![cfg_attr(
@@ -15,7 +15,6 @@
 mod address;
 pub mod ballot;
 pub mod batch;
-pub mod board;
 pub mod choice;
 pub mod detector;
 pub mod evm;
@@ -25,6 +24,7 @@ pub mod log;
 pub mod proof;
 pub mod rules;
 pub mod segment;
+pub mod state;
 pub mod statement;
 mod verifier;
 pub mod words;

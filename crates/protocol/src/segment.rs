@@ -1,5 +1,5 @@
 //! A segment of the replicated log as bytes: how it is put together, how it is read, and
-//! what it is digested as. What it means is the [board](crate::board)'s business.
+//! what it is digested as. What it means is the [state](crate::state)'s business.
 
 use prost::Message;
 

@@ -50,7 +50,7 @@ pub fn goodbye_word(reason: GoodbyeReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::board::Refusal;
+    use crate::state::Refusal;
     use crate::wire::BallotState;
 
     /// Every value of an enum.

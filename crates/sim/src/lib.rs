@@ -1,4 +1,4 @@
-//! A deterministic simulator that hunts: real engines, a pure board, a model chain, and
+//! A deterministic simulator that hunts: real engines, a pure state, a model chain, and
 //! one seed that decides everything that goes wrong.
 
 mod calls;

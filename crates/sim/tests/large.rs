@@ -91,7 +91,7 @@ impl Invariant for Counts {
                 }
             }
             Happening::Entry { .. } => {
-                let ballots = world.store().views()[0].board();
+                let ballots = world.store().views()[0].state();
                 let state = ballots.ballots().next().map(|ballot| ballot.state);
                 if state == Some(BallotState::Submitted) {
                     seen.decided_ms.get_or_insert(now);
@@ -106,7 +106,7 @@ impl Invariant for Counts {
     }
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
-        let ballots = world.store().views()[0].board();
+        let ballots = world.store().views()[0].state();
         self.0.states = ballots.ballots().map(|ballot| ballot.state).collect();
         let seed = world.plan().seed;
         SEEN.lock().unwrap().insert(seed, self.0.clone());

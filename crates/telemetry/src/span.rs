@@ -9,7 +9,7 @@ use crate::trace::{SpanId, TraceContext, TraceId};
 pub enum Voice {
     /// This node: what happened on it.
     Node,
-    /// The cluster: what the board says, the same on every node, byte for byte. Every
+    /// The cluster: what the log says, the same on every node, byte for byte. Every
     /// node exports such a span, so that none is missing when a node dies, and a
     /// collector that stores spans by what is in them keeps one.
     Cluster,

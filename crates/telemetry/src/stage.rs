@@ -7,13 +7,13 @@ use std::time::Duration;
 /// A stage on the way from a vote to the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {
-    /// The whole of one vote on one node: from its arrival to the board's answer.
+    /// The whole of one vote on one node: from its arrival to the log's answer.
     Receive,
     /// Form, signature and time of a vote.
     Validate,
-    /// The board records a vote.
+    /// The log records a vote.
     Store,
-    /// The board's count of a value moves.
+    /// The log's count of a value moves.
     Count,
     /// Recorded votes of a ballot are taken together.
     Aggregate,

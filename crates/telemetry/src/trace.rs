@@ -83,9 +83,9 @@ impl SpanId {
         Self(first(&derive("quorate 1 decision span", cluster_id, tx_id)))
     }
 
-    /// A span of what the board says at a revision, the same on every node: number
+    /// A span of what the log says at a revision, the same on every node: number
     /// `index` of those that are called `name`.
-    pub fn on_board(
+    pub fn in_log(
         cluster_id: &ClusterId,
         tx_id: &TxId,
         (name, revision, index): (&str, u64, u64),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::board::{Archive, Archived, Board, Place, Snapshot, Whole};
+use quorate_protocol::state::{Archive, Archived, LogState, Place, Snapshot, Whole};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 
@@ -80,7 +80,7 @@ pub fn snapshots_change_nothing(
     every: usize,
     mut store: impl FnMut(&Snapshot) -> Arc<dyn Archive>,
 ) -> Result<usize, String> {
-    let (mut plain, mut paged) = (Board::new(rules.clone()), Board::new(rules.clone()));
+    let (mut plain, mut paged) = (LogState::new(rules.clone()), LogState::new(rules.clone()));
     let (mut known, mut most) = (BTreeSet::new(), 0);
     for some in segments.chunks(every) {
         for segment in some {
@@ -93,11 +93,12 @@ pub fn snapshots_change_nothing(
             }
         }
         known.extend(plain.ballots().map(|ballot| ballot.tx_id.clone()));
-        let alike = |paged: &Board| {
+        let alike = |paged: &LogState| {
             let first = rules.chain().first_nonce;
             let mut nonces = first..=first.saturating_add(plain.reservations());
             let page = plain.list(&[], None, 2);
-            let confirmed = |board: &Board| board.list(&[BallotState::Confirmed], page.last(), 3);
+            let confirmed =
+                |state: &LogState| state.list(&[BallotState::Confirmed], page.last(), 3);
             known.iter().all(|tx_id| {
                 paged.ballot(tx_id) == plain.ballot(tx_id)
                     && paged.collected(tx_id) == plain.collected(tx_id)
@@ -108,16 +109,16 @@ pub fn snapshots_change_nothing(
         };
         let before = alike(&paged);
         let snapshot = paged.snapshot(0);
-        let restored = Board::restore(&snapshot.state, rules, store(&snapshot));
+        let restored = LogState::restore(&snapshot.state, rules, store(&snapshot));
         paged = restored.ok_or("a snapshot cannot be read")?;
-        let alarms = |board: &Board| {
-            let first = board.next_alarm_ms(0)?;
-            Some((first, board.next_alarm_ms(first)))
+        let alarms = |state: &LogState| {
+            let first = state.next_alarm_ms(0)?;
+            Some((first, state.next_alarm_ms(first)))
         };
         if !before || !alike(&paged) || alarms(&paged) != alarms(&plain) {
             let number = plain.head().number;
             return Err(format!(
-                "a snapshot shows another board at segment {number}"
+                "a snapshot shows another state at segment {number}"
             ));
         }
         most = most.max(plain.ballots().count() - paged.ballots().count());

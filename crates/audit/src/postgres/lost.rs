@@ -1,4 +1,4 @@
-//! Sets a lost past aside, and reads what was set aside.
+//! Quarantines a lost fork, and reads what was quarantined.
 
 use std::time::Duration;
 
@@ -13,9 +13,10 @@ use super::{away, link, query};
 use crate::error::AuditError;
 use crate::fence::LostSubmission;
 use crate::fork::{
-    ACCUSATIONS, BANS, Losses, LostPast, LostRow, Parting, VIOLATIONS, all_but_lost, submissions_of,
+    ACCUSATIONS, BANS, Divergence, Losses, LostFork, LostRow, VIOLATIONS, all_but_lost,
+    submissions_of,
 };
-use crate::quarantine::{Aside, Shown, looked_at, touched};
+use crate::quarantine::{Quarantined, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
 use crate::seal::Head;
 
@@ -26,12 +27,12 @@ pub(super) const LIMIT: Duration = Duration::from_secs(540);
 /// call takes.
 const LOCK_MS: u128 = 2 * link::LIMIT.as_millis();
 
-/// Sets aside what is of the past that parts there, in one transaction.
-pub(super) async fn set_aside(
+/// Quarantines what is of the fork that parts there, in one transaction.
+pub(super) async fn quarantine(
     client: &mut Client,
-    parting: &Parting,
+    divergence: &Divergence,
     now_ms: u64,
-) -> Result<LostPast, AuditError> {
+) -> Result<LostFork, AuditError> {
     let all = begin(client).await?;
     let ms = LIMIT.as_millis();
     let patience = format!(
@@ -40,42 +41,48 @@ pub(super) async fn set_aside(
     );
     all.batch_execute(&patience).await.map_err(away)?;
     let (found, head) = query::cursor(&all, true).await?;
-    if found != parting.found {
+    if found != divergence.found {
         let found = found.revision;
         return Err(AuditError::CursorMoved { found });
     }
-    let mut shown = shown(&all, head, parting).await?;
+    let mut shown = shown(&all, head, divergence).await?;
     let taken = "SELECT id FROM lost_pasts WHERE id > $1 ORDER BY id";
-    let known = found.past.cast_signed();
+    let known = found.fork.cast_signed();
     let taken = query::many(&all, taken, &[&known], |row| query::count(row, "id")).await?;
-    let past = parting.past(&taken, now_ms);
-    let aside = shown.set_aside(parting, &past);
-    write(&all, &shown, &aside, &past).await.map_err(away)?;
+    let fork = divergence.fork(&taken, now_ms);
+    let quarantined = shown.quarantine(divergence, &fork);
+    write(&all, &shown, &quarantined, &fork)
+        .await
+        .map_err(away)?;
     let sql = "UPDATE audit_cursor SET past = $1, revision = $2, digest = $3, violations = $4,
                    violations_hash = $5";
-    let digest = parting.last.digest.as_ref().map(|digest| &digest[..]);
+    let digest = divergence.last.digest.as_ref().map(|digest| &digest[..]);
     let head = shown.page.head;
     let params: &[&(dyn ToSql + Sync)] = &[
-        &past.id.cast_signed(),
-        &Wide(past.parted_at),
+        &fork.id.cast_signed(),
+        &Wide(fork.parted_at),
         &digest,
         &head.id.cast_signed(),
         &&head.hash[..],
     ];
     run(&all, sql, params).await.map_err(away)?;
     all.commit().await.map_err(away)?;
-    Ok(past)
+    Ok(fork)
 }
 
-/// The rows that may have to be set aside.
-async fn shown(all: &Transaction<'_>, head: Head, parting: &Parting) -> Result<Shown, AuditError> {
+/// The rows that may have to be quarantined.
+async fn shown(
+    all: &Transaction<'_>,
+    head: Head,
+    divergence: &Divergence,
+) -> Result<Shown, AuditError> {
     lock_all(all).await?;
-    let after = parting.last.revision;
+    let after = divergence.last.revision;
     let sql = "SELECT tx_ids FROM projected_entries WHERE revision > $1";
     let entries: Vec<String> =
         query::many(all, sql, &[&Wide(after)], |row| query::get(row, "tx_ids")).await?;
-    let submissions = query::submissions(all, looked_at(parting), i32::MAX as u32).await?;
-    let tx_ids = touched(parting, &entries, submissions);
+    let submissions = query::submissions(all, looked_at(divergence), i32::MAX as u32).await?;
+    let tx_ids = touched(divergence, &entries, submissions);
     let names: Vec<_> = tx_ids.iter().map(TxId::as_str).collect();
     let mut page = query::page(all, head, &names).await?;
     let sql = "SELECT * FROM submission_keys WHERE tx_id = ANY($1)";
@@ -97,22 +104,27 @@ async fn shown(all: &Transaction<'_>, head: Head, parting: &Parting) -> Result<S
     })
 }
 
-async fn write(all: &Transaction<'_>, shown: &Shown, aside: &Aside, past: &LostPast) -> Done {
+async fn write(
+    all: &Transaction<'_>,
+    shown: &Shown,
+    quarantined: &Quarantined,
+    fork: &LostFork,
+) -> Done {
     let sql = "INSERT INTO lost_pasts (id, found_at, parted_at, reached) VALUES ($1, $2, $3, $4)";
     let params: &[&(dyn ToSql + Sync)] = &[
-        &past.id.cast_signed(),
-        &Utc(past.found_at_ms),
-        &Wide(past.parted_at),
-        &Wide(past.reached),
+        &fork.id.cast_signed(),
+        &Utc(fork.found_at_ms),
+        &Wide(fork.parted_at),
+        &Wide(fork.reached),
     ];
     run(all, sql, params).await?;
-    let rows: Vec<_> = aside.rows.iter().collect();
+    let rows: Vec<_> = quarantined.rows.iter().collect();
     let sql = "INSERT INTO lost_rows (past, of_table, row_key, tx_id, state, account, nonce,
                    row_json)
                SELECT * FROM unnest($1::bigint[], $2::text[], $3::text[], $4::text[],
                    $5::text[], $6::text[], $7::numeric[], $8::jsonb[])";
     let params: &[&(dyn ToSql + Sync)] = &[
-        &column(&rows, |row| row.past.cast_signed()),
+        &column(&rows, |row| row.fork.cast_signed()),
         &column(&rows, |row| &*row.table),
         &column(&rows, |row| &*row.key),
         &column(&rows, |row| row.tx_id.as_ref().map(TxId::as_str)),
@@ -127,15 +139,15 @@ async fn write(all: &Transaction<'_>, shown: &Shown, aside: &Aside, past: &LostP
     ];
     run(all, sql, params).await?;
     write::write(all, &shown.page).await?;
-    for (id, lifted) in &aside.lifted {
+    for (id, lifted) in &quarantined.lifted {
         let sql = "UPDATE bans SET lifted_at = $2 WHERE id = $1";
         run(all, sql, &[&id.cast_signed(), &lifted.map(Utc)]).await?;
     }
     let sql = "DELETE FROM projected_entries WHERE revision > $1";
-    run(all, sql, &[&Wide(past.parted_at)]).await
+    run(all, sql, &[&Wide(fork.parted_at)]).await
 }
 
-/// What lost pasts say of these transactions' submissions.
+/// What lost forks say of these transactions' submissions.
 pub(super) async fn submissions(
     client: &impl GenericClient,
     tx_ids: &[&str],
@@ -158,11 +170,11 @@ fn place(row: &Row) -> Result<Option<(String, u64)>, AuditError> {
 }
 
 pub(super) async fn losses(client: &impl GenericClient) -> Result<Losses, AuditError> {
-    let pasts = "SELECT * FROM lost_pasts ORDER BY id";
-    let pasts = query::many(client, pasts, &[], |row| {
+    let forks = "SELECT * FROM lost_pasts ORDER BY id";
+    let forks = query::many(client, forks, &[], |row| {
         let Wide(parted_at) = query::get(row, "parted_at")?;
         let Wide(reached) = query::get(row, "reached")?;
-        Ok(LostPast {
+        Ok(LostFork {
             id: query::count(row, "id")?,
             found_at_ms: query::utc(row, "found_at")?,
             parted_at,
@@ -176,7 +188,7 @@ pub(super) async fn losses(client: &impl GenericClient) -> Result<Losses, AuditE
             Some(_) => Some(query::named(row, "state", SubmissionState::parse)?),
         };
         Ok(LostRow {
-            past: query::count(row, "past")?,
+            fork: query::count(row, "past")?,
             table: query::get(row, "of_table")?,
             key: query::get(row, "row_key")?,
             tx_id: query::tx(row)?,
@@ -185,6 +197,6 @@ pub(super) async fn losses(client: &impl GenericClient) -> Result<Losses, AuditE
             row: query::get(row, "row_json")?,
         })
     });
-    let (pasts, rows) = tokio::try_join!(pasts, rows)?;
-    Ok(Losses { pasts, rows })
+    let (forks, rows) = tokio::try_join!(forks, rows)?;
+    Ok(Losses { forks, rows })
 }

@@ -19,7 +19,7 @@ use tokio_postgres::error::SqlState;
 use crate::archive::{Archived, Horizon};
 use crate::batch::Batch;
 use crate::error::AuditError;
-use crate::fork::{Losses, LostPast, Parting};
+use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
@@ -281,9 +281,9 @@ impl AuditStore for PostgresAudit {
             .await
     }
 
-    async fn set_aside(&self, parting: Arc<Parting>) -> Result<LostPast, AuditError> {
+    async fn quarantine(&self, divergence: Arc<Divergence>) -> Result<LostFork, AuditError> {
         self.run_within(lost::LIMIT, async |client| {
-            lost::set_aside(client, &parting, now_ms()).await
+            lost::quarantine(client, &divergence, now_ms()).await
         })
         .await
     }

@@ -95,7 +95,7 @@ pub(super) async fn cursor(
     let rows = many(client, sql, &[], |row| {
         let Wide(revision) = get(row, "revision")?;
         let mark = Mark {
-            past: count(row, "past")?,
+            fork: count(row, "past")?,
             revision,
             digest: match get::<Option<&[u8]>>(row, "digest")? {
                 None => None,

@@ -220,7 +220,7 @@ async fn who_could_use_the_tables_can_after_an_upgrade() {
 /// More rows than the server has room for locks, on a server that takes longer than any
 /// other call may.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_past_is_set_aside() {
+async fn a_large_fork_is_quarantined() {
     const ROWS: usize = 25_000;
     let database = Postgres::shared().database();
     let store = open(&database.url(), rules()).await.expect("it opens");
@@ -259,10 +259,10 @@ async fn a_large_past_is_set_aside() {
         std::future::ready(Ok(rest.to_vec()))
     };
     let found = crate::divergence::find(&store, log).await.unwrap();
-    let past = store
-        .set_aside(Arc::new(found.expect("another past")))
+    let fork = store
+        .quarantine(Arc::new(found.expect("another fork")))
         .await;
-    assert_eq!(past.expect("set aside").parted_at, parted);
+    assert_eq!(fork.expect("quarantined").parted_at, parted);
     let rows = database.sql("SELECT count(*) FROM lost_rows WHERE of_table = 'vote_history'");
     assert_eq!(rows.unwrap().trim(), ROWS.to_string());
     store

@@ -1,4 +1,4 @@
-//! Sets a lost past aside, and reads what was set aside.
+//! Quarantines a lost fork, and reads what was quarantined.
 
 use quorate_protocol::TxId;
 use rusqlite::{Connection, Row, Transaction, params};
@@ -9,36 +9,37 @@ use super::{away, query};
 use crate::error::AuditError;
 use crate::fence::LostSubmission;
 use crate::fork::{
-    ACCUSATIONS, BANS, Losses, LostPast, LostRow, Parting, VIOLATIONS, all_but_lost, submissions_of,
+    ACCUSATIONS, BANS, Divergence, Losses, LostFork, LostRow, VIOLATIONS, all_but_lost,
+    submissions_of,
 };
-use crate::quarantine::{Aside, Shown, looked_at, touched};
+use crate::quarantine::{Quarantined, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
 
-/// Sets aside what is of the past that parts there, in one transaction.
-pub(super) fn set_aside(
+/// Quarantines what is of the fork that parts there, in one transaction.
+pub(super) fn quarantine(
     connection: &mut Connection,
-    parting: &Parting,
+    divergence: &Divergence,
     now_ms: u64,
-) -> Result<LostPast, AuditError> {
+) -> Result<LostFork, AuditError> {
     let all = immediate(connection)?;
     let found = query::mark(&all)?;
-    if found != parting.found {
+    if found != divergence.found {
         let found = found.revision;
         return Err(AuditError::CursorMoved { found });
     }
-    let mut shown = shown(&all, parting)?;
+    let mut shown = shown(&all, divergence)?;
     let taken = "SELECT id FROM lost_pasts WHERE id > ?1 ORDER BY id";
-    let taken = query::many(&all, taken, [found.past.cast_signed()], id)?;
-    let past = parting.past(&taken, now_ms);
-    let aside = shown.set_aside(parting, &past);
-    write(&all, &shown, &aside, &past).map_err(away)?;
-    let (digest, head) = (parting.last.digest, shown.page.head);
+    let taken = query::many(&all, taken, [found.fork.cast_signed()], id)?;
+    let fork = divergence.fork(&taken, now_ms);
+    let quarantined = shown.quarantine(divergence, &fork);
+    write(&all, &shown, &quarantined, &fork).map_err(away)?;
+    let (digest, head) = (divergence.last.digest, shown.page.head);
     all.execute(
         "UPDATE audit_cursor SET past = ?1, revision = ?2, digest = ?3, violations = ?4,
              violations_hash = ?5",
         params![
-            past.id.cast_signed(),
-            Wide(past.parted_at),
+            fork.id.cast_signed(),
+            Wide(fork.parted_at),
             digest,
             head.id.cast_signed(),
             head.hash
@@ -46,16 +47,16 @@ pub(super) fn set_aside(
     )
     .map_err(away)?;
     all.commit().map_err(away)?;
-    Ok(past)
+    Ok(fork)
 }
 
-/// The rows that may have to be set aside.
-fn shown(all: &Transaction<'_>, parting: &Parting) -> Result<Shown, AuditError> {
-    let after = parting.last.revision;
+/// The rows that may have to be quarantined.
+fn shown(all: &Transaction<'_>, divergence: &Divergence) -> Result<Shown, AuditError> {
+    let after = divergence.last.revision;
     let sql = "SELECT tx_ids FROM projected_entries WHERE revision > ?1";
     let entries: Vec<String> = query::many(all, sql, params![Wide(after)], |row| row.get(0))?;
-    let submissions = query::submissions(all, looked_at(parting), i32::MAX as u32)?;
-    let tx_ids = touched(parting, &entries, submissions);
+    let submissions = query::submissions(all, looked_at(divergence), i32::MAX as u32)?;
+    let tx_ids = touched(divergence, &entries, submissions);
     let mut page = query::page(all, &tx_ids)?;
     for tx_id in &tx_ids {
         if let Some(row) = query::one(all, query::KEY, tx_id, query::whole_key_row)? {
@@ -82,19 +83,19 @@ fn id(row: &Row<'_>) -> rusqlite::Result<u64> {
 fn write(
     all: &Transaction<'_>,
     shown: &Shown,
-    aside: &Aside,
-    past: &LostPast,
+    quarantined: &Quarantined,
+    fork: &LostFork,
 ) -> rusqlite::Result<()> {
     all.execute(
         "INSERT INTO lost_pasts (id, found_at, parted_at, reached) VALUES (?1, ?2, ?3, ?4)",
         params![
-            past.id.cast_signed(),
-            Utc(past.found_at_ms),
-            Wide(past.parted_at),
-            Wide(past.reached),
+            fork.id.cast_signed(),
+            Utc(fork.found_at_ms),
+            Wide(fork.parted_at),
+            Wide(fork.reached),
         ],
     )?;
-    for row in &aside.rows {
+    for row in &quarantined.rows {
         let (account, nonce) = row.place.clone().unzip();
         all.prepare_cached(
             "INSERT INTO lost_rows (past, of_table, row_key, tx_id, state, account, nonce,
@@ -102,7 +103,7 @@ fn write(
              VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
         )?
         .execute(params![
-            row.past.cast_signed(),
+            row.fork.cast_signed(),
             row.table,
             row.key,
             row.tx_id.as_ref().map(TxId::as_str),
@@ -114,7 +115,7 @@ fn write(
     }
     let writer = Writer { all, told: &|_| {} };
     writer.page(&shown.page)?;
-    for (id, lifted) in &aside.lifted {
+    for (id, lifted) in &quarantined.lifted {
         all.execute(
             "UPDATE bans SET lifted_at = ?2 WHERE id = ?1",
             params![id.cast_signed(), lifted.map(Utc)],
@@ -122,12 +123,12 @@ fn write(
     }
     all.execute(
         "DELETE FROM projected_entries WHERE revision > ?1",
-        params![Wide(past.parted_at)],
+        params![Wide(fork.parted_at)],
     )
     .map(drop)
 }
 
-/// What lost pasts say of a transaction's submission.
+/// What lost forks say of a transaction's submission.
 pub(super) fn submissions(
     connection: &Connection,
     tx_id: &TxId,
@@ -148,13 +149,13 @@ fn place(row: &Row<'_>) -> rusqlite::Result<Option<(String, u64)>> {
 }
 
 pub(super) fn losses(connection: &Connection) -> Result<Losses, AuditError> {
-    let pasts = "SELECT * FROM lost_pasts ORDER BY id";
+    let forks = "SELECT * FROM lost_pasts ORDER BY id";
     let rows = "SELECT * FROM lost_rows ORDER BY id";
     Ok(Losses {
-        pasts: query::many(connection, pasts, [], |row| {
+        forks: query::many(connection, forks, [], |row| {
             let (Utc(found_at_ms), Wide(parted_at)) = (row.get("found_at")?, row.get("parted_at")?);
             let Wide(reached) = row.get("reached")?;
-            Ok(LostPast {
+            Ok(LostFork {
                 id: id(row)?,
                 found_at_ms,
                 parted_at,
@@ -164,7 +165,7 @@ pub(super) fn losses(connection: &Connection) -> Result<Losses, AuditError> {
         rows: query::many(connection, rows, [], |row| {
             let json: Option<String> = row.get("row_json")?;
             Ok(LostRow {
-                past: row.get::<_, i64>("past")?.cast_unsigned(),
+                fork: row.get::<_, i64>("past")?.cast_unsigned(),
                 table: row.get("of_table")?,
                 key: row.get("row_key")?,
                 tx_id: query::maybe_named(row, "tx_id")?,

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use crate::archive::{Archived, Horizon};
 use crate::error::AuditError;
-use crate::fork::{Losses, LostPast, Parting};
+use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::rows::{
@@ -228,8 +228,8 @@ impl AuditStore for SqliteAudit {
         .await
     }
 
-    async fn set_aside(&self, parting: Arc<Parting>) -> Result<LostPast, AuditError> {
-        self.run(move |connection| lost::set_aside(connection, &parting, now_ms()))
+    async fn quarantine(&self, divergence: Arc<Divergence>) -> Result<LostFork, AuditError> {
+        self.run(move |connection| lost::quarantine(connection, &divergence, now_ms()))
             .await
     }
 

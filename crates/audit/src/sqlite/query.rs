@@ -135,7 +135,7 @@ pub(super) fn mark(connection: &Connection) -> Result<Mark, AuditError> {
         .query_row(sql, [], |row| {
             let Wide(revision) = row.get(1)?;
             Ok(Mark {
-                past: row.get::<_, i64>(0)?.cast_unsigned(),
+                fork: row.get::<_, i64>(0)?.cast_unsigned(),
                 revision,
                 digest: row.get(2)?,
             })

@@ -1,4 +1,4 @@
-//! Somebody wrote rows past all nodes that the log contradicts: they are set aside, and
+//! Somebody wrote rows past all nodes that the log contradicts: they are quarantined, and
 //! the projection goes on.
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::verify::FindingKind;
 pub(super) async fn run_all(builder: &dyn Builder) {
     no_row_stops_the_projection(builder).await;
     what_may_have_been_sent_still_counts(&*builder.place().await).await;
-    an_end_of_an_unknown_past_still_counts(&*builder.place().await).await;
+    an_end_of_an_unknown_fork_still_counts(&*builder.place().await).await;
 }
 
 /// `kept` is confirmed at nonce 7, `waits` is reserved at 8.
@@ -62,8 +62,11 @@ async fn put_right(store: &dyn AuditStore, script: &Script) {
     };
     let found = contradicted(store, script.after(from), log).await;
     let found = found.expect("it can be told").expect("it stands there");
-    let past = store.set_aside(Arc::new(found)).await.expect("set aside");
-    assert!(past.is_whole() && past.parted_at == from, "{past:?}");
+    let fork = store
+        .quarantine(Arc::new(found))
+        .await
+        .expect("quarantined");
+    assert!(fork.is_whole() && fork.parted_at == from, "{fork:?}");
     project(store, script).await;
 }
 
@@ -81,7 +84,7 @@ async fn no_row_stops_the_projection(builder: &dyn Builder) {
                   SELECT 'evil', value, 'PENDING', account, '00000000000000000009', payload,
                       submitted_at
                   FROM blockchain_submissions WHERE tx_id = 'kept'";
-    let past = "INSERT INTO lost_pasts (id, found_at, parted_at, reached)
+    let fork = "INSERT INTO lost_pasts (id, found_at, parted_at, reached)
                 SELECT 1, submitted_at, '00000000000000000000', '00000000000000000001'
                 FROM blockchain_submissions WHERE tx_id = 'kept'";
     let violation = "INSERT INTO byzantine_violations (id, node_id, violation_type, proof_kind,
@@ -94,7 +97,7 @@ async fn no_row_stops_the_projection(builder: &dyn Builder) {
                  WHERE revision = '00000000000000000001'";
     let cases: &[&[&str]] = &[
         &[aborted],
-        &[aborted, past],
+        &[aborted, fork],
         &[squats],
         &["DELETE FROM blockchain_submissions WHERE tx_id = 'waits'"],
         &["UPDATE blockchain_submissions SET state = 'CONFIRMED' WHERE tx_id = 'waits'"],
@@ -151,16 +154,21 @@ async fn no_row_stops_the_projection(builder: &dyn Builder) {
             }
         }
         // And nothing was thrown away.
-        let aside = report.losses.submissions().count();
+        let quarantined = report.losses.submissions().count();
         let was_there = case
             .iter()
             .any(|sql| sql.contains("blockchain_submissions"));
         let deleted = case[0].starts_with("DELETE");
-        assert_eq!(aside > 0, was_there && !deleted, "{:?}", report.losses);
+        assert_eq!(
+            quarantined > 0,
+            was_there && !deleted,
+            "{:?}",
+            report.losses
+        );
     }
 }
 
-/// An engine wrote it for a reservation that the board lost before it was projected, and
+/// An engine wrote it for a reservation that the log lost before it was projected, and
 /// may have sent it.
 async fn what_may_have_been_sent_still_counts(place: &dyn Place) {
     let (mut script, store) = filled(place).await;
@@ -190,7 +198,7 @@ async fn what_may_have_been_sent_still_counts(place: &dyn Place) {
 }
 
 /// A store that was filled before it kept the log may have rows of another one.
-async fn an_end_of_an_unknown_past_still_counts(place: &dyn Place) {
+async fn an_end_of_an_unknown_fork_still_counts(place: &dyn Place) {
     let (mut script, store) = filled(place).await;
     for statement in [
         "UPDATE blockchain_submissions SET tx_id = 'next', nonce = '00000000000000000042'

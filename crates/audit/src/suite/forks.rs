@@ -1,5 +1,5 @@
-//! The board went back to an older copy and on in another way: what was projected of
-//! the lost past is set aside, stands in nobody's way, and is not forgotten.
+//! The log went back to an older copy and on in another way: what was projected of
+//! the lost fork is quarantined, stands in nobody's way, and is not forgotten.
 
 use std::sync::Arc;
 
@@ -16,22 +16,22 @@ use super::{Builder, Place};
 use crate::VerifyError;
 use crate::divergence::find;
 use crate::error::AuditError;
-use crate::fork::{LostPast, LostRow, Parting};
+use crate::fork::{Divergence, LostFork, LostRow};
 use crate::rows::{Filter, SubmissionState};
 use crate::store::AuditStore;
 
 pub(super) async fn run_all(builder: &dyn Builder) {
     the_store_knows_of_which_log_it_is(&*builder.place().await).await;
     a_lost_reservation_gives_its_nonce_back(&*builder.place().await).await;
-    rows_are_as_if_the_lost_past_had_never_been(builder).await;
+    rows_are_as_if_the_lost_fork_had_never_been(builder).await;
     what_was_or_may_have_been_sent_is_not_sent_again(&*builder.place().await).await;
-    a_reservation_that_both_pasts_have_stays(&*builder.place().await).await;
-    what_is_over_in_a_lost_past_stays_over(&*builder.place().await).await;
+    a_reservation_that_both_forks_have_stays(&*builder.place().await).await;
+    what_is_over_in_a_lost_fork_stays_over(&*builder.place().await).await;
     evidence_stays_and_may_be_found_again(&*builder.place().await).await;
-    a_past_may_be_lost_more_than_once(&*builder.place().await).await;
-    of_two_who_set_aside_one_does(&*builder.place().await).await;
+    a_fork_may_be_lost_more_than_once(&*builder.place().await).await;
+    of_two_who_quarantined_one_does(&*builder.place().await).await;
     a_store_from_before_the_digests_goes_on(&*builder.place().await).await;
-    what_was_set_aside_stays_as_it_is(&*builder.place().await).await;
+    what_was_quarantined_stays_as_it_is(&*builder.place().await).await;
 }
 
 async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
@@ -39,7 +39,7 @@ async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
     place.open(rules).await.expect("the store opens")
 }
 
-async fn parting(store: &dyn AuditStore, script: &Script) -> Option<Arc<Parting>> {
+async fn divergence(store: &dyn AuditStore, script: &Script) -> Option<Arc<Divergence>> {
     let log = |after| {
         let rest = script.after(u64::min(after, script.head()));
         std::future::ready(Ok(rest[..rest.len().min(3)].to_vec()))
@@ -51,11 +51,11 @@ async fn parting(store: &dyn AuditStore, script: &Script) -> Option<Arc<Parting>
 }
 
 /// What a projector does that finds the log another one.
-async fn set_aside(store: &dyn AuditStore, script: &Script) -> LostPast {
-    let parting = parting(store, script).await.expect("another past");
-    let past = store.set_aside(parting).await.expect("set aside");
+async fn quarantine(store: &dyn AuditStore, script: &Script) -> LostFork {
+    let divergence = divergence(store, script).await.expect("another fork");
+    let fork = store.quarantine(divergence).await.expect("quarantined");
     project(store, script).await;
-    past
+    fork
 }
 
 async fn holds(store: &dyn AuditStore, script: &Script) {
@@ -129,29 +129,29 @@ async fn the_store_knows_of_which_log_it_is(place: &dyn Place) {
         .vote(2, &tx("open"), number(6));
 
     // As long as the log is the one that is known, nothing parts.
-    assert!(parting(&*store, &was).await.is_none());
-    assert!(parting(&*store, &is).await.is_none());
+    assert!(divergence(&*store, &was).await.is_none());
+    assert!(divergence(&*store, &is).await.is_none());
     project(&*store, &was).await;
     assert_eq!(store.mark().await.unwrap(), was.mark(parted + 1));
     let digests = store.digests(parted - 1, 10).await.unwrap();
     let expected = [parted, parted + 1].map(|at| (at, was.mark(at).digest.unwrap()));
     assert_eq!(digests, expected);
     // A log that is too short says nothing.
-    assert!(parting(&*store, &was.parted(parted)).await.is_none());
+    assert!(divergence(&*store, &was.parted(parted)).await.is_none());
 
     let refused = store
         .project(is.mark(parted + 1), is.after(parted + 1))
         .await;
-    let Err(AuditError::OtherPast { revision }) = refused else {
+    let Err(AuditError::OtherFork { revision }) = refused else {
         panic!("{refused:?}");
     };
     assert_eq!(revision, parted + 1);
     let told = check(&*store, &is).await;
     assert!(
-        matches!(told, Err(VerifyError::OtherPast { cursor }) if cursor == parted + 1),
+        matches!(told, Err(VerifyError::OtherFork { cursor }) if cursor == parted + 1),
         "{told:?}"
     );
-    let found = parting(&*store, &is).await.expect("another past");
+    let found = divergence(&*store, &is).await.expect("another fork");
     assert_eq!(found.parted_at(), parted);
     assert_eq!(store.mark().await.unwrap(), was.mark(parted + 1));
 }
@@ -169,10 +169,13 @@ async fn a_lost_reservation_gives_its_nonce_back(place: &dyn Place) {
     reserved(&mut is, &other, &value, 8);
     let reservation = is.reservation(&other, &value, 8);
     let answer = ask_pending(&*store, &other, &value, &reservation).await;
-    assert!(is_conflict(&answer), "before it was set aside: {answer:?}");
-    let past = set_aside(&*store, &is).await;
+    assert!(
+        is_conflict(&answer),
+        "before it was quarantined: {answer:?}"
+    );
+    let fork = quarantine(&*store, &is).await;
     assert_eq!(
-        (past.id, past.parted_at, past.reached),
+        (fork.id, fork.parted_at, fork.reached),
         (1, parted, was.head())
     );
     let answer = ask_pending(&*store, &other, &value, &reservation).await;
@@ -190,11 +193,11 @@ async fn a_lost_reservation_gives_its_nonce_back(place: &dyn Place) {
 
     // What was lost is there to be found.
     let losses = store.losses().await.unwrap();
-    assert_eq!(losses.pasts, [past]);
+    assert_eq!(losses.forks, [fork]);
     let [row] = &*lost_rows(&*store, "blockchain_submissions").await else {
         panic!("{:?}", losses.rows);
     };
-    assert_eq!((row.past, &row.tx_id), (1, &Some(lost.clone())));
+    assert_eq!((row.fork, &row.tx_id), (1, &Some(lost.clone())));
     let account = reservation.account.clone();
     assert_eq!(row.place, Some((account, 8)));
     assert_eq!(row.state, Some(SubmissionState::Pending));
@@ -209,8 +212,8 @@ async fn a_lost_reservation_gives_its_nonce_back(place: &dyn Place) {
     place.sql(sql).await.expect_err("its bytes are still there");
 }
 
-/// Compares every table with that of a store that never knew of the lost past.
-async fn rows_are_as_if_the_lost_past_had_never_been(builder: &dyn Builder) {
+/// Compares every table with that of a store that never knew of the lost fork.
+async fn rows_are_as_if_the_lost_fork_had_never_been(builder: &dyn Builder) {
     let (place, other) = (builder.place().await, builder.place().await);
     let mut was = common();
     let (a, b, split) = (tx("a"), tx("b"), tx("split"));
@@ -237,7 +240,7 @@ async fn rows_are_as_if_the_lost_past_had_never_been(builder: &dyn Builder) {
     is.vote(1, &b, number(9)).vote(0, &a, number(1));
     let accusation = is.accused(1, 4);
     confirmed(&mut is, &b, &number(9), 8);
-    set_aside(&*store, &is).await;
+    quarantine(&*store, &is).await;
     holds(&*store, &is).await;
 
     let fresh = open(&*other, &is).await;
@@ -282,7 +285,7 @@ async fn rows_are_as_if_the_lost_past_had_never_been(builder: &dyn Builder) {
     }
 }
 
-/// The transaction was reserved in the lost past, and the log reserves it at another
+/// The transaction was reserved in the lost fork, and the log reserves it at another
 /// nonce. With both it could be paid twice.
 async fn what_was_or_may_have_been_sent_is_not_sent_again(place: &dyn Place) {
     let mut was = common();
@@ -301,7 +304,7 @@ async fn what_was_or_may_have_been_sent_is_not_sent_again(place: &dyn Place) {
     reserved(&mut is, &twice, &value, 9);
     reserved(&mut is, &third, &value, 10);
     reserved(&mut is, &done, &value, 11);
-    set_aside(&*store, &is).await;
+    quarantine(&*store, &is).await;
     holds(&*store, &is).await;
     let ask = async |tx_id: &TxId, nonce| {
         let reservation = is.reservation(tx_id, &value, nonce);
@@ -357,7 +360,7 @@ async fn ask_again(
     ask_pending(store, tx_id, &value, &reservation).await
 }
 
-async fn a_reservation_that_both_pasts_have_stays(place: &dyn Place) {
+async fn a_reservation_that_both_forks_have_stays(place: &dyn Place) {
     let mut was = common();
     let store = open(place, &was).await;
     let (a, early, value) = (tx("a"), tx("early"), number(2));
@@ -372,14 +375,14 @@ async fn a_reservation_that_both_pasts_have_stays(place: &dyn Place) {
     reserved(&mut is, &a, &value, 8);
     reserved(&mut is, &early, &value, 9);
     signed(&*store, &is, &early, &value, 9).await;
-    let past = set_aside(&*store, &is).await;
-    assert_eq!(past.parted_at, parted);
+    let fork = quarantine(&*store, &is).await;
+    assert_eq!(fork.parted_at, parted);
     holds(&*store, &is).await;
     let row = store.submission(&early).await.unwrap().expect("a row");
     assert!(row.tx_hash.is_some(), "what was signed stays");
     let row = store.submission(&a).await.unwrap().expect("a row");
     assert_eq!((row.state, row.nonce), (SubmissionState::Pending, Some(8)));
-    // The bytes are the ones of the lost past; the nonce lets one of them through.
+    // The bytes are the ones of the lost fork; the nonce lets one of them through.
     let AuditAnswer::Variants(variants) = store.ask(AuditAsk::Variants { tx_id: a.clone() }).await
     else {
         panic!("no variants");
@@ -393,7 +396,7 @@ async fn a_reservation_that_both_pasts_have_stays(place: &dyn Place) {
     assert_eq!(ask_again(&*store, &is, &a, 10).await, AuditAnswer::Done);
 }
 
-async fn what_is_over_in_a_lost_past_stays_over(place: &dyn Place) {
+async fn what_is_over_in_a_lost_fork_stays_over(place: &dyn Place) {
     let mut was = common();
     let store = open(place, &was).await;
     let (dead, value) = (tx("dead"), number(2));
@@ -404,7 +407,7 @@ async fn what_is_over_in_a_lost_past_stays_over(place: &dyn Place) {
     project(&*store, &was).await;
     let mut is = was.parted(parted);
     reserved(&mut is, &dead, &value, 8);
-    set_aside(&*store, &is).await;
+    quarantine(&*store, &is).await;
     holds(&*store, &is).await;
     let ended = store.final_state(&dead).await.unwrap();
     assert_eq!(ended, Some(BallotState::AbortedTimeout));
@@ -435,9 +438,9 @@ async fn evidence_stays_and_may_be_found_again(place: &dyn Place) {
     is.violation(3, a, kind, Some(lie.clone()));
     let new = is.double_vote(3, &tx("new"));
     is.violation(3, &tx("new"), kind, Some(new));
-    set_aside(&*store, &is).await;
+    quarantine(&*store, &is).await;
     holds(&*store, &is).await;
-    // One that was struck in this past is struck in a later batch, too.
+    // One that was struck in this fork is struck in a later batch, too.
     is.decided(a, &number(1)).vote(3, a, number(1));
     project(&*store, &is).await;
     let reservation = is.reservation(a, &number(1), 8);
@@ -478,8 +481,8 @@ async fn evidence_stays_and_may_be_found_again(place: &dyn Place) {
     assert_eq!(report.findings[0].row, "6");
 }
 
-/// The second time the first past comes back: a newer copy was found after all.
-async fn a_past_may_be_lost_more_than_once(place: &dyn Place) {
+/// The second time the first fork comes back: a newer copy was found after all.
+async fn a_fork_may_be_lost_more_than_once(place: &dyn Place) {
     let mut was = common();
     let store = open(place, &was).await;
     let (a, b, value) = (tx("a"), tx("b"), number(2));
@@ -491,28 +494,28 @@ async fn a_past_may_be_lost_more_than_once(place: &dyn Place) {
     signed(&*store, &was, &a, &value, 8).await;
     let mut is = was.parted(parted);
     confirmed(&mut is, &b, &value, 8);
-    assert_eq!(set_aside(&*store, &is).await.id, 1);
+    assert_eq!(quarantine(&*store, &is).await.id, 1);
     holds(&*store, &is).await;
 
     was.concluded(&a, ChainOutcome::Confirmed, 9);
-    let past = set_aside(&*store, &was).await;
+    let fork = quarantine(&*store, &was).await;
     assert_eq!(
-        (past.id, past.parted_at, past.reached),
+        (fork.id, fork.parted_at, fork.reached),
         (2, parted, is.head())
     );
     holds(&*store, &was).await;
-    assert_eq!(store.mark().await.unwrap().past, 2);
+    assert_eq!(store.mark().await.unwrap().fork, 2);
     let row = store.submission(&a).await.unwrap().expect("a row");
     assert_eq!(row.state, SubmissionState::Confirmed);
-    let pasts = store.losses().await.unwrap().pasts;
-    assert_eq!(pasts.iter().map(|past| past.id).collect::<Vec<_>>(), [1, 2]);
+    let forks = store.losses().await.unwrap().forks;
+    assert_eq!(forks.iter().map(|fork| fork.id).collect::<Vec<_>>(), [1, 2]);
     // b is not forgotten, and nobody takes it for paid at another nonce.
     let reservation = was.reservation(&b, &value, 9);
     let answer = ask_pending(&*store, &b, &value, &reservation).await;
     assert!(is_conflict(&answer), "{answer:?}");
 }
 
-async fn of_two_who_set_aside_one_does(place: &dyn Place) {
+async fn of_two_who_quarantined_one_does(place: &dyn Place) {
     let mut was = common();
     let (store, other) = (open(place, &was).await, open(place, &was).await);
     let parted = was.head();
@@ -520,13 +523,13 @@ async fn of_two_who_set_aside_one_does(place: &dyn Place) {
     project(&*store, &was).await;
     let mut is = was.parted(parted);
     is.vote(2, &tx("open"), number(5));
-    let found = parting(&*store, &is).await.expect("another past");
-    let (one, two) = tokio::join!(store.set_aside(found.clone()), other.set_aside(found));
+    let found = divergence(&*store, &is).await.expect("another fork");
+    let (one, two) = tokio::join!(store.quarantine(found.clone()), other.quarantine(found));
     let done = [&one, &two].iter().filter(|done| done.is_ok()).count();
     assert_eq!(done, 1, "{one:?} {two:?}");
     let moved = |done: &Result<_, _>| matches!(done, Err(AuditError::CursorMoved { .. }));
     assert!(moved(&one) || moved(&two), "{one:?} {two:?}");
-    assert_eq!(store.losses().await.unwrap().pasts.len(), 1);
+    assert_eq!(store.losses().await.unwrap().forks.len(), 1);
     project(&*other, &is).await;
     holds(&*store, &is).await;
 }
@@ -543,7 +546,7 @@ async fn a_store_from_before_the_digests_goes_on(place: &dyn Place) {
     }
     let unknown = store.mark().await.unwrap();
     assert_eq!((unknown.revision, unknown.digest), (was.head(), None));
-    assert!(parting(&*store, &was).await.is_none());
+    assert!(divergence(&*store, &was).await.is_none());
     holds(&*store, &was).await;
     was.vote(1, &tx("open"), number(5));
     let parted = was.head();
@@ -553,11 +556,11 @@ async fn a_store_from_before_the_digests_goes_on(place: &dyn Place) {
     project(&*store, &was).await;
     let mut is = was.parted(parted);
     is.vote(3, &tx("open"), number(5));
-    assert_eq!(set_aside(&*store, &is).await.parted_at, parted);
+    assert_eq!(quarantine(&*store, &is).await.parted_at, parted);
     holds(&*store, &is).await;
 }
 
-async fn what_was_set_aside_stays_as_it_is(place: &dyn Place) {
+async fn what_was_quarantined_stays_as_it_is(place: &dyn Place) {
     let mut was = common();
     let store = open(place, &was).await;
     let parted = was.head();
@@ -565,7 +568,7 @@ async fn what_was_set_aside_stays_as_it_is(place: &dyn Place) {
     project(&*store, &was).await;
     let mut is = was.parted(parted);
     is.booted(1);
-    set_aside(&*store, &is).await;
+    quarantine(&*store, &is).await;
     for statement in [
         "UPDATE lost_rows SET nonce = NULL, account = NULL",
         "DELETE FROM lost_rows",

@@ -10,12 +10,12 @@ use crate::error::AuditError;
 use crate::store::AuditStore;
 
 mod archive;
-mod board;
 mod contradictions;
 mod fences;
 mod forks;
 mod projection;
 pub(crate) mod script;
+mod state;
 mod tampering;
 mod trail;
 
@@ -49,7 +49,7 @@ pub async fn run_all(builder: &dyn Builder) {
     fences::run_all(builder).await;
     forks::run_all(builder).await;
     contradictions::run_all(builder).await;
-    board::run_all(builder).await;
+    state::run_all(builder).await;
     tampering::run_all(builder).await;
     archive::run_all(builder).await;
 }

@@ -1,5 +1,5 @@
-//! Logs as a board makes them, in a line each. The events are written by hand, so
-//! that the suite says what it expects of a store and not what a board does.
+//! Logs as a log makes them, in a line each. The events are written by hand, so
+//! that the suite says what it expects of a store and not what a log does.
 
 use prost::Message;
 use quorate_protocol::wire::board_event::Event;
@@ -15,7 +15,7 @@ use quorate_testkit::{Cluster, NOW};
 
 use crate::mark::{self, Mark};
 
-/// The log of a board of five trustees, four of whom decide.
+/// The log of a log of five trustees, four of whom decide.
 pub(crate) struct Script {
     pub(crate) cluster: Cluster,
     pub(crate) entries: Vec<BoardEntry>,

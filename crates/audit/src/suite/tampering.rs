@@ -172,7 +172,7 @@ async fn every_tampering_is_found(builder: &dyn Builder) {
             copy,
             &[(Edited, violations, "5"), (Inserted, violations, "5")],
         ),
-        // What the log gives cannot be passed off as a row of a lost past.
+        // What the log gives cannot be passed off as a row of a lost fork.
         (
             "INSERT INTO lost_pasts VALUES (1, '2026-11-21T12:59:00.123Z',
                  '00000000000000000001', '00000000000000000002');

@@ -145,7 +145,7 @@ impl Earlier {
     async fn find(client: &Client, rules: &Rules, tx_id: &TxId) -> Outcome<Self> {
         let (value, is_paid) = match client.status(tx_id.as_str()).await {
             Ok(ballot) => (leading(&ballot)?, ballot.state() == BallotState::Confirmed),
-            // Ballots leave the board after a day, and their proofs stay.
+            // Ballots leave the state after a day, and their proofs stay.
             Err(failure) if failure.exit() == Exit::NotFound => {
                 (decided(client, rules, tx_id).await?.ok_or(failure)?, false)
             }

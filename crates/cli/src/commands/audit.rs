@@ -25,11 +25,11 @@ Examples:
   quorate audit verify --config /etc/quorate/config.toml
   quorate audit verify --config config.toml --json
 
-The board's log is repeated from the genesis on, and every violation, decision, certificate and
+The log is repeated from the genesis on, and every violation, decision, certificate and
 submission in the audit store is compared with what it gives. The violations are sealed one by the
 other, too. Everything that the log has reserved is looked for on the chain. Nothing is changed, and
 nodes may be running meanwhile. The exit code is 1 when a row was edited, removed or put in, or when
-the chain shows something else. What was set aside because the board has lost it (quorate reconcile
+the chain shows something else. What was quarantined because the log has lost it (quorate reconcile
 --accept-loss), or because it contradicted the log, is named as lost, and is no reason for that. The
 exit code is 1, too, when the record ends before what this node has seen of it.";
 
@@ -105,9 +105,9 @@ async fn verify(args: VerifyArgs, out: Out) -> Outcome {
     let Checked { report, chain } = check_record(config)
         .await
         .map_err(|error| not_told(&error))?;
-    let past = report.losses.pasts.iter().map(|past| past.id).max();
-    let reached = (past.unwrap_or(0), report.revision);
-    let before = seen.filter(|seen| reached < (seen.past, seen.revision));
+    let fork = report.losses.forks.iter().map(|fork| fork.id).max();
+    let reached = (fork.unwrap_or(0), report.revision);
+    let before = seen.filter(|seen| reached < (seen.fork, seen.revision));
     let exempt = report.exempt.len();
     let fits = chain.as_ref().is_none_or(ChainCheck::fits);
     let mut told_of = as_json(&report);
@@ -126,7 +126,7 @@ async fn verify(args: VerifyArgs, out: Out) -> Outcome {
         let skipped = out.paint(Tone::Warn, "not compared");
         let numbers: Vec<_> = report.exempt.iter().map(u64::to_string).collect();
         out.line(format!(
-            "{skipped}  {exempt} violations of lost pasts, by number: {}",
+            "{skipped}  {exempt} violations of lost forks, by number: {}",
             numbers.join(", ")
         ));
     }
@@ -145,16 +145,15 @@ async fn verify(args: VerifyArgs, out: Out) -> Outcome {
         .hint("running nodes project what is missing anew: start them, and verify again; find out who put it back"));
     }
     if report.findings.is_empty() && !fits {
-        return Err(Failure::failed(
-            "the chain does not show what the board's log says: see above",
-        )
-        .hint("the audit record is as the log says; find out who else has the account's key"));
+        return Err(
+            Failure::failed("the chain does not show what the log says: see above").hint(
+                "the audit record is as the log says; find out who else has the account's key",
+            ),
+        );
     }
     if report.findings.is_empty() {
         let holds = out.paint(Tone::Good, "holds");
-        out.line(format!(
-            "{holds}: the audit record is as the board's log says"
-        ));
+        out.line(format!("{holds}: the audit record is as the log says"));
         out.line(format!("  compared: {compared}"));
         if report.head > report.revision {
             out.line(format!(
@@ -168,10 +167,10 @@ async fn verify(args: VerifyArgs, out: Out) -> Outcome {
         out.line(told(finding, out));
     }
     Err(Failure::failed(format!(
-        "{} rows of the audit record are not as the board's log says (compared: {compared})",
+        "{} rows of the audit record are not as the log says (compared: {compared})",
         report.findings.len()
     ))
-    .hint("find out who may write to the database; the board's log still has what is true"))
+    .hint("find out who may write to the database; the log still has what is true"))
 }
 
 fn as_json(report: &Report) -> serde_json::Value {
@@ -182,29 +181,29 @@ fn as_json(report: &Report) -> serde_json::Value {
         "violations": report.violations,
         "transactions": report.transactions,
         "findings": findings_json(&report.findings),
-        "lost_pasts": lost_pasts_json(&report.losses),
+        "lost_pasts": lost_forks_json(&report.losses),
     })
 }
 
-/// What the board has lost and the record has set aside: past by past, and what people
+/// What the log has lost and the record has quarantined: fork by fork, and what people
 /// have to know of each.
 fn lost(losses: &Losses) -> Vec<String> {
     let mut lines = Vec::new();
-    for past in &losses.pasts {
-        let rows = losses.rows.iter().filter(|row| row.past == past.id);
-        let (id, rows) = (past.id, rows.count());
-        lines.push(match past.is_whole() {
+    for fork in &losses.forks {
+        let rows = losses.rows.iter().filter(|row| row.fork == fork.id);
+        let (id, rows) = (fork.id, rows.count());
+        lines.push(match fork.is_whole() {
             true => format!(
-                "past {id}: {rows} rows contradicted the log at revision {}, and are set aside",
-                past.reached
+                "past {id}: {rows} rows contradicted the log at revision {}, and are quarantined",
+                fork.reached
             ),
             false => format!(
-                "past {id}: the board went on without revisions {} to {}; {rows} rows are set aside",
-                past.parted_at + 1,
-                past.reached
+                "past {id}: the log went on without revisions {} to {}; {rows} rows are quarantined",
+                fork.parted_at + 1,
+                fork.reached
             ),
         });
-        for row in losses.submissions().filter(|row| row.past == past.id) {
+        for row in losses.submissions().filter(|row| row.fork == fork.id) {
             let was = row.row.as_ref().and_then(|row| row["state"].as_str());
             let state = row
                 .state
@@ -219,9 +218,9 @@ fn lost(losses: &Losses) -> Vec<String> {
     lines
 }
 
-fn lost_pasts_json(losses: &Losses) -> serde_json::Value {
-    let pasts = losses.pasts.iter().map(|past| {
-        let rows = losses.rows.iter().filter(|row| row.past == past.id);
+fn lost_forks_json(losses: &Losses) -> serde_json::Value {
+    let forks = losses.forks.iter().map(|fork| {
+        let rows = losses.rows.iter().filter(|row| row.fork == fork.id);
         let rows = rows.map(|row| {
             json!({
                 "table": row.table,
@@ -233,14 +232,14 @@ fn lost_pasts_json(losses: &Losses) -> serde_json::Value {
             })
         });
         json!({
-            "past": past.id,
-            "found_at_ms": past.found_at_ms,
-            "parted_at": past.parted_at,
-            "reached": past.reached,
+            "past": fork.id,
+            "found_at_ms": fork.found_at_ms,
+            "parted_at": fork.parted_at,
+            "reached": fork.reached,
             "rows": rows.collect::<Vec<_>>(),
         })
     });
-    pasts.collect()
+    forks.collect()
 }
 
 /// A row that is not as it must be, in one line.

@@ -19,7 +19,7 @@ Examples:
   quorate ban node3 --node node1,node2
 
 An operator acts on its own node: that refuses the trustee at once, and puts its signed accusation
-on the board. The cluster bans when t trustees accuse. Agree with the other operators first: you
+in the log. The cluster bans when t trustees accuse. Agree with the other operators first: you
 cannot take it back alone. Your node refuses the trustee until t have banned it and t have lifted
 the ban. Repeating it is safe.";
 
@@ -65,7 +65,7 @@ fn told(answer: &BanResponse) -> String {
         (true, _) => format!("{} is banned by the cluster", answer.node_id),
         (false, true) => format!("refused and accused; {count}"),
         (false, false) => {
-            format!("refused; the accusation is not on the board yet, and follows; {count}")
+            format!("refused; the accusation is not in the log yet, and follows; {count}")
         }
     }
 }

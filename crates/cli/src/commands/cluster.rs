@@ -1,7 +1,7 @@
 //! `quorate cluster move`: a trustee's part of moving the log to another store.
 
 use clap::{Args, Subcommand};
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_wire::v1::{MoveLogRequest, MoveLogResponse};
 use serde_json::json;
 

@@ -22,7 +22,7 @@ Examples:
 Submissions that were confirmed 30 days ago and votes of 90 days ago, of transactions that ended as
 long ago, are moved to the tables blockchain_submissions_archive and vote_history_archive. How a
 transaction ended stays in submission_keys for good. One node does this every hour by itself.
-Ballots that ended a day ago leave the board as time passes: --dry-run counts them, too.";
+Ballots that ended a day ago leave the state as time passes: --dry-run counts them, too.";
 
 /// Archive old submissions and votes of the audit record
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(crate) struct GcArgs {
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 
-    /// Only say what would be archived, and how many ballots would leave the board
+    /// Only say what would be archived, and how many ballots would leave the state
     #[arg(long)]
     dry_run: bool,
 }
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: GcArgs, out: Out) -> Outcome {
     };
     out.line(format!("{word}: {submissions} submissions, {votes} votes"));
     if let Some(ballots) = ballots {
-        out.line(format!("to leave the board: {ballots} ballots"));
+        out.line(format!("to leave the state: {ballots} ballots"));
     }
     Ok(())
 }

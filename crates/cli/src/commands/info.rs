@@ -97,7 +97,7 @@ fn print(info: &InfoResponse, out: Out) {
             format!("until {}", clock(info.certificate_not_after_ms)),
         ),
         (
-            "board",
+            "log",
             Tone::Plain,
             format!("{}, revision {}", info.coordinator, info.board_revision),
         ),
@@ -202,7 +202,7 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
 
 fn print_all(round: &Round<InfoResponse>, out: Out) {
     let headings = [
-        "node", "it is", "version", "board", "record", "streams", "clock",
+        "node", "it is", "version", "log", "record", "streams", "clock",
     ];
     let mut table = out.table(&headings);
     let now = clock_ms();

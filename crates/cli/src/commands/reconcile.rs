@@ -28,7 +28,7 @@ compared. The exit code is 1 while something must keep the node from signing, or
 /// Shows this many lost entries; --json has them all.
 const SHOWN: usize = 20;
 
-/// Compare board, audit store and chain after STORE_ROLLBACK, and put back what was lost
+/// Compare log, audit store and chain after STORE_ROLLBACK, and put back what was lost
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReconcileArgs {
@@ -58,13 +58,13 @@ pub(crate) async fn run(args: ReconcileArgs, out: Out) -> Outcome {
         .await
         .map_err(|error| not_done(&error))?;
     out.json_pretty(&as_json(&done, args.dry_run));
-    tell_board(&done, args.dry_run, out);
+    tell_log(&done, args.dry_run, out);
     tell_record(&done, out);
     tell_chain(&done.reserved, done.unexplained.as_ref(), out);
     verdict(&done, options, out)
 }
 
-fn tell_board(done: &Reconciliation, dry_run: bool, out: Out) {
+fn tell_log(done: &Reconciliation, dry_run: bool, out: Out) {
     let Reconciliation {
         seen,
         kept,
@@ -73,14 +73,14 @@ fn tell_board(done: &Reconciliation, dry_run: bool, out: Out) {
         ..
     } = done;
     out.line(format!(
-        "board   revision {found}; this node has seen {seen} and kept {kept}; the same up to {same}"
+        "log     revision {found}; this node has seen {seen} and kept {kept}; the same up to {same}"
     ));
     let would = if dry_run { "would be " } else { "" };
     for lost in done.lost.iter().take(SHOWN) {
         let Lost { revision, what, .. } = lost;
         let fate = match &lost.fate {
             Fate::PutBack => format!("{would}put back"),
-            Fate::Needless => "needless: the board says the same".to_owned(),
+            Fate::Needless => "needless: the log says the same".to_owned(),
             Fate::Refused(why) => out.paint(Tone::Bad, format!("{would}refused: {why}")),
         };
         out.line(format!("        {revision:>8}  {what}: {fate}"));
@@ -116,7 +116,7 @@ pub(crate) fn tell_chain(reserved: &[Reserved], unexplained: Option<&String>, ou
     let count = reserved.len();
     let odd: Vec<_> = reserved.iter().filter(|r| !r.fits).collect();
     out.line(format!(
-        "chain   {count} reservations, {} of them as the board says",
+        "chain   {count} reservations, {} of them as the log says",
         count - odd.len()
     ));
     for Reserved {
@@ -142,7 +142,7 @@ pub(crate) fn tell_chain(reserved: &[Reserved], unexplained: Option<&String>, ou
 fn verdict(done: &Reconciliation, options: Options, out: Out) -> Outcome {
     if !done.may_sign {
         let why = match (done.conflicts.is_empty(), done.seen > done.kept) {
-            (false, _) => "the board contradicts what this node has believed",
+            (false, _) => "the log contradicts what this node has believed",
             (true, true) => "the store has lost entries that this node has not kept either",
             (true, false) => "not everything could be put back",
         };
@@ -155,15 +155,15 @@ fn verdict(done: &Reconciliation, options: Options, out: Out) -> Outcome {
         || done.reserved.iter().any(|reserved| !reserved.fits);
     if odd {
         return Err(Failure::failed(
-            "audit store or chain do not say what the board says: see above",
+            "audit store or chain do not say what the log says: see above",
         )
-        .hint("as far as the board goes the node may sign; find out about the rest first"));
+        .hint("as far as the log goes the node may sign; find out about the rest first"));
     }
     if done.audit.is_err() && !is_of_what_was_lost(done, options) {
         return Err(Failure::failed(
-            "the audit store was not compared with the board: see above",
+            "the audit store was not compared with the log: see above",
         )
-        .hint("as far as the board goes the node may sign; see that the database runs, reconcile the other nodes, which may have kept more, then repeat this one"));
+        .hint("as far as the log goes the node may sign; see that the database runs, reconcile the other nodes, which may have kept more, then repeat this one"));
     }
     let may = out.paint(Tone::Good, if options.dry_run { "could" } else { "may" });
     out.line(format!(
@@ -172,7 +172,7 @@ fn verdict(done: &Reconciliation, options: Options, out: Out) -> Outcome {
     Ok(())
 }
 
-/// Whether the audit store cannot but differ from the board: it has projected what was
+/// Whether the audit store cannot but differ from the log: it has projected what was
 /// given up, or what a dry run has not put back.
 fn is_of_what_was_lost(done: &Reconciliation, options: Options) -> bool {
     options.accept_loss || !done.is_whole() || (options.dry_run && !done.lost.is_empty())
@@ -238,7 +238,7 @@ fn not_done(error: &ReconcileError) -> Failure {
         ReconcileError::Open(StartError::Journal(_)) => {
             Failure::failed(error).hint("stop the node: it is reconciled while it does not run")
         }
-        ReconcileError::Open(StartError::Board(error)) if error.is_passing() => {
+        ReconcileError::Open(StartError::Log(error)) if error.is_passing() => {
             Failure::new(Exit::Unavailable, error).hint("is the store running? Repeating is safe")
         }
         ReconcileError::PutBack(_) => Failure::new(Exit::Unavailable, error)

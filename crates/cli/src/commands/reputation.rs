@@ -1,4 +1,4 @@
-//! `quorate reputation`: what the board says of the trustees.
+//! `quorate reputation`: what the log says of the trustees.
 
 use clap::Args;
 use quorate_protocol::NodeId;
@@ -17,7 +17,7 @@ Examples:
   quorate reputation node3
   quorate reputation --json | jq '.trustees[] | select(.thousandths < 500) | .node_id'";
 
-/// Show what the board says of the trustees: reputation, violations, bans
+/// Show what the log says of the trustees: reputation, violations, bans
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReputationArgs {

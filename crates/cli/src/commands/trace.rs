@@ -32,7 +32,7 @@ Examples:
   quorate trace tx_001 --json | jq -r .trace_id
 
 The trace id follows from the cluster and the transaction, so it is the same on every node, and
-known before anybody has voted. What the table shows comes from the board's log as the node
+known before anybody has voted. What the table shows comes from the log as the node
 believes it, or with --config from the audit store, which can be asked when no node answers.";
 
 /// How long to wait for the next event of a log that is there already.
@@ -156,7 +156,7 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
         }
     }
     Ok(Story {
-        source: format!("the board's log, as {} believes it", target.name),
+        source: format!("the log, as {} believes it", target.name),
         cluster_id: ClusterId(bytes),
         state: state_word(ballot.state()).0.to_owned(),
         missing: Some(missing(&ballot)),

@@ -117,7 +117,7 @@ fn print(found: &ViolationsResponse, out: Out) {
         out.line("there are more: ask for one --trustee or transaction, or for more with --limit");
     }
     if !found.from_record {
-        out.line("the audit store did not answer: ballots collected from the board are missing");
+        out.line("the audit store did not answer: ballots collected from the state are missing");
     }
 }
 

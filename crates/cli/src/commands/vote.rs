@@ -83,7 +83,7 @@ struct ChoiceArgs {
 /// How far `vote` waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Wait {
-    /// Until the board has recorded the vote
+    /// Until the log has recorded the vote
     Recorded,
     /// Until the ballot is submitted or over
     Decided,

@@ -16,7 +16,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate watch                           everything from now on
   quorate watch tx_001                    one transaction, from its first event on
-  quorate watch --from 1 --json           the whole board, one JSON object a line
+  quorate watch --from 1 --json           the whole log, one JSON object a line
   quorate watch tx_001 --until-final      ends when the ballot is over
 
 Messages that other operators send to this node (`quorate send`) are shown too, unless a transaction
@@ -32,7 +32,7 @@ pub(crate) struct WatchArgs {
     #[command(flatten)]
     tx: OptionalTxArg,
 
-    /// From this revision of the board on
+    /// From this revision of the log on
     #[arg(
         long,
         value_name = "REV",

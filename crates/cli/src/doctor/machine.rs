@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
-use quorate_node::offline::audit::{look_at_board, open_record};
+use quorate_node::offline::audit::{look_at_log, open_record};
 use quorate_node::run::rules::configured_rules;
 use quorate_protocol::Rules;
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_tls::pki::{self, CertFacts, Verify};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
 use tokio::net::TcpStream;
@@ -307,11 +307,11 @@ async fn stores(config: &Config, findings: &mut Findings) {
     if embedded && fresh("board.db") || is_new_member {
         findings.good("board", config.storage.coordinator.name(), later);
     } else {
-        match look_at_board(config.clone()).await {
+        match look_at_log(config.clone()).await {
             Err(error) => findings.bad(
                 "board",
                 ("storage.coordinator", error),
-                "see that what keeps the board runs and can be reached; votes are not taken \
+                "see that what keeps the log runs and can be reached; votes are not taken \
                  without it",
             ),
             Ok(look) => {

@@ -91,7 +91,7 @@ fn one(node: &Seen, findings: &mut Findings) {
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),
         (false, _) if info.causes.is_empty() => {
-            let advice = "it reads the board or waits for it: wait, and look at its log";
+            let advice = "it reads the log or waits for it: wait, and look at its event log";
             findings.bad("ready", (name, "not in service"), advice);
         }
         _ => {}
@@ -133,7 +133,7 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
-        let found = format!("the audit record lacks {lag} revisions of the board");
+        let found = format!("the audit record lacks {lag} revisions of the log");
         let advice = "look at the audit store: submissions wait for it";
         findings.warn("audit", (name, found), advice);
     }

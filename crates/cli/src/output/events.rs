@@ -1,4 +1,4 @@
-//! One event of the board in one line.
+//! One event of the log in one line.
 
 use quorate_protocol::words::{accusation_word, outcome_word, violation_word};
 use quorate_wire::v1::board_event::Event;

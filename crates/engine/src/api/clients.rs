@@ -1,7 +1,7 @@
 //! What clients hand in and what they are told.
 
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::board::Refusal;
+use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::StatementError;
 use quorate_protocol::wire::{self, BallotState};
 use quorate_protocol::{Choice, NodeId, TxId};
@@ -9,7 +9,7 @@ use quorate_protocol::{Choice, NodeId, TxId};
 /// How far a client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
-    /// Until the board has recorded the vote.
+    /// Until the log has recorded the vote.
     Recorded,
     /// Until the ballot is SUBMITTED or final.
     Decided,
@@ -42,7 +42,7 @@ pub struct Submit {
 pub struct Answer {
     /// The ballot after the vote.
     pub ballot: wire::Ballot,
-    /// The vote as the board has it.
+    /// The vote as the log has it.
     pub vote: wire::SignedStatement,
     /// It was there already.
     pub repeated: bool,
@@ -126,7 +126,7 @@ pub enum Reject {
         /// When to try again, in milliseconds.
         retry_ms: u64,
     },
-    /// The board refused the vote for a reason of its own.
-    #[error("the board refused the vote: {0}")]
+    /// The log refused the vote for a reason of its own.
+    #[error("the log refused the vote: {0}")]
     Refused(Refusal),
 }

@@ -7,12 +7,12 @@ use quorate_protocol::{Choice, Domain, NodeId, TxId};
 /// earlier.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
-    /// The boot generation in use, and the last one that the board acknowledged.
+    /// The boot generation in use, and the last one that the log acknowledged.
     /// One slot.
     Generation {
         /// In use.
         generation: u64,
-        /// Acknowledged by the board; 0 for none.
+        /// Acknowledged by the log; 0 for none.
         acknowledged: u64,
     },
     /// The sign guard: the vote that is about to be signed, or that was adopted. One
@@ -27,7 +27,7 @@ pub enum Record {
     },
     /// The decision or abort that is about to be signed: never both for one
     /// transaction. One slot per transaction.
-    Verdict {
+    Outcome {
         /// The transaction.
         tx_id: TxId,
         /// [`Domain::Decision`] or [`Domain::Abort`].
@@ -67,8 +67,8 @@ pub enum Record {
 pub struct JournalEntry {
     /// The guard: choice and statement bytes.
     pub guard: Option<(Choice, Vec<u8>)>,
-    /// The verdict: domain and statement bytes.
-    pub verdict: Option<(Domain, Vec<u8>)>,
+    /// The signed outcome: domain and statement bytes.
+    pub outcome: Option<(Domain, Vec<u8>)>,
     /// The final state.
     pub ended: Option<BallotState>,
 }

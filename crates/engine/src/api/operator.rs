@@ -1,6 +1,6 @@
 //! What an operator does through its own node.
 
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{NodeId, TxId};
 

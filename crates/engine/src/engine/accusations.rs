@@ -6,7 +6,7 @@ use quorate_protocol::wire::{self, SignedStatement};
 
 use crate::api::{Alert, Now};
 use crate::engine::mesh::Worth;
-use crate::engine::verdicts::RETRY_MS;
+use crate::engine::outcomes::RETRY_MS;
 use crate::engine::{Engine, Pending, Timer};
 
 /// An accusation that this node makes.
@@ -47,7 +47,7 @@ impl Engine {
 
     /// Has signed what is not signed yet; gives when the next one is due.
     pub(super) fn sign_accusations(&mut self, now: Now) -> Option<u64> {
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         let mut wake = None;
         let mut due = Vec::new();
         for (accused, own) in &mut self.accusations {
@@ -73,7 +73,7 @@ impl Engine {
         statement: Vec<u8>,
         result: Result<SignedStatement, String>,
     ) {
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         let Some(own) = self.accusations.get_mut(accused) else {
             return;
         };
@@ -100,19 +100,19 @@ impl Engine {
         self.evaluate_members(now);
     }
 
-    /// Remembers a peer's accusation until the board shows it.
+    /// Remembers a peer's accusation until the log shows it.
     pub(super) fn take_accusation(&mut self, now: Now, accusation: Accusation) -> Worth {
         let body = &accusation.body;
         let (accused, by) = (body.accused.clone(), accusation.node_id.clone());
         let wanted = self
-            .board
+            .state
             .wants_accusation(&accused, &by, &accusation.signed);
         if !wanted || self.is_own(&by) {
             return Worth::Spent;
         }
         // As with votes: each author has an equal share, so that a liar fills its own and
         // nobody else's.
-        let share = self.board.rules().total();
+        let share = self.state.rules().total();
         let key = (accused, by, i32::from(body.kind));
         let of_author = |(_, by, _): &&(NodeId, NodeId, i32)| *by == key.1;
         if !self.heard_accusations.contains_key(&key)

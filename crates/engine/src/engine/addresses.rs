@@ -21,8 +21,8 @@ use quorate_protocol::wire::{self, AccusationKind, SignedStatement, frame};
 use quorate_protocol::{Address, NodeId, Rules};
 
 use super::intake::Offence;
+use super::outcomes::digest_of;
 use super::start::Phase;
-use super::verdicts::digest_of;
 use super::{Engine, Pending};
 use crate::api::{Effect, Now, Record, StreamId};
 
@@ -134,7 +134,7 @@ impl Engine {
             generation,
             time_ms: now.wall_ms,
         };
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         self.sign(now, |_| Pending::SignAddress, &rules, &body);
     }
 
@@ -152,7 +152,7 @@ impl Engine {
     pub(super) fn say_addresses(&mut self, id: StreamId) {
         let known = self.addresses.known.values();
         let known = known
-            .filter(|known| known.rules == *self.board.rules())
+            .filter(|known| known.rules == *self.state.rules())
             .map(|known| &known.signed);
         let own = self.addresses.own_signed.iter();
         let addresses: Vec<_> = own.chain(known).cloned().collect();
@@ -169,7 +169,7 @@ impl Engine {
         from: StreamId,
         said: &wire::Addresses,
     ) -> Result<(), Box<Offence>> {
-        let members = self.board.rules().total();
+        let members = self.state.rules().total();
         // There is at least one member.
         if said.addresses.len() > members {
             return Err(Box::new(Offence {
@@ -191,14 +191,14 @@ impl Engine {
                 continue;
             };
             // Only what is signed under the rules in force is a member's for sure.
-            let current = self.board.rules().is_member(&opened.node_id);
-            if current && !self.is_own(&opened.node_id) && !self.board.is_banned(&opened.node_id) {
+            let current = self.state.rules().is_member(&opened.node_id);
+            if current && !self.is_own(&opened.node_id) && !self.state.is_banned(&opened.node_id) {
                 self.took_news(now, &opened.node_id);
                 self.persist(Record::Address {
                     node_id: opened.node_id.clone(),
                     signed: signed.clone(),
                 });
-                self.know(opened, self.board.rules().clone());
+                self.know(opened, self.state.rules().clone());
                 self.pass_on(signed.clone(), Some(from));
             }
         }

@@ -1,7 +1,7 @@
 //! Votes that clients hand in, the sign guard, and who waits for what.
 
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::board::Refusal;
+use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::{self, KeyRole, StatementError, Vote, VoteBody};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{self, BallotState, VoteRecorded};
@@ -72,13 +72,13 @@ impl Engine {
         };
         let (choice, vote) = handed;
         if let Some(ballot) = self
-            .board
+            .state
             .ballot(&tx_id)
             .filter(|ballot| !self.takes_part(ballot))
         {
             return Err(self.not_its_ballot(ballot));
         }
-        if let Err(Refusal::Malformed(detail)) = self.board.check_proposed(&tx_id, &choice) {
+        if let Err(Refusal::Malformed(detail)) = self.state.check_proposed(&tx_id, &choice) {
             let field = "tx_id";
             return Err(Reject::Invalid { field, detail });
         }
@@ -154,7 +154,7 @@ impl Engine {
 
     /// What this trustee has already chosen, as far as it is in memory.
     fn first_choice(&self, tx_id: &TxId) -> Option<Choice> {
-        // What the board has was signed first, whatever a guard says that was written
+        // What the log has was signed first, whatever a guard says that was written
         // before this node knew of it.
         let recorded = self.own_recorded(tx_id).map(|vote| &vote.body.choice);
         let guard = self.locals.get(tx_id).and_then(|l| l.guard.as_ref());
@@ -164,7 +164,7 @@ impl Engine {
     /// This trustee's vote in the log.
     pub(super) fn own_recorded(&self, tx_id: &TxId) -> Option<&Vote> {
         let ballot = self
-            .board
+            .state
             .ballot(tx_id)
             .filter(|ballot| self.takes_part(ballot))?;
         let recorded = ballot.votes.get(&self.config.node_id)?;
@@ -172,7 +172,7 @@ impl Engine {
     }
 
     pub(super) fn own_ban(&self) -> Option<Reject> {
-        let ban = self.board.member(&self.config.node_id)?.ban.as_ref()?;
+        let ban = self.state.member(&self.config.node_id)?.ban.as_ref()?;
         Some(Reject::Banned {
             node_id: self.config.node_id.clone(),
             reason: violation_word(ban.kind).to_owned(),
@@ -184,14 +184,14 @@ impl Engine {
         if let Some(ban) = self.own_ban() {
             return Err(ban);
         }
-        let ended = match self.board.ballot(tx_id) {
+        let ended = match self.state.ballot(tx_id) {
             // Until the roll is due a first vote is recorded, late or not: whoever is
             // slow must not be marked silent for that.
             Some(ballot) => {
                 let due = ballot.deadline_ms().is_some_and(|at| at <= now.wall_ms);
                 Some(ballot.state).filter(|state| is_final(*state) && (ballot.roll_called || due))
             }
-            None => self.board.collected(tx_id),
+            None => self.state.collected(tx_id),
         };
         if let Some(state) = ended {
             let tx_id = tx_id.clone();
@@ -200,7 +200,7 @@ impl Engine {
         if let Some(vote) = vote {
             let off_ms = i64::try_from(i128::from(vote.body.time_ms) - i128::from(now.wall_ms))
                 .unwrap_or(i64::MAX);
-            let limit_ms = self.board.rules().clock_skew_ms();
+            let limit_ms = self.state.rules().clock_skew_ms();
             if off_ms.unsigned_abs() > limit_ms {
                 return Err(Reject::ClockOff { off_ms, limit_ms });
             }
@@ -331,7 +331,7 @@ impl Engine {
     /// Looks whether the own vote can still come into the log while it is not there.
     pub(super) fn follow_own_vote(&mut self, now: Now, tx_id: &TxId) -> Option<u64> {
         let recorded = self.own_recorded(tx_id).is_some();
-        let lifetime = self.board.rules().vote_lifetime_ms();
+        let lifetime = self.state.rules().vote_lifetime_ms();
         let local = self.locals.get_mut(tx_id)?;
         let vote = local.own_vote.as_ref()?;
         if recorded {
@@ -385,7 +385,7 @@ impl Engine {
     /// Why this trustee's vote would have no effect in the log as it is.
     fn refusal_of(&self, now: Now, tx_id: &TxId, vote: &wire::SignedStatement) -> Option<Refusal> {
         if tx_id.is_rules()
-            && let Err(refusal) = self.board.check_proposed(tx_id, &Choice::Abstention)
+            && let Err(refusal) = self.state.check_proposed(tx_id, &Choice::Abstention)
         {
             return Some(refusal);
         }
@@ -394,18 +394,18 @@ impl Engine {
             only_first: true,
         });
         let op = wire::BoardOp { op: Some(op) };
-        let mut excerpt = self.board.excerpt(tx_id);
+        let mut excerpt = self.state.excerpt(tx_id);
         let taken = excerpt.apply(&op, now.wall_ms, self.verifier.as_ref());
         // By a log whose time is ahead: it goes back.
         taken.err().filter(|refusal| {
-            !matches!(refusal, Refusal::TooOld { .. }) || self.board_is_ahead(now).is_none()
+            !matches!(refusal, Refusal::TooOld { .. }) || self.log_is_ahead(now).is_none()
         })
     }
 
     fn own_vote_refused(&mut self, tx_id: &TxId, refusal: Refusal) {
         let reject = match refusal {
             Refusal::OtherChoice { choice } => {
-                // Adopt what the board has: this signature is never used again.
+                // Adopt what the log has: this signature is never used again.
                 if let Some(local) = self.locals.get_mut(tx_id) {
                     local.guard = Some((choice.clone(), Vec::new()));
                 }
@@ -452,7 +452,7 @@ impl Engine {
         }
     }
 
-    /// Adopts an own vote that the board shows, where there is no guard.
+    /// Adopts an own vote that the log shows, where there is no guard.
     pub(super) fn adopt_own_vote(&mut self, ballot: &Ballot) {
         if let Some(recorded) = ballot.votes.get(&self.config.node_id) {
             let vote = recorded.vote.clone();
@@ -544,7 +544,7 @@ impl Engine {
         }
     }
 
-    /// The board forgot a ballot that ended; what it had of this trustee, too.
+    /// The log forgot a ballot that ended; what it had of this trustee, too.
     pub(super) fn collected(&mut self, tx_id: &TxId, state: BallotState) {
         if let Some(local) = self.locals.get_mut(tx_id) {
             local.own_vote = None;

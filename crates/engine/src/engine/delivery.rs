@@ -140,7 +140,7 @@ impl Engine {
             let field = "tx_id";
             Err(Reject::Invalid { field, detail })
         };
-        let Some(ballot) = self.board.ballot(tx_id) else {
+        let Some(ballot) = self.state.ballot(tx_id) else {
             return invalid(format!("there is no ballot {tx_id}"));
         };
         let rules = ballot.rules.clone();
@@ -177,7 +177,7 @@ impl Engine {
         let Ok(tx_id) = TxId::new(&act.body.subject) else {
             return Worth::Spent;
         };
-        let ballot = self.board.ballot(&tx_id);
+        let ballot = self.state.ballot(&tx_id);
         let wanted = ballot.is_some_and(|b| b.state == BallotState::Submitted && !b.given_up);
         let Some(local) = self.locals.get_mut(&tx_id).filter(|_| wanted) else {
             return Worth::Spent;
@@ -202,7 +202,7 @@ impl Engine {
             .get(&ballot.tx_id)
             .map(|local| &local.handover.acts);
         let acts = acts.into_iter().flatten();
-        acts.filter(|(by, act)| Some(act.body.nonce) == nonce && !self.board.is_banned(by))
+        acts.filter(|(by, act)| Some(act.body.nonce) == nonce && !self.state.is_banned(by))
             .map(|(by, act)| (by, &act.signed))
             .collect()
     }

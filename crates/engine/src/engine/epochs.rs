@@ -13,7 +13,7 @@ use crate::api::{Effect, Now, Reject};
 impl Engine {
     /// Whether the rules in force name this node's keys.
     pub fn is_member(&self) -> bool {
-        self.board
+        self.state
             .rules()
             .keeps(&self.config.rules, &self.config.node_id)
     }
@@ -25,13 +25,13 @@ impl Engine {
 
     /// Whether the log has not come to the epoch in which this node joins.
     pub(super) fn is_early(&self) -> bool {
-        !self.is_member() && self.board.rules().epoch() < self.config.rules.epoch()
+        !self.is_member() && self.state.rules().epoch() < self.config.rules.epoch()
     }
 
     /// Why this node's keys do not count, if they do not.
     pub(super) fn not_a_member(&self) -> Option<String> {
         let (own, known) = (&self.config.node_id, &self.config.rules);
-        let history = self.board.rules().history();
+        let history = self.state.rules().history();
         let since = history
             .take_while(|rules| !rules.keeps(known, own))
             .last()?;
@@ -39,7 +39,7 @@ impl Engine {
         Some(if self.is_early() {
             format!(
                 "the log is at epoch {}, and {own} has these keys in epoch {}: it reads on. If that lasts, see that it uses the others' store",
-                self.board.rules().epoch(),
+                self.state.rules().epoch(),
                 known.epoch()
             )
         } else if since.is_member(own) {
@@ -60,7 +60,7 @@ impl Engine {
             self.signing = Signing::Stopped(why);
             self.writer.retire();
             for tx_id in self.locals.keys().cloned().collect::<Vec<_>>() {
-                if let Some(ballot) = self.board.ballot_as_it_is(&tx_id) {
+                if let Some(ballot) = self.state.ballot_as_it_is(&tx_id) {
                     self.answer_waiters(&ballot);
                 }
                 self.reject_waiters(&tx_id, &reject);
@@ -74,15 +74,15 @@ impl Engine {
             field: "document",
             detail,
         };
-        let (rules, own) = (self.board.rules().clone(), &self.config.node_id);
+        let (rules, own) = (self.state.rules().clone(), &self.config.node_id);
         let next = rules.proposed(&document, self.verifier.as_ref());
         let next = next.map_err(|error| invalid(error.to_string()))?;
         // Later than its last one, whatever the clock said then.
-        let last = self.board.proposals().find(|(by, _)| *by == own);
+        let last = self.state.proposals().find(|(by, _)| *by == own);
         let time_ms = now
             .wall_ms
             .max(last.map_or(0, |(_, last)| last.time_ms.saturating_add(1)));
-        let allowed = self.board.may_propose(own, time_ms);
+        let allowed = self.state.may_propose(own, time_ms);
         allowed.map_err(|refusal| invalid(refusal.to_string()))?;
         let body = OperatorActBody {
             kind: OperatorActKind::Propose,
@@ -104,7 +104,7 @@ impl Engine {
 
     /// The segment that was just read has begun the next epoch.
     pub(super) fn enter_epoch(&mut self) {
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         let Some(before) = rules.previous() else {
             return;
         };
@@ -119,7 +119,7 @@ impl Engine {
         self.accusations.clear();
         self.heard_accusations.clear();
         self.acts.clear();
-        self.refused.retain(|node_id| self.board.is_banned(node_id));
+        self.refused.retain(|node_id| self.state.is_banned(node_id));
         for member in before.members().chain(rules.members_not_in(before)) {
             let node_id = member.node_id.clone();
             let welcome = rules.is_member(&node_id) && !self.refused.contains(&node_id);

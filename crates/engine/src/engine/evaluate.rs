@@ -1,6 +1,6 @@
 //! One look at a transaction: what this node says of it, what it hands to the log's
 //! writer, and what it does for its payment. All of that is derived anew each time from the
-//! board and the statements in hand, so that a lost reply needs no special path.
+//! log and the statements in hand, so that a lost reply needs no special path.
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::{Ballot, is_aborted};
@@ -51,7 +51,7 @@ impl Engine {
         let lacks_guard = local.journal == Journal::Known && local.guard.is_none();
         let is_awaited = !local.waiters.is_empty();
         let is_voting = local.own_vote.is_some();
-        let ballot = self.board.ballot_as_it_is(tx_id);
+        let ballot = self.state.ballot_as_it_is(tx_id);
         let ballot = ballot.as_deref();
         if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
             // Of before it joined, or after it left.
@@ -68,7 +68,7 @@ impl Engine {
             if is_awaited {
                 self.answer_waiters(ballot);
             }
-            self.give_verdict(now, ballot);
+            self.give_outcome(now, ballot);
         }
         let mut wake = None;
         if is_voting {
@@ -155,7 +155,7 @@ impl Engine {
             BallotState::Confirmed | BallotState::Failed => !ballot.is_proven() || undone,
             _ => !ballot.is_proven(),
         };
-        let silent = local.own_verdict.is_none()
+        let silent = local.own_outcome.is_none()
             && local
                 .own_observation
                 .as_ref()
@@ -201,16 +201,16 @@ impl Engine {
         let mut news: Vec<Said> = self.unbans_in_hand().into_iter().map(Said::Act).collect();
         let own_id = &self.config.node_id;
         for (accused, own) in &self.accusations {
-            let member = self.board.member(accused);
+            let member = self.state.member(accused);
             let is_known = member.is_none_or(|member| {
                 member.ban.is_some() || member.accusations.contains_key(own_id)
             });
-            if !is_known && !self.board.is_banned(own_id) {
+            if !is_known && !self.state.is_banned(own_id) {
                 news.extend(own.signed.clone().map(Said::Accusation));
             }
         }
         self.heard_accusations
-            .retain(|(accused, by, _), signed| self.board.wants_accusation(accused, by, signed));
+            .retain(|(accused, by, _), signed| self.state.wants_accusation(accused, by, signed));
         let heard = self.heard_accusations.values().cloned();
         news.extend(heard.map(Said::Accusation));
         for said in news {

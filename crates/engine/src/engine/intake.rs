@@ -1,5 +1,5 @@
 //! Statements that peers send: opened, blamed on their sender if they are no good,
-//! and taken in. Votes that the board does not show are held until it is this node's
+//! and taken in. Votes that the log does not show are held until it is this node's
 //! turn to record them.
 
 use quorate_protocol::batch::Said;
@@ -12,7 +12,7 @@ use quorate_protocol::{NodeId, TxId};
 
 use super::Engine;
 use super::mesh::{Heard, Worth};
-use super::verdicts::digest_of;
+use super::outcomes::digest_of;
 use super::writer::{Holds, MOST_HELD};
 use crate::api::Now;
 
@@ -119,7 +119,7 @@ impl Engine {
             Ok(parsed) => parsed,
             Err(error) => return Err(offence(&error, None)),
         };
-        let Some(rules) = self.board.rules_for(&header, &body) else {
+        let Some(rules) = self.state.rules_for(&header, &body) else {
             return Ok(None);
         };
         match statement::open_parsed(signed, header, body, rules, self.verifier.as_ref()) {
@@ -147,7 +147,7 @@ impl Engine {
         };
         let author = vote.node_id.clone();
         let worth = if !self.is_in_service() {
-            // The sender's board has it or will have it; this node reads it there.
+            // The sender's log has it or will have it; this node reads it there.
             Worth::Unclear
         } else if self.wants(now, &vote) {
             match self.hold(now, vote) {
@@ -167,11 +167,11 @@ impl Engine {
     }
 
     /// This very statement is in the log, and not for long: others may read another
-    /// board, and hear of it only so.
+    /// log, and hear of it only so.
     fn is_recorded(&self, now: Now, vote: &Vote) -> bool {
         let body = &vote.body;
-        let lifetime_ms = self.board.rules().vote_lifetime_ms();
-        let ballot = self.board.ballot(&body.tx_id);
+        let lifetime_ms = self.state.rules().vote_lifetime_ms();
+        let ballot = self.state.ballot(&body.tx_id);
         let recorded = ballot.and_then(|ballot| ballot.votes.get(&vote.node_id));
         recorded.is_some_and(|recorded| recorded.vote.signed == vote.signed)
             && now.wall_ms <= body.time_ms.saturating_add(lifetime_ms)
@@ -180,23 +180,23 @@ impl Engine {
     /// Signed further ahead of this node's clock than the skew: not now, but perhaps
     /// when it comes again.
     pub(super) fn is_from_future(&self, now: Now, vote: &Vote) -> bool {
-        vote.body.time_ms > now.wall_ms + self.board.rules().clock_skew_ms()
+        vote.body.time_ms > now.wall_ms + self.state.rules().clock_skew_ms()
     }
 
-    /// Whether the board may still need this vote from this node.
+    /// Whether the log may still need this vote from this node.
     pub(super) fn wants(&self, now: Now, vote: &Vote) -> bool {
         !self.is_from_future(now, vote)
             && self
-                .board
+                .state
                 .wants_vote(&vote.node_id, &vote.body, now.wall_ms)
     }
 
     /// Keeps a vote until the log has it. False when there is no room for it.
     fn hold(&mut self, now: Now, vote: Vote) -> bool {
-        let ballot = self.board.ballot(&vote.body.tx_id);
+        let ballot = self.state.ballot(&vote.body.tx_id);
         let first = ballot.and_then(|ballot| ballot.votes.get(&vote.node_id));
         let first = first.map(|recorded| recorded.vote.signed.clone());
-        let share = MOST_HELD / self.board.rules().total();
+        let share = MOST_HELD / self.state.rules().total();
         match self.writer.hold(now, &vote, share) {
             Holds::New => {}
             Holds::Already => return true,

@@ -4,7 +4,7 @@ use crate::gossip::{Counts, Mesh};
 
 use super::Engine;
 
-/// How much an engine holds in memory, beside its mirror of the board.
+/// How much an engine holds in memory, beside its mirror of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     /// Transactions that it keeps something about.

@@ -43,14 +43,14 @@ pub(super) struct Local {
     pub(super) own_vote: Option<wire::SignedStatement>,
     /// When to look whether it can still come there, on the monotonic clock.
     pub(super) own_vote_mono: u64,
-    /// The verdict that was or may be signed: never a decision and an abort.
-    pub(super) verdict: Option<(Domain, Vec<u8>)>,
-    /// The segment in which that for which a verdict is signed was decided.
+    /// The signed outcome that was or may be signed: never a decision and an abort.
+    pub(super) outcome: Option<(Domain, Vec<u8>)>,
+    /// The segment in which that for which a signed outcome is signed was decided.
     pub(super) decided_at: Option<u64>,
-    /// The verdict's signature is being made.
-    pub(super) signing_verdict: bool,
-    /// The verdict with its signature.
-    pub(super) own_verdict: Option<(Domain, wire::SignedStatement)>,
+    /// The signed outcome's signature is being made.
+    pub(super) signing_outcome: bool,
+    /// The signed outcome with its signature.
+    pub(super) own_outcome: Option<(Domain, wire::SignedStatement)>,
     pub(super) own_observation: Option<OwnObservation>,
     /// Requests that wait for the journal.
     pub(super) parked: LiteMap<RequestId, Submit>,
@@ -79,14 +79,14 @@ pub(super) struct Local {
 
 impl Local {
     /// This node has said that what was concluded is no longer on the chain, and the
-    /// board has not heard it from t.
+    /// log has not heard it from t.
     pub(super) fn says_undone(&self, ballot: &Ballot) -> bool {
         self.own_observation.as_ref().is_some_and(|own| {
             own.body.outcome == wire::ChainOutcome::Undone && own.body.round == ballot.round
         })
     }
 
-    /// Its trustee's vote is being signed, or is on its way to the board.
+    /// Its trustee's vote is being signed, or is on its way to the log.
     pub(super) fn is_voting(&self) -> bool {
         self.signing_vote || self.own_vote.is_some()
     }
@@ -97,7 +97,7 @@ impl Local {
             && self.parked.is_empty()
             && self.own_vote.is_none()
             && !self.signing_vote
-            && !self.signing_verdict
+            && !self.signing_outcome
             && !matches!(self.journal, Journal::Asked(_))
     }
 }

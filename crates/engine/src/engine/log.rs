@@ -97,14 +97,14 @@ impl Engine {
         if let Some(tx_id) = tx_id
             && self.is_live()
         {
-            if self.board.ballot(&tx_id).is_some() {
+            if self.state.ballot(&tx_id).is_some() {
                 self.local(now, &tx_id);
             }
             self.touch(&tx_id);
         }
     }
 
-    /// The board was read to its head once; what happens from now on is news.
+    /// The log was read to its head once; what happens from now on is news.
     pub(super) fn is_live(&self) -> bool {
         matches!(self.phase, Phase::Booting | Phase::InService)
     }
@@ -140,7 +140,7 @@ impl Engine {
                 // Looked at seldom since it was concluded.
                 local.look_mono = None;
                 local.look_after_ms = 0;
-            } else if state == wire::BallotState::Submitted && self.board.rules().safe().is_none() {
+            } else if state == wire::BallotState::Submitted && self.state.rules().safe().is_none() {
                 // Whoever sends looks at once, and what it says makes the others look.
                 local.look_mono = Some(now.mono_ms + FIRST_LOOK_MS);
             }
@@ -159,7 +159,7 @@ impl Engine {
             let open: Vec<_> = self
                 .locals
                 .keys()
-                .filter(|tx_id| self.board.ballot(tx_id).is_some_and(|b| b.is_open()))
+                .filter(|tx_id| self.state.ballot(tx_id).is_some_and(|b| b.is_open()))
                 .cloned()
                 .collect();
             self.touched.extend(open);

@@ -5,11 +5,11 @@
 //! | statement | what is done with it |
 //! |---|---|
 //! | this node's own | pushed |
-//! | another's, new, verified, and of use to the board or to a proof | pushed on, once, when the whole frame was found good |
+//! | another's, new, verified, and of use to the log or to a proof | pushed on, once, when the whole frame was found good |
 //! | verified, and no longer of use | remembered, so that nobody is asked for it |
 //! | cannot be judged yet: the ballot, or the rules, are not known here | neither; it comes again when somebody announces it |
 //!
-//! Of use is what the engine takes in: a vote that the board shows, or that is held for
+//! Of use is what the engine takes in: a vote that the log shows, or that is held for
 //! it; a decision, abort, observation, accusation
 //! or operator's act that a proof may still need. So an
 //! author that signs more and more statements is relayed as far as one ballot can take
@@ -24,7 +24,7 @@ use quorate_protocol::wire::{self, AccusationKind, Frame, frame};
 use quorate_protocol::{NodeId, Rules, TxId};
 
 use super::intake::Offence;
-use super::verdicts::digest_of;
+use super::outcomes::digest_of;
 use super::{Engine, Timer};
 use crate::api::{Effect, Now};
 
@@ -156,7 +156,7 @@ impl Engine {
                 held.push((id_of(signed), author.clone(), said.clone(), len_of(signed)));
             }
         };
-        let ballot = self.board.ballot(tx_id);
+        let ballot = self.state.ballot(tx_id);
         if ballot.is_some_and(|ballot| ballot.certificate.is_none()) {
             for (author, decision) in &local.decisions {
                 hold(author, Said::Decision(decision.signed.clone()));

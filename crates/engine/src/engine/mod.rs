@@ -3,14 +3,14 @@
 //! happened in it, [`writer`] reads and writes it, [`clients`] takes votes in, [`peers`] speaks on streams, [`intake`] takes
 //! in what comes on them, [`addresses`] learns where members are reached, [`versions`]
 //! agrees on a protocol version, [`mesh`] says to whom statements go in a large cluster,
-//! [`evaluate`] looks at one transaction anew, [`verdicts`] signs
+//! [`evaluate`] looks at one transaction anew, [`outcomes`] signs
 //! decisions, aborts, observations and accusations, [`submission`] walks the numbered
 //! steps to the chain, [`observer`] looks at the chain, [`operator`] does what operators
 //! ask, [`epochs`] goes on under new rules.
 //!
 //! Nothing here waits. Each question carries a [`Ticket`]; each transaction has one
 //! [`Local`] with what this node alone knows; after every event the transactions it
-//! touched are evaluated anew from the mirror of the board, so that a lost reply or
+//! touched are evaluated anew from the mirror of the log, so that a lost reply or
 //! a restart needs no special path.
 
 mod accusations;
@@ -27,10 +27,10 @@ mod log;
 mod mesh;
 mod observer;
 mod operator;
+mod outcomes;
 mod peers;
 mod start;
 mod submission;
-mod verdicts;
 mod versions;
 mod writer;
 
@@ -38,8 +38,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::board::{Board, Snapshot};
 use quorate_protocol::segment::Head;
+use quorate_protocol::state::{LogState, Snapshot};
 use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
 use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier, wire};
 
@@ -85,7 +85,7 @@ enum Pending {
     // transaction may have come to say something else, and a signature joined to
     // other bytes would condemn this node.
     SignVote(TxId, Vec<u8>),
-    SignVerdict(TxId, Vec<u8>),
+    SignOutcome(TxId, Vec<u8>),
     SignObservation(TxId, Vec<u8>),
     SignAccusation(NodeId, Vec<u8>),
     SignAct,
@@ -128,7 +128,7 @@ struct Waiting {
     repeated: bool,
 }
 
-/// Whether this engine signs votes and verdicts.
+/// Whether this engine signs votes and signed outcomes.
 #[derive(Clone, Debug, PartialEq)]
 enum Signing {
     Open,
@@ -165,7 +165,7 @@ pub struct Engine {
     addresses: addresses::Addresses,
     /// Peers of whom an operator was told that they speak no common version.
     versionless: BTreeSet<NodeId>,
-    board: Board,
+    state: LogState,
     writer: writer::Writer,
     phase: Phase,
     signing: Signing,
@@ -207,17 +207,17 @@ impl Engine {
     /// An engine after a start, with what its journal kept. It waits for
     /// [`Event::Kept`] and [`Event::Start`].
     pub fn restore(config: Config, durable: Durable, verifier: Arc<dyn Verifier>) -> Self {
-        let board = Board::new(config.rules.first().clone());
+        let state = LogState::new(config.rules.first().clone());
         let generation = durable.generation.saturating_add(1);
         Self {
             generation,
-            mesh: mesh::mesh_for(board.rules(), &config.node_id, generation),
+            mesh: mesh::mesh_for(state.rules(), &config.node_id, generation),
             durable,
             verifier,
             speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
             addresses: addresses::Addresses::default(),
             versionless: BTreeSet::new(),
-            board,
+            state,
             writer: writer::Writer::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
@@ -247,23 +247,23 @@ impl Engine {
         }
     }
 
-    /// A snapshot of its board; none before the first segment.
+    /// A snapshot of its log; none before the first segment.
     pub fn snapshot(&self) -> Option<Snapshot> {
         // After a start those are watched for a reorganisation that are in memory.
-        (self.position() > 0).then(|| self.board.snapshot(WATCHED_AFTERWARDS))
+        (self.position() > 0).then(|| self.state.snapshot(WATCHED_AFTERWARDS))
     }
 
-    /// Goes on with the board of a snapshot: of one that was just taken, or of any of this
+    /// Goes on with the log of a snapshot: of one that was just taken, or of any of this
     /// node's before the first event. [`Event::Kept`] brings the segments behind it.
-    pub fn resume(&mut self, board: Board) {
-        if std::mem::replace(&mut self.board, board).rules() != self.board.rules() {
-            self.mesh = mesh::mesh_for(self.board.rules(), &self.config.node_id, self.generation);
+    pub fn resume(&mut self, state: LogState) {
+        if std::mem::replace(&mut self.state, state).rules() != self.state.rules() {
+            self.mesh = mesh::mesh_for(self.state.rules(), &self.config.node_id, self.generation);
         }
     }
 
-    /// See [`Board::tidy`]; for after each turn.
+    /// See [`LogState::tidy`]; for after each turn.
     pub fn tidy(&mut self) {
-        self.board.tidy();
+        self.state.tidy();
     }
 
     /// Takes one event and gives what is to be done, in order.
@@ -327,12 +327,12 @@ impl Engine {
 
     /// How far it has read the log: the number of its last segment.
     pub fn position(&self) -> u64 {
-        self.board.head().number
+        self.state.head().number
     }
 
-    /// The mirror of the board that this engine has derived and believes.
-    pub fn board(&self) -> &Board {
-        &self.board
+    /// The mirror of the log that this engine has derived and believes.
+    pub fn state(&self) -> &LogState {
+        &self.state
     }
 
     /// The trustee that this engine acts for.
@@ -357,7 +357,7 @@ impl Engine {
 
     /// The vote ledger of one transaction, with this node's own knowledge in it.
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
-        let mut view = self.board.view(tx_id)?;
+        let mut view = self.state.view(tx_id)?;
         if let (Some(submission), Some(local)) = (&mut view.submission, self.locals.get(tx_id)) {
             submission.attempts = local.submission.attempts;
             if submission.tx_hash.is_empty() {
@@ -370,7 +370,7 @@ impl Engine {
     /// The certificate or abort proof of a transaction, once there is one.
     pub fn proof(&self, tx_id: &TxId) -> Option<wire::Proof> {
         use wire::proof::Kind;
-        let ballot = self.board.ballot(tx_id)?;
+        let ballot = self.state.ballot(tx_id)?;
         let rules = Some(ballot.rules.proof());
         let kind = if let Some(proof) = ballot.certificate.clone() {
             let proof = Some(proof);
@@ -386,7 +386,7 @@ impl Engine {
 
     /// Evidence of every proven lie in a transaction's ballot.
     pub fn evidence(&self, tx_id: &TxId) -> Vec<wire::Evidence> {
-        let Some(ballot) = self.board.ballot(tx_id) else {
+        let Some(ballot) = self.state.ballot(tx_id) else {
             return Vec::new();
         };
         let proven = ballot
@@ -401,7 +401,7 @@ impl Engine {
             .collect()
     }
 
-    /// The board was read up to its head and the boot generation is on it: the node
+    /// The log was read up to its head and the boot generation is on it: the node
     /// is in service.
     pub fn is_in_service(&self) -> bool {
         self.phase == Phase::InService
@@ -409,9 +409,9 @@ impl Engine {
 
     /// The log's time, when it is further ahead of this node's clock than the skew: until
     /// then, or until t members say otherwise, no deadline passes.
-    pub fn board_is_ahead(&self, now: Now) -> Option<u64> {
-        let time_ms = self.board.time_ms();
-        (time_ms > now.wall_ms + self.board.rules().clock_skew_ms()).then_some(time_ms)
+    pub fn log_is_ahead(&self, now: Now) -> Option<u64> {
+        let time_ms = self.state.time_ms();
+        (time_ms > now.wall_ms + self.state.rules().clock_skew_ms()).then_some(time_ms)
     }
 
     /// The engine signs nothing until an operator mends what [`Self::signing_stopped`]
@@ -420,7 +420,7 @@ impl Engine {
         matches!(self.signing, Signing::Stopped(_))
     }
 
-    /// Why the engine signs no votes and verdicts at this time, if it does not.
+    /// Why the engine signs no votes and signed outcomes at this time, if it does not.
     pub fn signing_stopped(&self, now: Now) -> Option<String> {
         match &self.signing {
             Signing::Open => self.not_a_member(),
@@ -570,9 +570,9 @@ impl Engine {
     }
 
     fn rules_of(&self, tx_id: &TxId) -> Arc<Rules> {
-        match self.board.ballot(tx_id) {
+        match self.state.ballot(tx_id) {
             Some(ballot) => ballot.rules.clone(),
-            None => self.board.rules().clone(),
+            None => self.state.rules().clone(),
         }
     }
 
@@ -604,7 +604,7 @@ impl Engine {
             if self.afterwards.len() > WATCHED_AFTERWARDS
                 && let Some(oldest) = self.afterwards.pop_front()
             {
-                let rests = self.board.ballot(&oldest).is_none_or(|b| is_final(b.state));
+                let rests = self.state.ballot(&oldest).is_none_or(|b| is_final(b.state));
                 match self.locals.get_mut(&oldest) {
                     // Undone meanwhile: it comes back here when it is concluded again.
                     Some(local) if !rests || !local.is_idle() => local.afterwards = false,

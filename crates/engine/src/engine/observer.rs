@@ -62,7 +62,7 @@ impl Engine {
         let ChainAnswer::Seen(seen) = answer else {
             return;
         };
-        let Some(ballot) = self.board.ballot(tx_id) else {
+        let Some(ballot) = self.state.ballot(tx_id) else {
             return;
         };
         if seen == Sighting::Nothing {

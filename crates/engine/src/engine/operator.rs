@@ -49,7 +49,7 @@ impl Engine {
     pub fn unban_acts(&self, node_id: &NodeId) -> Vec<(NodeId, SignedStatement)> {
         let of_member = self.acts.iter().filter(|((of, _), _)| of == node_id);
         of_member
-            .filter(|(_, act)| self.board.lifts(&act.body))
+            .filter(|(_, act)| self.state.lifts(&act.body))
             .map(|((_, by), act)| (by.clone(), act.signed.clone()))
             .collect()
     }
@@ -65,11 +65,11 @@ impl Engine {
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
             OperatorAct::Move { store } => self.check_live().map(|()| {
-                let wish = self.board.wish(&self.config.node_id, store, now.wall_ms);
+                let wish = self.state.wish(&self.config.node_id, store, now.wall_ms);
                 self.sign(
                     now,
                     |_| Pending::SignMove,
-                    &self.board.rules().clone(),
+                    &self.state.rules().clone(),
                     &wish,
                 );
             }),
@@ -89,7 +89,7 @@ impl Engine {
     }
 
     fn check_member(&self, node_id: &NodeId) -> Result<(), Reject> {
-        let rules = self.board.rules();
+        let rules = self.state.rules();
         if rules.is_member(node_id) {
             return Ok(());
         }
@@ -131,12 +131,12 @@ impl Engine {
         if let Some(ban) = self.own_ban() {
             return Err(ban);
         }
-        if self.board.is_banned(&node_id) {
+        if self.state.is_banned(&node_id) {
             return Ok(());
         }
         self.refuse(&node_id, GoodbyeReason::Banned, REFUSED);
         let own = &self.config.node_id;
-        let member = self.board.member(&node_id);
+        let member = self.state.member(&node_id);
         if member.is_none_or(|member| !member.accusations.contains_key(own)) {
             let body = AccusationBody {
                 subject_digest: *blake3::hash(node_id.as_str().as_bytes()).as_bytes(),
@@ -159,7 +159,7 @@ impl Engine {
     ) -> Result<(), Reject> {
         self.check_member(&node_id)?;
         self.check_live()?;
-        let Some(ban) = self.board.member(&node_id).and_then(|m| m.ban.as_ref()) else {
+        let Some(ban) = self.state.member(&node_id).and_then(|m| m.ban.as_ref()) else {
             return Ok(());
         };
         let digest = proof_digest(&ban.proof);
@@ -176,7 +176,7 @@ impl Engine {
                 ),
             });
         }
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         for signed in acts {
             let opened = statement::open::<OperatorActBody>(signed, &rules, self.verifier.as_ref());
             let act = opened.map_err(|error| Reject::Invalid {
@@ -187,7 +187,7 @@ impl Engine {
         }
         let own = (node_id.clone(), self.config.node_id.clone());
         let said = self.acts.get(&own);
-        if said.is_some_and(|act| self.board.lifts(&act.body) && act.body.pardoned == pardoned) {
+        if said.is_some_and(|act| self.state.lifts(&act.body) && act.body.pardoned == pardoned) {
             return Ok(());
         }
         let body = OperatorActBody {
@@ -225,7 +225,7 @@ impl Engine {
         let Ok(subject) = NodeId::new(&act.body.subject) else {
             return Worth::Spent;
         };
-        if act.body.kind != OperatorActKind::Unban || !self.board.rules().is_member(&subject) {
+        if act.body.kind != OperatorActKind::Unban || !self.state.rules().is_member(&subject) {
             return Worth::Spent;
         }
         let key = (subject, act.node_id.clone());
@@ -245,7 +245,7 @@ impl Engine {
 
     /// The acts that lift bans, of those for which t are in hand.
     pub(super) fn unbans_in_hand(&self) -> Vec<SignedStatement> {
-        let t = self.board.rules().threshold();
+        let t = self.state.rules().threshold();
         let subjects: BTreeSet<_> = self.acts.keys().map(|(of, _)| of).collect();
         let acts = subjects.into_iter().map(|of| self.unban_acts(of));
         let enough = acts.filter(|acts| acts.len() >= t);

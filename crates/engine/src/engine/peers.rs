@@ -104,7 +104,7 @@ impl Stream {
 impl Engine {
     pub(super) fn stream_up(&mut self, now: Now, id: StreamId, stream: Stream) {
         let peer = stream.peer.clone();
-        if self.is_own(&peer) || !self.is_member() || !self.board.rules().is_member(&peer) {
+        if self.is_own(&peer) || !self.is_member() || !self.state.rules().is_member(&peer) {
             self.close(
                 id,
                 GoodbyeReason::NotAMember,
@@ -112,7 +112,7 @@ impl Engine {
             );
             return;
         }
-        if self.board.is_banned(&peer) || self.refused.contains(&peer) {
+        if self.state.is_banned(&peer) || self.refused.contains(&peer) {
             self.close(id, GoodbyeReason::Banned, "banned");
             return;
         }
@@ -263,7 +263,7 @@ impl Engine {
             peer_certificate: stream.peer_certificate,
             challenge,
         };
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         let pending = |_| Pending::SignHello(id);
         self.sign(now, pending, &rules, &body);
     }
@@ -279,7 +279,7 @@ impl Engine {
     }
 
     fn greeted(&mut self, now: Now, id: StreamId, hello: &wire::Hello) {
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         let opened =
             statement::open_field::<HelloBody>(&hello.hello, &rules, self.verifier.as_ref());
         let Some(stream) = self.streams.get(&id) else {
@@ -411,7 +411,7 @@ impl Engine {
             let waiting: Vec<_> = self.locals.keys().cloned().collect();
             for tx_id in waiting {
                 let recorded = self
-                    .board
+                    .state
                     .ballot(&tx_id)
                     .is_some_and(|b| b.votes.contains_key(peer));
                 if !recorded {
@@ -497,7 +497,7 @@ impl Engine {
         let mut batch = wire::Batch::default();
         let mut batches = Vec::new();
         let unfinished = self.locals.iter().filter(|(tx_id, local)| {
-            let ballot = self.board.ballot(tx_id);
+            let ballot = self.state.ballot(tx_id);
             ballot.is_none_or(|b| !is_final(b.state) || !b.is_proven() || local.says_undone(b))
         });
         let mut count = 0;

@@ -100,14 +100,14 @@ impl Engine {
             return;
         }
         self.stop_if_removed();
-        let on_board = self
-            .board
+        let in_log = self
+            .state
             .member(&self.config.node_id)
             .map_or(0, |member| member.generation);
-        if on_board > self.durable.generation && self.signing == Signing::Open {
+        if in_log > self.durable.generation && self.signing == Signing::Open {
             self.quarantine(now);
         }
-        let known = on_board.max(self.durable.acknowledged);
+        let known = in_log.max(self.durable.acknowledged);
         self.generation = known.max(self.durable.generation).saturating_add(1);
         // The journal keeps its old generation while in quarantine: a node that
         // stops meanwhile starts the whole wait again.
@@ -122,7 +122,7 @@ impl Engine {
         self.welcome_members();
         self.wake_by(Timer::Members, now.mono_ms);
         let (finished, unfinished): (Vec<&Ballot>, Vec<&Ballot>) = self
-            .board
+            .state
             .ballots()
             .partition(|ballot| is_final(ballot.state) && ballot.is_proven() && ballot.roll_called);
         // The latest of those that were concluded are watched for a reorganisation.
@@ -148,7 +148,7 @@ impl Engine {
             generation: self.generation,
             time_ms: now.wall_ms,
         };
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         self.sign(now, |_| Pending::SignBoot, &rules, &body);
         self.wake_at(
             Timer::Start,
@@ -163,14 +163,14 @@ impl Engine {
         }
     }
 
-    /// Signs no votes and verdicts until two choices of this trustee can no longer
+    /// Signs no votes and signed outcomes until two choices of this trustee can no longer
     /// prove a lie: a vote's lifetime, and twice the skew by which the times of
     /// votes signed elsewhere may be off, and one more.
     fn quarantine(&mut self, now: Now) {
-        let rules = self.board.rules();
+        let rules = self.state.rules();
         let wait = rules.vote_lifetime_ms() + 2 * rules.clock_skew_ms() + 1;
         // With a clock that was ahead it may have dated a vote ahead.
-        let own = self.board.member(&self.config.node_id);
+        let own = self.state.member(&self.config.node_id);
         let ahead = own.map_or(0, |own| own.latest_vote_ms.saturating_sub(now.wall_ms));
         let ahead = if ahead > MOST_AHEAD_MS { 0 } else { ahead };
         let wait = wait + ahead;
@@ -180,7 +180,7 @@ impl Engine {
         self.wake_at(Timer::Quarantine, mono_ms);
     }
 
-    /// The board shows a boot of this node. Two machines that run one trustee may
+    /// The log shows a boot of this node. Two machines that run one trustee may
     /// have asked for the same generation; whose it is, the statement tells.
     pub(super) fn booted(&mut self, now: Now, generation: u64, statement: &[u8]) {
         let ours = self.boots.iter().any(|boot| boot == statement);
@@ -254,20 +254,20 @@ impl Engine {
         });
     }
 
-    /// Tells the driver whom not to speak with, as the board has it.
+    /// Tells the driver whom not to speak with, as the log has it.
     fn welcome_members(&mut self) {
         let own = &self.config.node_id;
         let unwelcome: Vec<_> = self
-            .board
+            .state
             .rules()
             .members()
             .map(|member| member.node_id.clone())
             .filter(|node_id| {
                 let accused_by_us = self
-                    .board
+                    .state
                     .member(node_id)
                     .is_some_and(|state| state.accusations.contains_key(own));
-                accused_by_us || self.board.is_banned(node_id)
+                accused_by_us || self.state.is_banned(node_id)
             })
             .collect();
         for node_id in unwelcome {
@@ -289,16 +289,16 @@ impl Engine {
         local.journal = Journal::Known;
         let guarded = entry.guard.is_some();
         local.guard = entry.guard;
-        local.verdict = entry.verdict;
+        local.outcome = entry.outcome;
         local.end_persisted = entry.ended.is_some();
         let parked = std::mem::take(&mut local.parked);
         for request in parked.keys() {
             self.requests.remove(request);
         }
         if let Some(state) = entry.ended
-            && self.board.ballot(&tx_id).is_none()
+            && self.state.ballot(&tx_id).is_none()
         {
-            // Finished and forgotten by the board: it never starts again.
+            // Finished and forgotten by the log: it never starts again.
             for (request, _) in parked {
                 self.reject_closed(request, &tx_id, state);
             }
@@ -320,7 +320,7 @@ impl Engine {
             return;
         };
         let age_ms = now.wall_ms.saturating_sub(vote.body.time_ms);
-        let young = age_ms <= self.board.rules().vote_lifetime_ms();
+        let young = age_ms <= self.state.rules().vote_lifetime_ms();
         if !guarded && young && self.signing == Signing::Open {
             self.quarantine(now);
         }

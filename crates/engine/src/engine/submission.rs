@@ -171,7 +171,7 @@ impl Engine {
                     return Some(again);
                 }
                 submission.asked = None;
-                // No answer: what was read of the board before may be old by now.
+                // No answer: what was read of the log before may be old by now.
                 if matches!(submission.step, Step::LastLook | Step::Sending) {
                     submission.go(Step::Head);
                 }
@@ -362,7 +362,7 @@ impl Engine {
     }
 
     fn submission_chain(&mut self, now: Now, ticket: Ticket, tx_id: &TxId, answer: ChainAnswer) {
-        let Some(ballot) = self.board.ballot(tx_id) else {
+        let Some(ballot) = self.state.ballot(tx_id) else {
             return;
         };
         let payload = ballot.reservation.as_ref().map(|r| r.payload.clone());
@@ -393,7 +393,7 @@ impl Engine {
                 // drop out.
                 let foreign = there != payload.as_ref();
                 if foreign && matches!(seen, Sighting::Pending { .. }) {
-                    // What was read of the board will be old by then.
+                    // What was read of the log will be old by then.
                     let again = match step {
                         Step::LastLook => Step::Head,
                         _ => step,

@@ -7,17 +7,17 @@ mod heads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_protocol::board::Board;
 use quorate_protocol::log::{first, next};
 use quorate_protocol::segment::{Head, MAX_BATCH_LEN, MAX_MESSAGES, Void, pack};
+use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{self, BatchBody, SignedHead, Vote, VoteBody};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, BoardEntry, LogBatch, LogMessage, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 use super::evaluate::earlier;
+use super::outcomes::digest_of;
 use super::start::Phase;
-use super::verdicts::digest_of;
 use super::{Engine, Pending, Signing, Timer};
 use crate::api::{Alert, Effect, Now, Record, Ticket, Written};
 
@@ -219,11 +219,11 @@ impl Writer {
     }
 
     /// Drops what would change nothing. That is asked of each once for each head of the log.
-    fn keep_wanted(&mut self, board: &Board) {
-        let number = board.head().number;
+    fn keep_wanted(&mut self, state: &LogState) {
+        let number = state.head().number;
         let (at, arrived) = std::mem::replace(&mut self.sifted, (number, self.arrived));
         let from = if at == number { arrived + 1 } else { 0 };
-        self.keep(from, |message| board.wants(message));
+        self.keep(from, |message| state.wants(message));
     }
 
     fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
@@ -274,13 +274,13 @@ impl Writer {
     }
 
     /// What can go into the log now: what is dated too far ahead waits for its time.
-    fn timely(&self, board: &Board, now: Now) -> impl Iterator<Item = &Waiting> {
+    fn timely(&self, state: &LogState, now: Now) -> impl Iterator<Item = &Waiting> {
         let waiting = self.waiting.values();
-        waiting.filter(move |waiting| !board.is_ahead(waiting.dated_ms, now.wall_ms))
+        waiting.filter(move |waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms))
     }
 
     /// What goes into one batch: what counts only together stays together.
-    fn batch(&self, board: &Board, now: Now) -> Vec<LogMessage> {
+    fn batch(&self, state: &LogState, now: Now) -> Vec<LogMessage> {
         let mut len = 0;
         let fits = |message: &&LogMessage| {
             let Some(said) = &message.said else {
@@ -297,7 +297,7 @@ impl Writer {
                 MAX_BATCH_LEN
             }
         };
-        let messages = self.timely(board, now).take(MAX_MESSAGES - 256);
+        let messages = self.timely(state, now).take(MAX_MESSAGES - 256);
         let messages = messages.map(|waiting| &waiting.message);
         messages.take_while(fits).cloned().collect()
     }
@@ -326,9 +326,9 @@ impl Engine {
         for entry in entries {
             let revision = entry.revision;
             let digest = self.writer.before;
-            let digest = digest.unwrap_or_else(|| first(self.board.rules().cluster_id()));
+            let digest = digest.unwrap_or_else(|| first(self.state.rules().cluster_id()));
             let digest = next(&digest, &entry);
-            match self.board.replay(entry, self.verifier.as_ref()) {
+            match self.state.replay(entry, self.verifier.as_ref()) {
                 Ok(derived) => {
                     for event in &derived.events {
                         self.happened(now, event, &derived);
@@ -341,7 +341,7 @@ impl Engine {
                 }
             }
             self.writer.before = Some(digest);
-            self.board.goes_on_behind(&digest);
+            self.state.goes_on_behind(&digest);
         }
         for segment in segments {
             believed.extend(self.read_on(now, segment));
@@ -353,7 +353,7 @@ impl Engine {
 
     /// From here on others may be held against what this node holds.
     pub(super) fn begin_log(&mut self) {
-        let Head { number, digest } = self.board.head();
+        let Head { number, digest } = self.state.head();
         self.writer.digests.insert(number, digest);
         self.writer.turn = self.find_turn();
     }
@@ -365,8 +365,8 @@ impl Engine {
     }
 
     fn find_turn(&self) -> u64 {
-        let members = self.board.rules().members().map(|member| &member.node_id);
-        let free = members.filter(|node_id| !self.board.is_banned(node_id));
+        let members = self.state.rules().members().map(|member| &member.node_id);
+        let free = members.filter(|node_id| !self.state.is_banned(node_id));
         let free: Vec<&NodeId> = free.collect();
         let place = |node_id: &NodeId| free.iter().position(|other| *other == node_id);
         let first = self.writer.taker.as_ref().and_then(place).unwrap_or(0);
@@ -381,7 +381,7 @@ impl Engine {
             if number != self.position() + 1 || self.writer.left {
                 continue;
             }
-            let previous = self.board.head().digest;
+            let previous = self.state.head().digest;
             believed.extend(self.read_on(now, &segment));
             let time_ms = now.wall_ms;
             self.persist(Record::Segment {
@@ -391,7 +391,7 @@ impl Engine {
                 segment,
             });
             // What follows may have to come from elsewhere.
-            if self.board.custody().base.number == number {
+            if self.state.custody().base.number == number {
                 self.ask_for_the_head_again(now);
                 break;
             }
@@ -405,8 +405,8 @@ impl Engine {
 
     /// Reads the next segment.
     fn read_on(&mut self, now: Now, segment: &[u8]) -> Vec<BoardEntry> {
-        let applied = self.board.apply_segment(segment, self.verifier.as_ref());
-        let Head { number, digest } = self.board.head();
+        let applied = self.state.apply_segment(segment, self.verifier.as_ref());
+        let Head { number, digest } = self.state.head();
         // What was kept was told of when it was read.
         if let Some(void) = applied.void.filter(|_| self.phase != Phase::Kept) {
             let detail = format!("segment {number} has no effect: {void}");
@@ -442,8 +442,8 @@ impl Engine {
         }
         self.tell_head(now);
         let patience = self.turn() * self.stagger_ms();
-        let threshold = self.board.rules().threshold();
-        let (board, writer) = (&self.board, &mut self.writer);
+        let threshold = self.state.rules().threshold();
+        let (state, writer) = (&self.state, &mut self.writer);
         let wake = writer.told_mono.map(|at| at + HEAD_EVERY_MS);
         if let Some(writing) = &writer.writing {
             if writing.until_mono > now.mono_ms {
@@ -454,27 +454,27 @@ impl Engine {
             writer.writing = None;
         }
         // A log that goes on from an old one begins when t agree on where that ended.
-        let begins = board.head().number == 0 && board.revision() > 0;
+        let begins = state.head().number == 0 && state.revision() > 0;
         if begins && writer.holders().count() < threshold {
             self.wake_log(now, wake);
             return;
         }
-        writer.keep_wanted(board);
+        writer.keep_wanted(state);
         let news = writer.heads.values();
-        let news = news.filter(|head| board.wants_head(&head.node_id, &head.body));
+        let news = news.filter(|head| state.wants_head(&head.node_id, &head.body));
         let news: Vec<SignedHead> = news.cloned().collect();
         // Who is not the one to write gives it time to do so.
-        let rings = board.would_ring(now.wall_ms.saturating_sub(patience), &news);
-        let waiting = writer.timely(board, now).map(|waiting| waiting.since);
+        let rings = state.would_ring(now.wall_ms.saturating_sub(patience), &news);
+        let waiting = writer.timely(state, now).map(|waiting| waiting.since);
         let due = waiting
             .min()
             .map(|since| if since > 0 { since + patience } else { 0 });
         // What the last writer may have dated as it liked is held against another's clock.
-        let other = board.awaits_another_clock(&self.config.node_id);
+        let other = state.awaits_another_clock(&self.config.node_id);
         let due = earlier(due, other.then_some(writer.read_mono + patience));
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
-            let passed = board.time_ms().min(now.wall_ms.saturating_sub(patience));
-            let next = board.next_alarm_ms(passed);
+            let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
+            let next = state.next_alarm_ms(passed);
             // When it is time each says what its clock shows, and writes when it is its turn.
             let next = next.map(|at_ms| match at_ms > now.wall_ms {
                 true => at_ms - now.wall_ms,
@@ -482,10 +482,10 @@ impl Engine {
             });
             let next = next.map(|in_ms| now.mono_ms.saturating_add(in_ms));
             let next = earlier(earlier(wake, due), next);
-            let certain = board.certain_ms().unwrap_or(0).min(board.time_ms());
-            let rung = board.next_alarm_ms(certain);
+            let certain = state.certain_ms().unwrap_or(0).min(state.time_ms());
+            let rung = state.next_alarm_ms(certain);
             writer.rests = Some(Rests {
-                position: board.head().number,
+                position: state.head().number,
                 arrived: writer.arrived,
                 heard: rung
                     .is_some_and(|at_ms| at_ms <= now.wall_ms)
@@ -496,12 +496,12 @@ impl Engine {
             return;
         }
         let mut messages = Vec::new();
-        if rings || board.certain_ms().is_none_or(|at_ms| at_ms < now.wall_ms) {
+        if rings || state.certain_ms().is_none_or(|at_ms| at_ms < now.wall_ms) {
             let heads = news.into_iter();
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }
-        messages.extend(writer.batch(board, now));
-        let behind = board.head();
+        messages.extend(writer.batch(state, now));
+        let behind = state.head();
         writer.writing = Some(Writing {
             behind: behind.number,
             until_mono: now.mono_ms + ANSWER_MS,
@@ -512,7 +512,7 @@ impl Engine {
             messages_digest,
             submits: self.config.submits,
         };
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         let pending = |_| Pending::SignBatch(behind, now.wall_ms, messages);
         self.sign(now, pending, &rules, &body);
         self.wake_log(now, earlier(wake, Some(now.mono_ms + ANSWER_MS)));
@@ -541,7 +541,7 @@ impl Engine {
         result: Result<SignedStatement, String>,
     ) {
         match result {
-            Ok(taker) if self.board.head() == head => {
+            Ok(taker) if self.state.head() == head => {
                 let batch = LogBatch {
                     messages,
                     taker: Some(taker),

@@ -1,4 +1,4 @@
-//! Engines, a board and a model chain in memory, driven by a queue of events: time
+//! Engines, a log and a model chain in memory, driven by a queue of events: time
 //! passes only here.
 #![allow(dead_code)]
 
@@ -11,8 +11,8 @@ use quorate_engine::{
     Engine, Event, Handed, JournalEntry, Now, OperatorAct, PROTOCOL_MIN, PROTOCOL_VERSION,
     Prepared, Record, Reject, RequestId, SendOutcome, Sighting, StreamId, Submit, Wait, Written,
 };
-use quorate_protocol::board::Board;
 use quorate_protocol::segment::compose;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{self, BallotState, BoardEntry, ChainOutcome, Frame, SignedStatement};
 use quorate_protocol::{Address, Choice, Domain, NodeId, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, messages_of, tx};
@@ -75,16 +75,16 @@ impl Journal {
                 }
                 entry.guard = Some((choice, statement));
             }
-            Record::Verdict {
+            Record::Outcome {
                 tx_id,
                 domain,
                 statement,
             } => {
                 let entry = self.entries.entry(tx_id).or_default();
-                if let Some((first, _)) = &entry.verdict {
+                if let Some((first, _)) = &entry.outcome {
                     assert_eq!(*first, domain, "a decision and an abort");
                 }
-                entry.verdict = Some((domain, statement));
+                entry.outcome = Some((domain, statement));
             }
             Record::Final { tx_id, state } => {
                 self.entries.entry(tx_id).or_default().ended = Some(state);
@@ -125,7 +125,7 @@ type Crash = Box<dyn FnMut(usize, &Effect) -> bool>;
 pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) nodes: Vec<Node>,
-    pub(crate) board: Board,
+    pub(crate) state: LogState,
     pub(crate) log: Vec<BoardEntry>,
     pub(crate) segments: Vec<Vec<u8>>,
     pub(crate) chain: Chain,
@@ -139,7 +139,7 @@ pub(crate) struct World {
     /// Called before each effect is carried out; true crashes the node there.
     pub(crate) crash: Option<Crash>,
     pub(crate) effects: u64,
-    pub(crate) board_away: bool,
+    pub(crate) log_away: bool,
     /// How long a signature takes, in milliseconds, and how many fail from now on.
     pub(crate) sign_ms: u64,
     /// How long the journal takes to answer, in milliseconds.
@@ -200,7 +200,7 @@ impl World {
             })
             .collect();
         Self {
-            board: Board::new(cluster.rules().clone()),
+            state: LogState::new(cluster.rules().clone()),
             look_ms: vec![HOP_MS; cluster.n()],
             cluster,
             nodes,
@@ -214,7 +214,7 @@ impl World {
             messages: Vec::new(),
             crash: None,
             effects: 0,
-            board_away: false,
+            log_away: false,
             sign_ms: HOP_MS,
             lookup_ms: HOP_MS,
             write_ms: HOP_MS,
@@ -503,7 +503,7 @@ impl World {
     }
 
     pub(crate) fn state(&self, tx_id: &TxId) -> Option<BallotState> {
-        self.board.ballot(tx_id).map(|ballot| ballot.state)
+        self.state.ballot(tx_id).map(|ballot| ballot.state)
     }
 
     /// Puts into the log what an operation stands on, as member `by` would.
@@ -512,13 +512,13 @@ impl World {
         let said = said.into_iter().filter_map(|message| message.said);
         let segment = self
             .cluster
-            .segment(by, &self.board.head(), said, self.wall());
+            .segment(by, &self.state.head(), said, self.wall());
         self.append(segment);
     }
 
     /// A next segment, whatever it is.
     pub(crate) fn append(&mut self, segment: Vec<u8>) {
-        let applied = self.board.apply_segment(&segment, &FakeVerifier);
+        let applied = self.state.apply_segment(&segment, &FakeVerifier);
         self.segments.push(segment);
         self.log.extend(applied.entries);
         self.publish();
@@ -526,10 +526,10 @@ impl World {
 
     /// The store is put back to its first segments.
     pub(crate) fn put_back_store(&mut self, segments: usize) {
-        self.board = Board::new(self.cluster.rules().clone());
+        self.state = LogState::new(self.cluster.rules().clone());
         self.log.clear();
         for segment in self.segments.drain(..).take(segments).collect::<Vec<_>>() {
-            let applied = self.board.apply_segment(&segment, &FakeVerifier);
+            let applied = self.state.apply_segment(&segment, &FakeVerifier);
             self.segments.push(segment);
             self.log.extend(applied.entries);
         }
@@ -668,7 +668,7 @@ impl World {
             } => {
                 let last = self.segments.len() as u64;
                 let result = match head.number {
-                    _ if self.board_away => Err("away".to_owned()),
+                    _ if self.log_away => Err("away".to_owned()),
                     number if number < last => Ok(Written::Taken),
                     number if number > last => Ok(Written::Short { last }),
                     _ => {

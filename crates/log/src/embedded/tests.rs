@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, number, ops, tx};
 use rusqlite::{Connection, params};
 use tempfile::TempDir;
@@ -158,9 +158,9 @@ async fn a_locked_file_is_busy_and_not_for_ever() {
     assert_eq!(log.append(1, vec![7]).await, Ok(Written::Here));
 }
 
-fn derived(board: &Board) -> Derived<'_> {
+fn derived(state: &LogState) -> Derived<'_> {
     Derived {
-        board,
+        state,
         last: None,
         verifier: &FakeVerifier,
     }
@@ -189,13 +189,13 @@ async fn the_log_of_an_earlier_version_is_read_and_goes_on_in_segments() {
     let version = 1_u64.to_be_bytes();
     file.execute(meta, params!["schema_version", version])
         .unwrap();
-    let mut board = Board::new(Arc::clone(bench.cluster.rules()));
+    let mut state = LogState::new(Arc::clone(bench.cluster.rules()));
     let mut entries = Vec::new();
     let insert = "INSERT INTO board_log VALUES (?1, ?2, ?3, x'')";
     for i in 0..5 {
         let vote = bench.cluster.vote(i, &tx("a"), number(1), NOW);
-        let applied = board.apply(&ops::record_vote(vote), NOW, &FakeVerifier);
-        let Ok(quorate_protocol::board::Outcome::Applied(entry)) = applied else {
+        let applied = state.apply(&ops::record_vote(vote), NOW, &FakeVerifier);
+        let Ok(quorate_protocol::state::Outcome::Applied(entry)) = applied else {
             panic!("{applied:?}");
         };
         let op = entry.op.clone().unwrap().encode_to_vec();
@@ -222,11 +222,11 @@ async fn the_log_of_an_earlier_version_is_read_and_goes_on_in_segments() {
         .unwrap();
 
     let log = bench.open();
-    let mut known = Board::new(Arc::clone(bench.cluster.rules()));
+    let mut known = LogState::new(Arc::clone(bench.cluster.rules()));
     assert_eq!(log.earlier(derived(&known)).await.unwrap(), entries);
     known.replay(entries[0].clone(), &FakeVerifier).unwrap();
     assert_eq!(log.earlier(derived(&known)).await.unwrap(), entries[1..]);
-    assert!(log.earlier(derived(&board)).await.unwrap().is_empty());
+    assert!(log.earlier(derived(&state)).await.unwrap().is_empty());
     assert_eq!(log.append(1, vec![7]).await, Ok(Written::Here));
     let refused = file.execute(insert, params![6, 6, b""]).unwrap_err();
     assert!(

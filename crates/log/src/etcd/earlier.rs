@@ -1,10 +1,10 @@
 //! The log of versions before segments: each operation was a key of its own, a vote under
 //! `votes/` and everything else under `log/`. The store's revision at which it was written
-//! first, and its place in that transaction, put them into order; what the board refuses was
+//! first, and its place in that transaction, put them into order; what the log refuses was
 //! no part of the log.
 
 use prost::Message as _;
-use quorate_protocol::board::Outcome;
+use quorate_protocol::state::Outcome;
 use quorate_protocol::statement::{CheckpointBody, parse};
 use quorate_protocol::wire::{BoardEntry, Checkpoint, StoreRecord};
 
@@ -23,7 +23,7 @@ pub(super) async fn read(
     connection: &Connection,
     derived: Derived<'_>,
 ) -> Result<Vec<BoardEntry>, StoreError> {
-    let revision = derived.board.revision();
+    let revision = derived.state.revision();
     let mut records: Vec<(Place, StoreRecord)> = Vec::new();
     for under in ["votes/", "log/"] {
         for (value, written) in all(connection, under).await? {
@@ -49,11 +49,11 @@ pub(super) async fn read(
         let same = |record: &StoreRecord| record.op == last.op && record.time_ms <= last.time_ms;
         records.iter().rposition(|(_, record)| same(record))
     });
-    let mut board = derived.board.clone();
+    let mut state = derived.state.clone();
     let mut entries = Vec::new();
     for (_, record) in records.into_iter().skip(known.map_or(0, |at| at + 1)) {
         let (op, time_ms) = (record.op.unwrap_or_default(), record.time_ms);
-        if let Ok(Outcome::Applied(entry)) = board.apply(&op, time_ms, derived.verifier) {
+        if let Ok(Outcome::Applied(entry)) = state.apply(&op, time_ms, derived.verifier) {
             entries.push(entry);
         }
     }

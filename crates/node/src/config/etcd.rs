@@ -22,7 +22,7 @@ pub struct EtcdSection {
 }
 
 impl Reader {
-    /// The keys about etcd, which are needed when it keeps the board.
+    /// The keys about etcd, which are needed when it keeps the log.
     pub(super) fn etcd(&self) -> Result<EtcdSection, ConfigError> {
         let read = |raw: &Raw| match raw {
             Raw::List(items) if !items.is_empty() => {

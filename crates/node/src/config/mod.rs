@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use quorate_chain::ethereum::Endpoint;
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_protocol::{Address, ClusterId, NodeId, PeerId, Rules};
 use quorate_telemetry::LogSettings;
 
@@ -135,7 +135,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// `[storage]`: what keeps the board and the audit record.
+/// `[storage]`: what keeps the log and the audit record.
 #[derive(Clone, Debug)]
 pub struct StorageSection {
     /// What keeps the log, until that says otherwise.
@@ -144,7 +144,7 @@ pub struct StorageSection {
     pub etcd: Result<EtcdSection, String>,
     /// For while PBFT keeps it.
     pub pbft: PbftSection,
-    /// Where the embedded board, audit store and ledger lie, shared by all nodes of
+    /// Where the embedded log, audit store and ledger lie, shared by all nodes of
     /// the machine. The data directory if it is not given.
     pub embedded_dir: PathBuf,
     /// Where the audit store is, if on PostgreSQL:

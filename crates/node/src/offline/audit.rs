@@ -12,7 +12,7 @@ use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::board::{Board, RETENTION_MS};
+use quorate_protocol::state::{LogState, RETENTION_MS};
 use quorate_protocol::wire::{BoardEntry, Reservation};
 use quorate_protocol::{Rules, log};
 
@@ -126,10 +126,10 @@ async fn check_chain(
                 nonce: row.nonce?,
                 payload: row.payload.clone()?,
             };
-            let state = log.board.collected(&row.tx_id)?;
+            let state = log.state.collected(&row.tx_id)?;
             Some((row.tx_id.clone(), state, reservation))
         });
-        let (reserved, unexplained) = compare(chain, &log.board, collected.collect()).await;
+        let (reserved, unexplained) = compare(chain, &log.state, collected.collect()).await;
         let check = ChainCheck {
             reserved,
             unexplained,
@@ -168,7 +168,7 @@ pub async fn collectable(config: Config, now_ms: u64) -> Result<usize, CheckErro
             && ballot.roll_called
             && ballot.since_ms.saturating_add(RETENTION_MS) <= now_ms
     };
-    Ok(log.board.ballots().filter(is_due).count())
+    Ok(log.state.ballots().filter(is_due).count())
 }
 
 /// How far this node has seen the audit store reach; none without a journal. It may be
@@ -194,12 +194,12 @@ pub async fn open_record(config: Config, writes: bool) -> Result<Arc<dyn AuditSt
     .await
 }
 
-/// What keeps the board, as it was found.
+/// What keeps the log, as it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BoardLook {
+pub struct LogLook {
     /// "embedded", "etcd".
     pub backend: &'static str,
-    /// The board's head.
+    /// The log's head.
     pub head: u64,
     /// How far its time is ahead of this machine's clock, and until when, if it is.
     pub ahead: Option<String>,
@@ -207,12 +207,12 @@ pub struct BoardLook {
     pub trouble: Vec<String>,
 }
 
-/// Asks what keeps the board where it ends and how its members are; nodes may be
+/// Asks what keeps the log where it ends and how its members are; nodes may be
 /// running.
 ///
 /// # Errors
 /// [`StartError`] when it cannot be had.
-pub async fn look_at_board(config: Config) -> Result<BoardLook, StartError> {
+pub async fn look_at_log(config: Config) -> Result<LogLook, StartError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
         let (genesis, lineage) = rules_of(&config)?;
@@ -232,10 +232,10 @@ pub async fn look_at_board(config: Config) -> Result<BoardLook, StartError> {
     log.store.last().await?;
     let head = log.read_all().await;
     let head = head.map_err(|why| StoreError::Unavailable(format!("its log: {why}")))?;
-    let (board, now_ms) = (&log.board, wall_ms());
-    let until_ms = board.time_ms();
-    let ahead = until_ms > now_ms + board.rules().clock_skew_ms();
-    Ok(BoardLook {
+    let (state, now_ms) = (&log.state, wall_ms());
+    let until_ms = state.time_ms();
+    let ahead = until_ms > now_ms + state.rules().clock_skew_ms();
+    Ok(LogLook {
         backend: log.store.backend(),
         head,
         ahead: ahead.then(|| ahead_of(until_ms, now_ms)),
@@ -264,7 +264,7 @@ pub(crate) struct Log {
     verifier: Arc<CachedVerifier>,
     copy: ReplicaCopy,
     replica: SegmentReader,
-    board: Board,
+    state: LogState,
     /// After which entry the segments go on; none while that is not known.
     begins: Option<u64>,
     /// The last entries that were derived: those that were not asked for yet, and some before.
@@ -282,7 +282,7 @@ impl Log {
         data_dir: &Path,
     ) -> Self {
         Self {
-            board: Board::new(genesis.clone()),
+            state: LogState::new(genesis.clone()),
             digest: log::first(genesis.cluster_id()),
             genesis,
             store,
@@ -295,13 +295,13 @@ impl Log {
         }
     }
 
-    pub(crate) fn board(&self) -> &Board {
-        &self.board
+    pub(crate) fn state(&self) -> &LogState {
+        &self.state
     }
 
     /// Derives what earlier versions have kept.
     pub(crate) async fn read_earlier(&mut self) -> Result<(), String> {
-        while self.begins != Some(self.board.revision()) {
+        while self.begins != Some(self.state.revision()) {
             self.go_on().await?;
         }
         Ok(())
@@ -309,15 +309,15 @@ impl Log {
 
     /// Some entries after a revision; none at the log's end.
     pub(crate) async fn read(&mut self, after: u64) -> Result<Vec<BoardEntry>, String> {
-        let oldest = self.board.revision() - self.entries.len() as u64;
+        let oldest = self.state.revision() - self.entries.len() as u64;
         if after < oldest {
             // It was asked for before: from the beginning once more.
-            self.board = Board::new(self.genesis.clone());
+            self.state = LogState::new(self.genesis.clone());
             self.digest = log::first(self.genesis.cluster_id());
             self.begins = None;
             self.entries.clear();
         }
-        while self.board.revision() <= after {
+        while self.state.revision() <= after {
             if !self.go_on().await? {
                 return Ok(Vec::new());
             }
@@ -339,33 +339,33 @@ impl Log {
             let spare = self.entries.len().saturating_sub(KEPT as usize);
             self.entries.drain(..spare);
         }
-        Ok(self.board.revision())
+        Ok(self.state.revision())
     }
 
     /// Derives more of the log; false at its end.
     async fn go_on(&mut self) -> Result<bool, String> {
-        if self.board.head().number == 0 && self.begins != Some(self.board.revision()) {
+        if self.state.head().number == 0 && self.begins != Some(self.state.revision()) {
             let entries = self.earlier().await.map_err(|error| error.to_string())?;
             if entries.is_empty() {
-                self.begins = Some(self.board.revision());
+                self.begins = Some(self.state.revision());
             }
             for entry in entries {
                 let revision = entry.revision;
                 self.digest = log::next(&self.digest, &entry);
-                let entry = self.board.replay(entry, self.verifier.as_ref());
+                let entry = self.state.replay(entry, self.verifier.as_ref());
                 let entry = entry.map_err(|error| format!("entry {revision}: {error}"))?;
                 self.entries.push_back(entry);
-                self.board.goes_on_behind(&self.digest);
+                self.state.goes_on_behind(&self.digest);
             }
             return Ok(true);
         }
-        let segments = self.segments(self.board.head().number + 1).await;
+        let segments = self.segments(self.state.head().number + 1).await;
         let segments = segments.map_err(|error| error.to_string())?;
         for segment in &segments {
-            let applied = self.board.apply_segment(segment, self.verifier.as_ref());
-            self.audit.lineage().learn(self.board.rules());
+            let applied = self.state.apply_segment(segment, self.verifier.as_ref());
+            self.audit.lineage().learn(self.state.rules());
             self.entries.extend(applied.entries);
-            if self.board.custody().base == self.board.head() {
+            if self.state.custody().base == self.state.head() {
                 break;
             }
         }
@@ -375,7 +375,7 @@ impl Log {
     /// The store's segments from a number on; where they have left it, this node's own.
     pub(crate) async fn segments(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
         if self
-            .board
+            .state
             .custody()
             .store
             .is_some_and(|it| it.name() != self.store.backend())
@@ -398,7 +398,7 @@ impl Log {
 
     /// Some entries of the log of versions before segments; none at its end.
     async fn earlier(&self) -> Result<Vec<BoardEntry>, StoreError> {
-        let revision = self.board.revision();
+        let revision = self.state.revision();
         let begins = self.copy.begins().await?;
         let left = begins.map_or(CHUNK as u64, |begins| begins.saturating_sub(revision));
         let limit = usize::try_from(left).unwrap_or(CHUNK).min(CHUNK);
@@ -411,6 +411,6 @@ impl Log {
             audit: self.audit.as_ref(),
             verifier: &self.verifier,
         };
-        earlier.behind(&self.board, self.entries.back()).await
+        earlier.behind(&self.state, self.entries.back()).await
     }
 }

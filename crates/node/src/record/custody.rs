@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quorate_engine::{Engine, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, Pbft, StoreError};
 use quorate_pbft::tolerated;
-use quorate_protocol::board::{Custody, StoreKind};
 use quorate_protocol::segment::Head;
+use quorate_protocol::state::{Custody, StoreKind};
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{NodeId, Rules};
 use tokio::sync::{Mutex, watch};
@@ -72,8 +72,8 @@ impl Switch {
 
     /// Called before anything is done that the engine wants.
     pub(crate) fn follow(&self, engine: &Engine) {
-        let (board, position) = (engine.board(), engine.position());
-        let (custody, rules) = (board.custody(), board.rules());
+        let (state, position) = (engine.state(), engine.position());
+        let (custody, rules) = (state.custody(), state.rules());
         let restarts = self
             .storage
             .pbft
@@ -96,7 +96,7 @@ impl Switch {
         let banned: Vec<_> = rules
             .members()
             .map(|it| &it.node_id)
-            .filter(|it| board.is_banned(it))
+            .filter(|it| state.is_banned(it))
             .cloned()
             .collect();
         if *self.banned.borrow() != banned {

@@ -3,8 +3,8 @@
 
 use quorate_engine::Written;
 use quorate_log::{Derived, LogStore, StoreError};
-use quorate_protocol::board::StoreKind;
 use quorate_protocol::segment::Head;
+use quorate_protocol::state::StoreKind;
 use quorate_protocol::wire::BoardEntry;
 use tokio::sync::watch;
 

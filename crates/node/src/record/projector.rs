@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_audit::divergence::{contradicted, find};
-use quorate_audit::fork::{LostPast, Parting};
+use quorate_audit::fork::{Divergence, LostFork};
 use quorate_audit::{AuditError, Mark, VerifyError};
 use quorate_log::LogStore;
 use quorate_protocol::NodeId;
@@ -43,7 +43,7 @@ const LEASE: Duration = Duration::from_secs(5 * STRETCH);
 /// How often its holder prolongs it.
 const PROLONG: Duration = Duration::from_millis(1500 * STRETCH);
 
-/// How long the board may take to say where its log ends.
+/// How long the store may take to say where its log ends.
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// How long the log may go on before this node believes it: longer, and it is
@@ -58,7 +58,7 @@ const SPREAD_MS: u64 = 500;
 /// How often whoever has the lease archives.
 const ARCHIVE_EVERY: Duration = Duration::from_secs(3600);
 
-/// How long it may take to archive some, and to set a past aside.
+/// How long it may take to archive some, and to quarantine a fork.
 const ARCHIVING: Duration = Duration::from_secs(600);
 
 /// The pause after an error.
@@ -87,7 +87,7 @@ pub(crate) async fn project(
         match done {
             Ok(Step::Parted) => {
                 beats.waits(Loop::Projector, ARCHIVING);
-                done = projector.set_aside().await;
+                done = projector.quarantine().await;
             }
             Ok(Step::Contradicted { entries, why }) => {
                 beats.waits(Loop::Projector, ARCHIVING);
@@ -216,13 +216,13 @@ struct Projector {
     agreed: bool,
     /// Where the store stands, as far as is known.
     cursor: Option<Mark>,
-    /// The last revision at which rows were set aside that contradicted the log.
+    /// The last revision at which rows were quarantined that contradicted the log.
     put_right: Option<u64>,
     /// When the lease was last taken or prolonged.
     prolonged: Option<Instant>,
-    /// When this node last asked the board, it was apart from it.
+    /// When this node last asked the log, it was apart from it.
     apart: bool,
-    /// A head of the board that this node did not believe yet, and since when.
+    /// A head of the log that this node did not believe yet, and since when.
     trails: Option<(u64, Instant)>,
     /// When this node last began to archive.
     archived: Option<Instant>,
@@ -286,13 +286,13 @@ impl Projector {
         match self.audit.store().project(mark, &entries).await {
             Ok(revision) => {
                 let reached = Reached {
-                    past: from.past,
+                    fork: from.fork,
                     revision,
                 };
                 self.audit.note(reached, known);
                 // Entries that were just read are believed.
                 self.cursor = self.feed.mark(revision).map(|mark| Mark {
-                    past: from.past,
+                    fork: from.fork,
                     ..mark
                 });
                 self.rows.projected(&entries, began);
@@ -301,13 +301,13 @@ impl Projector {
                     false => Step::Behind,
                 })
             }
-            Err(AuditError::CursorMoved { .. } | AuditError::OtherPast { .. }) => Ok(Step::Others),
+            Err(AuditError::CursorMoved { .. } | AuditError::OtherFork { .. }) => Ok(Step::Others),
             Err(AuditError::Contradiction(why)) => Ok(Step::Contradicted { entries, why }),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Whether the store's past and the log, which ends before where the store stands,
+    /// Whether the store's fork and the log, which ends before where the store stands,
     /// differ already there.
     async fn parted_before(&self, head: u64) -> Result<bool, Halt> {
         let Some(mark) = self.feed.mark(head).filter(|_| head > 0) else {
@@ -318,39 +318,39 @@ impl Projector {
         Ok(there.is_some_and(|there| there.contradicts(&mark)))
     }
 
-    /// The board went on without what was projected: sets that aside, so that the log
-    /// can be projected on from where the two part. Only a node that believes the board
-    /// does it: one that has seen another past waits for `quorate reconcile`.
-    async fn set_aside(&mut self) -> Result<Step, Halt> {
+    /// The log went on without what was projected: quarantines that, so that the log
+    /// can be projected on from where the two part. Only a node that believes the log
+    /// does it: one that has seen another fork waits for `quorate reconcile`.
+    async fn quarantine(&mut self) -> Result<Step, Halt> {
         if self.agreed {
             // Since this start others have projected another log: no reconciliation, for
             // nodes do not run then. The two would take turns for ever.
             return Err(Halt::Broken(
-                "others project another log than this node reads: see that all nodes use the same board, and start this one again".to_owned(),
+                "others project another log than this node reads: see that all nodes use the same log, and start this one again".to_owned(),
             ));
         }
-        self.believes_board("what was projected is not in the board's log")
+        self.believes_log("what was projected is not in the log")
             .await?;
         if !self.leads(false).await? {
             return Ok(Step::Others);
         }
         let found = find(self.audit.store(), |after| read(&self.feed, after)).await;
         // None: others have done it; or it was projected before stores kept digests.
-        let past = self.without(found).await?;
-        Ok(past.map_or(Step::Others, |past| {
+        let fork = self.without(found).await?;
+        Ok(fork.map_or(Step::Others, |fork| {
             tracing::error!(
-                past = past.id,
-                parted_at = past.parted_at,
-                reached = past.reached,
-                "audit.past_set_aside: the board went on without what was projected after parted_at; quorate audit verify names it"
+                past = fork.id,
+                parted_at = fork.parted_at,
+                reached = fork.reached,
+                "audit.past_set_aside: the log went on without what was projected after parted_at; quorate audit verify names it"
             );
             Step::Behind
         }))
     }
 
     /// Rows contradict the entries that come next, and the store is a projection of the same
-    /// log: somebody wrote them past all nodes, or an engine for what the board has lost.
-    /// Sets them aside, so that one row does not stop the record, and what waits for it, for
+    /// log: somebody wrote them past all nodes, or an engine for what the log has lost.
+    /// Quarantines them, so that one row does not stop the record, and what waits for it, for
     /// good.
     async fn put_right(&mut self, entries: &[BoardEntry], why: String) -> Result<Step, Halt> {
         let before = entries.first().map(|entry| entry.revision - 1);
@@ -358,64 +358,62 @@ impl Projector {
             // It has not helped: somebody goes on writing.
             return Err(AuditError::Contradiction(why).into());
         }
-        self.believes_board("rows of the audit record contradict the board's log")
+        self.believes_log("rows of the audit record contradict the log")
             .await?;
         let found = contradicted(self.audit.store(), entries, |after| read(&self.feed, after));
         let found = found.await;
-        let Some(past) = self.without(found).await? else {
+        let Some(fork) = self.without(found).await? else {
             return Ok(Step::Others);
         };
         self.put_right = before;
         tracing::error!(
-            past = past.id,
-            revision = past.reached,
+            past = fork.id,
+            revision = fork.reached,
             %why,
-            "alert.store_tampering: rows of the audit record contradicted the board's log; they are set aside, and quorate audit verify names them"
+            "alert.store_tampering: rows of the audit record contradicted the log; they are quarantined, and quorate audit verify names them"
         );
         self.collector.alerts.raise(
             Name::StoreTampering,
             vec![("store", "audit".into())],
-            format!(
-                "rows of the audit record contradicted the board's log, and are set aside: {why}"
-            ),
+            format!("rows of the audit record contradicted the log, and are quarantined: {why}"),
         );
         Ok(Step::Behind)
     }
 
-    /// An error that says what is wrong when this node does not believe the board.
-    async fn believes_board(&self, wrong: &str) -> Result<(), Halt> {
+    /// An error that says what is wrong when this node does not believe the log.
+    async fn believes_log(&self, wrong: &str) -> Result<(), Halt> {
         let mailbox = &self.own.mailbox;
         let stopped = mailbox.look(|engine, _| engine.is_stopped()).await;
         match stopped.map_err(|error| Halt::Away(error.to_string()))? {
             false => Ok(()),
             true => Err(Halt::Broken(format!(
-                "{wrong}, and this node does not believe the board: run quorate reconcile"
+                "{wrong}, and this node does not believe the log: run quorate reconcile"
             ))),
         }
     }
 
-    /// Sets aside what was found; none when others have.
+    /// Quarantines what was found; none when others have.
     async fn without(
         &mut self,
-        found: Result<Option<Parting>, VerifyError>,
-    ) -> Result<Option<LostPast>, Halt> {
+        found: Result<Option<Divergence>, VerifyError>,
+    ) -> Result<Option<LostFork>, Halt> {
         let found = found.map_err(|error| match error {
             VerifyError::Audit(error) => error.into(),
             error => Halt::Away(error.to_string()),
         })?;
-        let Some(parting) = found else {
+        let Some(divergence) = found else {
             return Ok(None);
         };
         let known = self.audit.known();
-        match self.audit.store().set_aside(Arc::new(parting)).await {
-            Ok(past) => {
+        match self.audit.store().quarantine(Arc::new(divergence)).await {
+            Ok(fork) => {
                 let reached = Reached {
-                    past: past.id,
-                    revision: past.parted_at,
+                    fork: fork.id,
+                    revision: fork.parted_at,
                 };
                 self.audit.note(reached, known);
                 self.cursor = None;
-                Ok(Some(past))
+                Ok(Some(fork))
             }
             Err(AuditError::CursorMoved { .. }) => Ok(None),
             Err(error) => Err(error.into()),
@@ -424,7 +422,7 @@ impl Projector {
 
     /// Archives and collects some of what is old, if that is due; says whether there is
     /// more. Who has just started may have nothing to project because it has not read so
-    /// far yet: it would find an empty board, and look again an hour later.
+    /// far yet: it would find an empty log, and look again an hour later.
     async fn archive(&mut self) -> bool {
         if self.round.is_none() {
             if !self.agreed || self.archived.is_some_and(|at| at.elapsed() < ARCHIVE_EVERY) {
@@ -439,8 +437,8 @@ impl Projector {
     }
 
     /// Whether this node has the lease; takes it if it is free. Who has nothing to
-    /// project (`idle`) may be up to date or apart from the board, and memory does not
-    /// say which: the board is asked before the lease is prolonged, and by who was apart
+    /// project (`idle`) may be up to date or apart from the log, and memory does not
+    /// say which: the log is asked before the lease is prolonged, and by who was apart
     /// before it is taken.
     async fn leads(&mut self, idle: bool) -> Result<bool, Halt> {
         if self.prolonged.is_some_and(|at| at.elapsed() < PROLONG) {
@@ -448,7 +446,7 @@ impl Projector {
         }
         let asked = Instant::now();
         if idle && (self.prolonged.is_some() || self.apart) {
-            let why = self.follows_board().await.err();
+            let why = self.follows_log().await.err();
             let was_apart = std::mem::replace(&mut self.apart, why.is_some());
             if let Some(why) = why {
                 if !was_apart {
@@ -467,16 +465,16 @@ impl Projector {
         Ok(leads)
     }
 
-    /// Asks the board whether this node follows it; an error says why it is apart.
-    async fn follows_board(&mut self) -> Result<(), String> {
+    /// Asks the log whether this node follows it; an error says why it is apart.
+    async fn follows_log(&mut self) -> Result<(), String> {
         let head = match timeout(ANSWER, self.own.store.last()).await {
             Ok(Ok(head)) => head,
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err(format!("no answer within {} s", ANSWER.as_secs())),
         };
         let believed = self.own.pulse.borrow().position;
-        // Of a board that is written to all the time a node is always a little behind:
-        // what counts is when it comes to where the board was.
+        // Of a log that is written to all the time a node is always a little behind:
+        // what counts is when it comes to where the log was.
         self.trails.take_if(|(head, _)| *head <= believed);
         if head <= believed {
             return Ok(());

@@ -488,12 +488,12 @@ mod tests {
         assert_eq!(kept.whole(), 3);
         kept.keep(&[entry(4, "other")]).unwrap();
         assert_eq!(kept.read(3, 9).unwrap(), [(*entry(4, "other").0).clone()]);
-        let aside: i64 = kept
+        let quarantined: i64 = kept
             .connection()
             .query_row("SELECT count(*) FROM given_up WHERE at_ms = 99", [], |r| {
                 r.get(0)
             })
             .unwrap();
-        assert_eq!(aside, 2);
+        assert_eq!(quarantined, 2);
     }
 }

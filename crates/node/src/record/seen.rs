@@ -90,25 +90,25 @@ impl SeenAudit {
 
     /// Takes notice of where the store stands, and says so if it was further before:
     /// further than what was [`known`](Self::known) before it was asked, for others may
-    /// have seen it go on since. When it has lost a past, what was seen of that is no
+    /// have seen it go on since. When it has lost a fork, what was seen of that is no
     /// measure any more.
     pub(crate) fn note(&self, at: Reached, known: Reached) {
         let mut seen = self.lock();
         let before = seen.stands;
         let cursor = at.revision;
-        if at.past < seen.reached.past && at.past == known.past {
-            // A look from before the past was lost.
+        if at.fork < seen.reached.fork && at.fork == known.fork {
+            // A look from before the fork was lost.
             return;
         }
-        if at.past > seen.reached.past {
+        if at.fork > seen.reached.fork {
             tracing::warn!(
                 cursor,
-                past = at.past,
-                "audit.past_lost: the audit store goes on without rows that were set aside: the board has lost them, or they contradicted its log"
+                past = at.fork,
+                "audit.past_lost: the audit store goes on without rows that were quarantined: the log has lost them, or they contradicted it"
             );
             seen.reached = at;
             seen.stands = Stands::Well;
-        } else if at.past <= known.past && cursor < known.revision {
+        } else if at.fork <= known.fork && cursor < known.revision {
             let known = known.revision;
             seen.stands = Stands::Behind { at: cursor };
             if !matches!(before, Stands::Behind { .. }) {
@@ -185,7 +185,7 @@ impl SeenAudit {
 
 fn reached(mark: &Mark) -> Reached {
     Reached {
-        past: mark.past,
+        fork: mark.fork,
         revision: mark.revision,
     }
 }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     fn at(revision: u64) -> Reached {
-        Reached { past: 0, revision }
+        Reached { fork: 0, revision }
     }
 
     #[tokio::test]
@@ -266,8 +266,8 @@ mod tests {
         assert_eq!(meter.counts().alerts, 2);
         assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
 
-        // It lost a past: it stands before, and that is right.
-        let lost = |revision| Reached { past: 1, revision };
+        // It lost a fork: it stands before, and that is right.
+        let lost = |revision| Reached { fork: 1, revision };
         audit.note(lost(2), audit.known());
         assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
         assert_eq!(meter.counts().alerts, 2);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use prost::Message as _;
 use quorate_log::LogStore;
 use quorate_protocol::ballot::{Ballot, state_name};
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{NodeId, TxId, Value};
 
@@ -69,8 +69,8 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
             let writes = engine.is_in_service() && engine.writes();
             writes.then(|| {
                 (
-                    keys(engine.board(), &changed),
-                    engine.board().rules().clone(),
+                    keys(engine.state(), &changed),
+                    engine.state().rules().clone(),
                 )
             })
         });
@@ -96,13 +96,13 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
     }
 }
 
-fn keys(board: &Board, changed: &Changed) -> Vec<(String, Option<String>)> {
+fn keys(state: &LogState, changed: &Changed) -> Vec<(String, Option<String>)> {
     let ballots = changed.ballots.iter().map(|tx_id| {
-        let value = board.ballot(tx_id).map(told);
+        let value = state.ballot(tx_id).map(told);
         (format!("transaction_status/{tx_id}"), value)
     });
     let members = changed.members.iter().map(|node_id| {
-        let ban = board.member(node_id).and_then(|member| member.ban.as_ref());
+        let ban = state.member(node_id).and_then(|member| member.ban.as_ref());
         let value = ban.map(|ban| {
             let kind = ban.kind.as_str_name();
             let proof = hex::encode(ban.proof.encode_to_vec());

@@ -443,7 +443,7 @@ impl Driver {
             Effect::Leave { after } => return self.leave(after),
             Effect::ReadHead { ticket } => self.questions.head.push(ticket),
             Effect::Chain { ticket, ask } => {
-                self.traces.asks_chain(ticket, &ask, self.engine.board());
+                self.traces.asks_chain(ticket, &ask, self.engine.state());
                 self.questions.chain.push((ticket, ask));
             }
             Effect::Audit { ticket, ask } => {
@@ -491,14 +491,14 @@ impl Driver {
             Effect::Believed { entries } => {
                 self.ports
                     .meter
-                    .believed(&entries, self.engine.board().rules());
+                    .believed(&entries, self.engine.state().rules());
                 self.ports.alerts.believed(&entries);
                 self.ports.quota.believed(&self.engine, &entries);
-                let (rules, values) = (self.engine.board().rules(), self.ports.shows_values);
+                let (rules, values) = (self.engine.state().rules(), self.ports.shows_values);
                 entries.iter().for_each(|entry| tell(rules, values, entry));
-                let (board, now) = (self.engine.board(), self.clock.now());
+                let (state, now) = (self.engine.state(), self.clock.now());
                 let in_service = self.engine.is_in_service();
-                self.traces.believed(&entries, board, now, in_service);
+                self.traces.believed(&entries, state, now, in_service);
                 self.ports.feed.push(entries);
             }
             Effect::Alert(alert) => {
@@ -511,10 +511,10 @@ impl Driver {
 
     /// Tells the other parts of new rules, before they hear of anything that stands under them.
     fn follow_rules(&mut self) {
-        let board = self.engine.board();
-        self.ports.rules.learn(board.rules());
+        let state = self.engine.state();
+        self.ports.rules.learn(state.rules());
         self.ports.switch.follow(&self.engine);
-        let next = board.changing().map(|change| change.rules.clone());
+        let next = state.changing().map(|change| change.rules.clone());
         let owners = Ownership {
             rules: self.ports.rules.get(),
             next,
@@ -578,7 +578,7 @@ impl Driver {
     fn publish(&mut self, now: Now) {
         let pulse = Pulse {
             in_service: self.engine.is_in_service(),
-            revision: self.engine.board().revision(),
+            revision: self.engine.state().revision(),
             position: self.engine.position(),
             room: true,
         };

@@ -9,8 +9,8 @@ use quorate_audit::AuditStore;
 use quorate_crypto::CachedVerifier;
 use quorate_engine::Event;
 use quorate_log::{Derived, LogStore, StoreError};
-use quorate_protocol::board::Board;
 use quorate_protocol::segment::Head;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BoardEntry;
 use quorate_tls::ClientTls;
 use tokio::sync::watch;
@@ -98,7 +98,7 @@ impl Follower {
         self.beats.waits(Loop::Follower, Duration::from_secs(3600));
         let snapshot = self
             .mailbox
-            .look(|engine, _| (engine.position(), engine.board().revision()));
+            .look(|engine, _| (engine.position(), engine.state().revision()));
         let (mut number, mut revision) = match snapshot.await? {
             (0, _) => (1, self.feed_earlier().await?),
             (position, revision) => (position + 1, revision),
@@ -143,12 +143,12 @@ impl Follower {
             audit: self.audit.store(),
             verifier: &self.verifier,
         };
-        let mut board = self
+        let mut state = self
             .mailbox
-            .look(|engine, _| engine.board().clone())
+            .look(|engine, _| engine.state().clone())
             .await?;
         loop {
-            let entries = match earlier.behind(&board, last.as_ref()).await {
+            let entries = match earlier.behind(&state, last.as_ref()).await {
                 Err(error) if error.is_passing() => {
                     tracing::warn!(%error, "log.waits: what an earlier version has kept cannot be read yet");
                     tokio::time::sleep(PAUSE).await;
@@ -161,9 +161,9 @@ impl Follower {
             };
             last = Some(next);
             revision = self.kept(entries, Vec::new()).await?;
-            board = self
+            state = self
                 .mailbox
-                .look(|engine, _| engine.board().clone())
+                .look(|engine, _| engine.state().clone())
                 .await?;
         }
         let kept = self.kept.clone();
@@ -178,7 +178,7 @@ impl Follower {
     async fn kept(&self, entries: Vec<BoardEntry>, segments: Vec<Vec<u8>>) -> Result<u64, Ended> {
         let event = Event::Kept { entries, segments };
         self.mailbox.event(event).await?;
-        let revision = self.mailbox.look(|engine, _| engine.board().revision());
+        let revision = self.mailbox.look(|engine, _| engine.state().revision());
         let revision = revision.await?;
         self.kept.reaches(revision.saturating_sub(AHEAD)).await;
         Ok(revision)
@@ -315,7 +315,7 @@ impl Follower {
             }
         }
         if next == 1
-            && download.begins() != self.mailbox.look(|engine, _| engine.board().head()).await?
+            && download.begins() != self.mailbox.look(|engine, _| engine.state().head()).await?
         {
             tell("they go on from the log of an earlier version: start this node on an empty data_dir with a copy of another node's log.db".to_owned());
             tokio::time::sleep(LOOK_AGAIN).await;
@@ -343,15 +343,15 @@ pub(crate) struct Earlier<'a> {
 }
 
 impl Earlier<'_> {
-    /// Some entries behind a board's, whose `last` this was; none at the end. What has left
+    /// Some entries behind a log's, whose `last` this was; none at the end. What has left
     /// etcd the audit record may have.
     pub(crate) async fn behind(
         &self,
-        board: &Board,
+        state: &LogState,
         last: Option<&BoardEntry>,
     ) -> Result<Vec<BoardEntry>, StoreError> {
         let derived = Derived {
-            board,
+            state,
             last,
             verifier: self.verifier,
         };
@@ -360,7 +360,7 @@ impl Earlier<'_> {
             entries => return entries,
         };
         let limit = u32::try_from(CHUNK).unwrap_or(u32::MAX);
-        let recorded = self.audit.log(board.revision(), limit).await;
+        let recorded = self.audit.log(state.revision(), limit).await;
         let mut recorded = recorded.map_err(|error| StoreError::Unavailable(error.to_string()))?;
         recorded.retain(|entry| entry.revision <= left);
         match recorded.is_empty() {

@@ -31,7 +31,7 @@ pub struct Node;
 
 impl Node {
     /// Starts a node; it listens when this returns, and is in service once it has
-    /// read the board ([`NodeHandle::in_service`]).
+    /// read the log ([`NodeHandle::in_service`]).
     ///
     /// # Errors
     /// [`StartError`], for instance when another process uses the data directory.
@@ -47,10 +47,10 @@ impl Node {
             let durable = (journal.durable()?, journal.addresses()?);
             let kept = Arc::new(Replica::open(&dir)?);
             let holds = |head| journal.holds(head);
-            let board = kept.restore(&genesis, holds)?;
-            Ok::<_, StartError>((journal, durable, kept, board))
+            let state = kept.restore(&genesis, holds)?;
+            Ok::<_, StartError>((journal, durable, kept, state))
         });
-        let (mut journal, (durable, addresses), kept, board) =
+        let (mut journal, (durable, addresses), kept, state) =
             opened.await.map_err(|e| runtime_failed(&e))??;
         let config = EngineConfig {
             node_id: node_id.clone(),
@@ -60,8 +60,8 @@ impl Node {
         };
         let mut engine =
             Engine::restore(config, durable, parts.verifier.clone()).remembering(addresses);
-        if let Some(board) = board {
-            engine.resume(board);
+        if let Some(state) = state {
+            engine.resume(state);
         }
         match parts.advertised() {
             Some(address) => engine = engine.advertising(address),

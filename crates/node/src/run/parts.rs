@@ -9,7 +9,7 @@ use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain, ChainError};
 use quorate_crypto::{CachedVerifier, EthereumKeyError, KeyError, SigningKey};
 use quorate_log::{LogStore, StoreError};
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::{Address, NodeId, Rules};
 use quorate_telemetry::LogHandle;
@@ -75,8 +75,8 @@ pub enum StartError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The log's store.
-    #[error("board: {0}")]
-    Board(#[from] StoreError),
+    #[error("the log's store: {0}")]
+    Log(#[from] StoreError),
     /// The audit store.
     #[error("audit store: {0}")]
     Audit(#[from] AuditError),

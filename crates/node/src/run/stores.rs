@@ -6,7 +6,7 @@ use quorate_audit::{AuditError, AuditStore, Lineage, PostgresAudit, SqliteAudit,
 use quorate_log::etcd::{Dial, Options, Plain, User};
 use quorate_log::{Embedded, Etcd, LogStore, StoreError, embedded};
 use quorate_protocol::Rules;
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_tls::{OutwardPaths, OutwardTls};
 use tokio::runtime::Handle;
 use tonic::transport::{Channel, Endpoint};
@@ -51,11 +51,11 @@ pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartEr
     if system.is_ok_and(|system| is_network(system.f_type)) {
         return Err(StartError::NetworkFileSystem(shared.clone()));
     }
-    let board = shared.join("board.db");
-    if storage.coordinator == StoreKind::Embedded && board.exists() {
-        let opened = std::fs::OpenOptions::new().append(true).open(&board);
+    let state = shared.join("board.db");
+    if storage.coordinator == StoreKind::Embedded && state.exists() {
+        let opened = std::fs::OpenOptions::new().append(true).open(&state);
         opened.map_err(|e| StartError::ReadOnly {
-            path: board,
+            path: state,
             reason: e.to_string(),
         })?;
     }

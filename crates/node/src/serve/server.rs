@@ -81,7 +81,7 @@ pub(crate) async fn serve(
 /// The names under which parts are asked for, beside the node as a whole (no name) and
 /// the service that takes votes, and what keeps each from serving.
 const PARTS: [(&str, Cause); 3] = [
-    ("quorate.board", Cause::BoardUnavailable),
+    ("quorate.board", Cause::LogUnavailable),
     ("quorate.audit", Cause::AuditUnavailable),
     ("quorate.chain", Cause::ChainUnavailable),
 ];

@@ -13,7 +13,7 @@ use crate::shared::network::Network;
 
 /// What becomes of an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Fate {
     /// It is carried out.
     Go,
     /// The node crashes before it: nothing after this point happens, nothing is
@@ -22,7 +22,7 @@ pub enum Verdict {
 }
 
 /// Decides about each effect before it is carried out.
-pub type OnEffect = Arc<dyn Fn(&Effect) -> Verdict + Send + Sync>;
+pub type OnEffect = Arc<dyn Fn(&Effect) -> Fate + Send + Sync>;
 
 /// Stops loops of a node, and lets them go on.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ pub struct Faults {
     pub freezer: Option<Freezer>,
     /// The node's wall clock is so many milliseconds ahead; behind, if negative.
     pub clock_ahead_ms: i64,
-    /// What lies between the node, its peers and the board.
+    /// What lies between the node, its peers and the log.
     pub network: Option<Network>,
 }
 
@@ -74,8 +74,8 @@ impl Faults {
     pub fn crash_before(is_it: impl Fn(&Effect) -> bool + Send + Sync + 'static) -> Self {
         Self {
             on_effect: Some(Arc::new(move |effect| match is_it(effect) {
-                true => Verdict::Crash,
-                false => Verdict::Go,
+                true => Fate::Crash,
+                false => Fate::Go,
             })),
             ..Self::default()
         }
@@ -91,7 +91,7 @@ impl Faults {
     pub(crate) fn crashes(&self, effect: &Effect) -> bool {
         self.on_effect
             .as_ref()
-            .is_some_and(|decide| decide(effect) == Verdict::Crash)
+            .is_some_and(|decide| decide(effect) == Fate::Crash)
     }
 }
 

@@ -17,7 +17,7 @@ use crate::shared::queue::Queue;
 pub(crate) const CAPACITY: usize = 4096;
 
 /// Between two looks at the engine while something is awaited: not all of it changes the
-/// board, streams that come and go do not, nor an act that is not complete.
+/// log, streams that come and go do not, nor an act that is not complete.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// A look at the engine, taken between two events.

@@ -1,4 +1,4 @@
-//! A network that can be hurt: which peers a node reaches, whether it reaches the board,
+//! A network that can be hurt: which peers a node reaches, whether it reaches the log,
 //! and how slowly. `quorate dev` holds one for each of its nodes; a node in earnest has
 //! none.
 
@@ -17,8 +17,8 @@ use tokio::sync::watch;
 pub struct Hurt {
     /// The peers that it neither reaches nor hears.
     pub cut: BTreeSet<NodeId>,
-    /// The board's store is out of reach.
-    pub board_away: bool,
+    /// The log's store is out of reach.
+    pub log_away: bool,
     /// How long each frame of a peer, either way, and each request to the log's store
     /// waits. More than a third of the 10 s that a greeting may take lets no stream
     /// stand.
@@ -80,7 +80,7 @@ impl Distant {
 
     async fn pass(&self) -> Result<(), StoreError> {
         self.network.linger().await;
-        match self.network.0.borrow().board_away {
+        match self.network.0.borrow().log_away {
             true => Err(StoreError::Unavailable("the network is cut".to_owned())),
             false => Ok(()),
         }

@@ -20,7 +20,7 @@
 //! | request that trickles in | DEADLINE_EXCEEDED | `REQUEST_TOO_SLOW` | |
 //! | deadline | DEADLINE_EXCEEDED | `DEADLINE_EXCEEDED` | |
 //! | an act that makes no sense now | FAILED_PRECONDITION | `NOT_BANNED`, `NOT_SUBMITTED`, `NO_LOG` | |
-//! | any other refusal of the board | FAILED_PRECONDITION | [`Refusal::reason`] | |
+//! | any other refusal of the log | FAILED_PRECONDITION | [`Refusal::reason`] | |
 //! | the log is not what was believed | DATA_LOSS | `STORE_TAMPERING` | |
 //! | bug | INTERNAL | `INTERNAL`, with an id that is in the log | |
 //!
@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use quorate_engine::Reject;
 use quorate_protocol::TxId;
-use quorate_protocol::board::Refusal;
+use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::StatementError;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_of_the_board_keep_their_reason() {
+    fn refusals_of_the_log_keep_their_reason() {
         for (refusal, code) in [
             (Refusal::Banned(node()), Code::PermissionDenied),
             (Refusal::FromFuture { ahead_ms: 1 }, Code::InvalidArgument),

@@ -1,4 +1,4 @@
-//! What the board tells, in the log: one event each, with the id of the transaction's
+//! Event logging of what is applied: one event each, with the id of the transaction's
 //! trace, which every trustee's node derives alike.
 
 use quorate_protocol::ballot::state_name;
@@ -14,7 +14,7 @@ pub(crate) fn trace_of(cluster_id: &ClusterId, tx_id: &str) -> Option<String> {
     Some(TraceId::of(cluster_id, &tx_id).to_string())
 }
 
-/// Logs what an entry of the board says; what was voted for only where that may be shown.
+/// Logs what an entry of the log says; what was voted for only where that may be shown.
 pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
     let cluster_id = &rules.cluster_id();
     let value = |choice: &Option<wire::Choice>| {

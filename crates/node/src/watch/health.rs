@@ -72,23 +72,23 @@ macro_rules! causes {
 
 causes! {
     Stopping, "stopping", "It is going down; ask another node.";
-    NotInService, "not_in_service", "It reads the board, or puts its start on it; wait, and look at board_unavailable if it lasts.";
+    NotInService, "not_in_service", "It reads the log, or puts its start on it; wait, and look at board_unavailable if it lasts.";
     SigningStopped, "signing_stopped", "Read the detail: a quarantine ends by itself, everything else needs an operator.";
     NoRoom, "no_room", "The disk of data_dir is full: make room; the node goes on by itself.";
     ClockOff, "clock_off", "Set this machine's clock (NTP, chrony); votes are refused until it agrees with the other nodes'.";
-    BoardAhead, "board_ahead", "A node whose clock was wrong has written with it, and the board's time never runs back: wait until the time that the detail names, and see that all clocks are right.";
+    LogAhead, "board_ahead", "A node whose clock was wrong has written with it, and the log's time never runs back: wait until the time that the detail names, and see that all clocks are right.";
     DriverStalled, "driver_stalled", "Its main loop does not move: look at the disk of data_dir, take a stack trace, then restart the node.";
-    FollowerStalled, "follower_stalled", "It does not read the board any more: look at what keeps the board, then restart the node.";
+    FollowerStalled, "follower_stalled", "It does not read the log any more: look at what keeps the log, then restart the node.";
     ProjectorStalled, "projector_stalled", "It does not project into the audit store any more: look at that store, then restart the node.";
     CertificatesStalled, "certificates_stalled", "It does not read its certificates again: restart the node.";
-    BoardUnavailable, "board_unavailable", "If the detail says so, start this node again; else look at etcd, the disk of embedded_dir, or with PBFT the other nodes. Votes are not taken until then.";
+    LogUnavailable, "board_unavailable", "If the detail says so, start this node again; else look at etcd, the disk of embedded_dir, or with PBFT the other nodes. Votes are not taken until then.";
     AuditUnavailable, "audit_unavailable", "Look at PostgreSQL (or the disk of embedded_dir); votes are taken, submissions wait.";
     ChainUnavailable, "chain_unavailable", "Look at the chain's endpoint; votes are taken, submissions wait.";
     FinalityBroken, "finality_broken", "Nobody should rely on the chain now: look at it by other means, then run quorate reconcile; votes are taken, and this node approves, sends and confirms no payment until then.";
     AccountWrong, "account_wrong", "Put right what the detail names, or find out who changed it; votes are taken, and this node approves and sends no payment until then.";
     EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, and take the other out of chain.endpoints; votes are taken, and this node approves, sends and confirms no payment until then.";
     ApprovalsWithheld, "approvals_withheld", "Look at the chain key's signer; votes are taken, and payments need t of the other trustees until then.";
-    BoardQuota, "board_quota", "Compact and defragment etcd, or raise its quota, before it takes nothing more.";
+    LogQuota, "board_quota", "Compact and defragment etcd, or raise its quota, before it takes nothing more.";
     CertificateExpiring, "certificate_expiring", "Renew it (quorate certs renew) and put it in its place; the node takes it within a second.";
     CertificateRevoked, "certificate_revoked", "Nobody may rely on this node: make a request with a new key (quorate certs renew --new-key), have the cluster CA sign it, and put both in their places.";
     CrlExpiring, "crl_expiring", "Issue the revocation list anew (quorate certs crl --renew) and put it in its place; the node takes it within a second.";
@@ -103,10 +103,10 @@ impl Cause {
                 | Self::NotInService
                 | Self::NoRoom
                 | Self::ClockOff
-                | Self::BoardAhead
+                | Self::LogAhead
                 | Self::DriverStalled
                 | Self::FollowerStalled
-                | Self::BoardUnavailable
+                | Self::LogUnavailable
                 | Self::CertificateRevoked
         )
     }

@@ -29,10 +29,10 @@ const ANSWER: Duration = Duration::from_secs(30);
 /// How many transactions are remembered as told of.
 const TOLD: usize = 1024;
 
-/// How long this node may take to believe what the board has.
+/// How long this node may take to believe what the log has.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
-/// What is needed to tell a stranger's transaction.
+/// What is needed to tell an unexpected transaction.
 pub(crate) struct Watch {
     pub(crate) rules: Arc<Rules>,
     pub(crate) chain: Arc<dyn Chain>,
@@ -135,13 +135,13 @@ impl Watch {
         Ok(next)
     }
 
-    /// Whether the board has given this nonce away. The reservation is in the log
-    /// before anything is sent; this node may not have read it yet. None while the board
+    /// Whether the log has given this nonce away. The reservation is in the log
+    /// before anything is sent; this node may not have read it yet. None while the log
     /// cannot be asked.
     async fn is_explained(&mut self, nonce: u64) -> Result<Option<bool>, Gone> {
         let reserved = async |mailbox: &Mailbox| {
             mailbox
-                .look(move |engine, _| engine.board().reserved_for(nonce).is_some())
+                .look(move |engine, _| engine.state().reserved_for(nonce).is_some())
                 .await
         };
         if reserved(&self.mailbox).await? {

@@ -114,7 +114,7 @@ impl Wanted {
 
 /// What a ballot wants of this trustee.
 fn told(engine: &Engine, tx_id: &TxId) -> Option<String> {
-    let ballot = engine.board().ballot(tx_id)?;
+    let ballot = engine.state().ballot(tx_id)?;
     let voters = ballot.votes.len();
     let what = match ballot.leading() {
         Some((value, count)) => format!("{count} for {}", ballot.rules.words(value)),

@@ -408,7 +408,7 @@ fn postgres_url() -> Option<String> {
     }
 }
 
-/// With this in the environment all clusters keep their board in etcd:
+/// With this in the environment all clusters keep their log in etcd:
 /// `QUORATE_TEST_BOARD=etcd cargo test -p quorate-node`.
 const BOARD: &str = "QUORATE_TEST_BOARD";
 
@@ -423,7 +423,7 @@ fn etcd() -> Option<String> {
     }
 }
 
-/// The lines of `[storage]` that put a board of its own into these servers.
+/// The lines of `[storage]` that put a log of its own into these servers.
 pub fn in_etcd(etcd: &Etcd) -> String {
     format!(
         "coordinator = \"etcd\"\netcd_endpoints = {:?}\netcd_prefix = {:?}",
@@ -454,7 +454,7 @@ pub async fn connected(node: &NodeHandle, peers: usize) {
     soon(&what, node.until(look)).await.unwrap();
 }
 
-/// Waits until a node's own board shows a ballot in one of these states.
+/// Waits until a node's own log shows a ballot in one of these states.
 pub async fn ballot_in(node: &NodeHandle, tx_id: &str, states: &[BallotState]) -> Ballot {
     let (tx_id, states) = (TxId::new(tx_id).unwrap(), states.to_vec());
     let what = format!("{tx_id} in {states:?} at {}", node.node_id());
@@ -466,14 +466,14 @@ pub async fn ballot_in(node: &NodeHandle, tx_id: &str, states: &[BallotState]) -
     soon(&what, node.until(look)).await.unwrap()
 }
 
-/// Waits until a node's board shows a member banned.
+/// Waits until a node's log shows a member banned.
 pub async fn banned(node: &NodeHandle, member: &NodeId) {
     let (what, member) = (
         format!("{member} banned at {}", node.node_id()),
         member.clone(),
     );
     let look =
-        move |engine: &quorate_engine::Engine| engine.board().is_banned(&member).then_some(());
+        move |engine: &quorate_engine::Engine| engine.state().is_banned(&member).then_some(());
     soon(&what, node.until(look)).await.unwrap();
 }
 

@@ -282,7 +282,7 @@ pub struct ObservationBody {
     pub block_number: u64,
     /// Hash of its block, at most 64 bytes.
     pub block_hash: Vec<u8>,
-    /// How often the board has concluded this submission before.
+    /// How often the state has concluded this submission before.
     pub round: u32,
 }
 

@@ -2,7 +2,6 @@
 //! and statements that are nearly right. None of it may pass.
 
 mod bits;
-mod boards;
 mod canonical;
 mod certificates;
 mod chains;
@@ -10,3 +9,4 @@ mod kit;
 mod opening;
 mod other_proofs;
 mod rules;
+mod states;

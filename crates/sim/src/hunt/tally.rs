@@ -40,7 +40,7 @@ pub fn command(seed: u64, family: Family) -> String {
 pub struct Count {
     /// Schedules that were run.
     pub schedules: u64,
-    /// Ballots that their boards saw.
+    /// Ballots that their logs saw.
     pub ballots: u64,
     /// Schedules that failed.
     pub failed: u64,
@@ -51,7 +51,7 @@ pub struct Count {
 pub struct Tally {
     /// Schedules that were run.
     pub schedules: u64,
-    /// Ballots that their boards saw.
+    /// Ballots that their logs saw.
     pub ballots: u64,
     /// Events that engines were given.
     pub events: u64,

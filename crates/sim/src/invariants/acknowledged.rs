@@ -1,5 +1,5 @@
 //! "Nothing acknowledged is lost" (section 12): a vote that a client was told of stays on
-//! the board until row 7 removes its ballot or the ballot is collected.
+//! the log until row 7 removes its ballot or the ballot is collected.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ impl Invariant for Acknowledged {
         if !honest_store(world) {
             return Ok(());
         }
-        let board = world.store().views()[0].board();
+        let state = world.store().views()[0].state();
         for client in world.clients() {
             let Some((_, answer)) = &client.acknowledged else {
                 continue;
@@ -50,11 +50,11 @@ impl Invariant for Acknowledged {
                 continue;
             }
             let node_id = world.cluster().node_id(client.node);
-            let ballot = board.ballot(&tx_id);
+            let ballot = state.ballot(&tx_id);
             let recorded = ballot.and_then(|ballot| ballot.votes.get(&node_id));
             if recorded.is_none_or(|recorded| recorded.vote.signed != answer.vote) {
                 return Err(format!(
-                    "the vote of {node_id} on {tx_id} was acknowledged and is not on the board"
+                    "the vote of {node_id} on {tx_id} was acknowledged and is not in the log"
                 ));
             }
         }

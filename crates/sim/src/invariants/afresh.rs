@@ -9,7 +9,7 @@ use crate::world::World;
 use crate::world::chain::read;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// The board's head is read between signing and sending, and before each further sending.
+/// The log's head is read between signing and sending, and before each further sending.
 #[derive(Default)]
 pub(super) struct Afresh {
     /// By machine and nonce: signed or sent since the head was last read.
@@ -37,7 +37,7 @@ impl Invariant for Afresh {
                         let nonce = read(raw).map_or(0, |(nonce, ..)| nonce);
                         if !self.stale.insert((*place, nonce)) {
                             return Err(format!(
-                                "{} sends nonce {nonce} and has not read the board's head again",
+                                "{} sends nonce {nonce} and has not read the log's head again",
                                 world.node_id(*place)
                             ));
                         }

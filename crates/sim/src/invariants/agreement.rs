@@ -1,6 +1,6 @@
 //! "A node that re-derived an abort signs an abort statement, and never both an abort
 //! and a decision for one tx_id: t of them prove the transaction dead" (section 5); "so
-//! even a store that shows different boards to different nodes gets one licence at most"
+//! even a store that shows different logs to different nodes gets one licence at most"
 //! (section 7).
 //!
 //! Judged is not what anybody has put together but what a stranger *could*: from all

@@ -75,14 +75,14 @@ impl Invariant for Bounded {
     }
 }
 
-/// When all has ended nothing waits for the board, and no question is left behind.
+/// When all has ended nothing waits for the log, and no question is left behind.
 fn at_rest(world: &World, place: usize) -> Result<(), String> {
     let engine = world.places()[place].engine();
     let Some(engine) = engine.filter(|_| is_asked(world) && !world.is_liar(place)) else {
         return Ok(());
     };
     let load = engine.load();
-    let most = engine.board().ballots().count() + world.cluster().n();
+    let most = engine.state().ballots().count() + world.cluster().n();
     match load.own_votes + load.held_votes > 0 || load.questions > most {
         true => Err(format!(
             "{} is at rest and still holds {load:?}",
@@ -101,8 +101,8 @@ fn judge(world: &World, place: usize) -> Result<(), String> {
         return Ok(());
     }
     let load = engine.load();
-    let open = engine.board().ballots().count();
-    // A transaction is known because the board has it, a vote for it is on its
+    let open = engine.state().ballots().count();
+    // A transaction is known because the log has it, a vote for it is on its
     // way there, or a client or the journal is being asked about it.
     let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
     let bounds = [

@@ -44,7 +44,7 @@ impl Invariant for Burned {
         if !honest_store(world) || !all_there || banned || 2 * t <= n {
             return Ok(());
         }
-        for ballot in world.store().views()[0].board().ballots() {
+        for ballot in world.store().views()[0].state().ballots() {
             let lost = matches!(
                 ballot.state,
                 BallotState::AbortedByzantine | BallotState::AbortedSplit

@@ -1,10 +1,10 @@
 //! "Two choices signed by one trustee (an abstention is a choice)": DOUBLE_VOTING
 //! (section 5, row 2); "proven by signed statements: DOUBLE_VOTING (two), MINORITY_VOTE (t
-//! votes for v, and the other one) … The board accepts the ban with the evidence in it".
+//! votes for v, and the other one) … The log accepts the ban with the evidence in it".
 //!
 //! Judged are two choices of which one is in the log while an honest engine was given
 //! the other, by whomever, and lived to the end: in time, or when it knew the first; dissent that is on the
-//! board; and that whoever is convicted is banned.
+//! log; and that whoever is convicted is banned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -176,7 +176,7 @@ impl Caught {
             // A lie is one however late it is told to who has the other choice; but what was
             // of no use when it came is dealt with for a while.
             let engine = world.places()[place].engine();
-            let ballot = engine.and_then(|engine| engine.board().ballot(&body.tx_id));
+            let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
             let first = ballot.and_then(|ballot| ballot.votes.get(&by));
             let is_lie = is_new
                 && first.is_some_and(|first| contradict(&first.vote.body, &body, world.rules()));
@@ -200,12 +200,12 @@ impl Caught {
     }
 
     fn doubles(&self, world: &World) -> Result<(), String> {
-        let board = world.store().views()[0].board();
+        let state = world.store().views()[0].state();
         for ((tx_id, node_id), given) in &self.given {
             if self.banned.contains(node_id.as_str()) || self.removed.contains(tx_id.as_str()) {
                 continue;
             }
-            let Some(ballot) = board
+            let Some(ballot) = state
                 .ballot(tx_id)
                 .filter(|it| !world.has_lost_members(it) && !tx_id.is_rules())
             else {
@@ -234,7 +234,7 @@ impl Caught {
     }
 
     fn minorities(&self, world: &World) -> Result<(), String> {
-        for ballot in world.store().views()[0].board().ballots() {
+        for ballot in world.store().views()[0].state().ballots() {
             let t = ballot.rules.threshold();
             for (node_id, recorded) in &ballot.votes {
                 let Some(own) = recorded.vote.body.choice.value() else {
@@ -268,7 +268,7 @@ impl Caught {
 
     /// Who is convicted is banned, or was and is pardoned.
     fn convicted(&self, world: &World) -> Result<(), String> {
-        for ballot in world.store().views()[0].board().ballots() {
+        for ballot in world.store().views()[0].state().ballots() {
             for violation in &ballot.violations {
                 let old = violation.detected_ms + BAN_MS < world.true_wall();
                 let calm = world.now_ms() > world.plan().calm_ms + BAN_MS;

@@ -76,7 +76,7 @@ impl Invariant for Committed {
                 // A node may not have read of the latest rules yet.
                 let rules = world.places()[*place]
                     .engine()
-                    .map_or(world.rules(), |it| it.board().rules());
+                    .map_or(world.rules(), |it| it.state().rules());
                 let members = rules
                     .members()
                     .filter_map(|it| world.cluster().index(&it.node_id));

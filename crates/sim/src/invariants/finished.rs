@@ -1,4 +1,4 @@
-//! "The board forgets finished ballots in time; the world must not": "a vote for a
+//! "The log forgets finished ballots in time; the world must not": "a vote for a
 //! collected tx_id is answered with its final state and recorded nowhere" (section 6).
 
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ impl Invariant for Finished {
                     return Ok(());
                 }
                 for event in &entry.events {
-                    self.on_board(*view, &event.tx_id, event.event.as_ref())?;
+                    self.in_log(*view, &event.tx_id, event.event.as_ref())?;
                 }
                 Ok(())
             }
@@ -57,7 +57,7 @@ impl Invariant for Finished {
 }
 
 impl Finished {
-    fn on_board(&mut self, view: usize, tx_id: &str, event: Option<&Event>) -> Result<(), String> {
+    fn in_log(&mut self, view: usize, tx_id: &str, event: Option<&Event>) -> Result<(), String> {
         if tx_id.is_empty() {
             return Ok(());
         }
@@ -114,16 +114,16 @@ fn signs(world: &World, place: usize, statement: &[u8]) -> Result<(), String> {
     let (_, body) = parsed.map_err(|error| format!("a vote: {error}"))?;
     let tx_id: &TxId = &body.tx_id;
     let place = &world.places()[place];
-    let board = place.engine().map(|engine| engine.board());
-    let state = board.and_then(|board| match board.ballot(tx_id) {
+    let log_state = place.engine().map(|engine| engine.state());
+    let state = log_state.and_then(|log_state| match log_state.ballot(tx_id) {
         Some(ballot) => Some(ballot.state).filter(|state| is_final(*state) && ballot.roll_called),
-        None => board.collected(tx_id),
+        None => log_state.collected(tx_id),
     });
     let noted = place.journal().entries.get(tx_id);
-    // What its journal calls ended the board may have taken up again (row 13).
+    // What its journal calls ended the log may have taken up again (row 13).
     let noted = noted
         .and_then(|entry| entry.ended)
-        .filter(|_| board.is_none_or(|board| board.ballot(tx_id).is_none()));
+        .filter(|_| log_state.is_none_or(|log_state| log_state.ballot(tx_id).is_none()));
     match state.or(noted) {
         None => Ok(()),
         Some(state) => Err(format!(

@@ -22,7 +22,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 struct Uttered {
     choice: Choice,
     time_ms: u64,
-    /// A board of the store took it.
+    /// A log of the store took it.
     recorded: bool,
 }
 
@@ -31,7 +31,7 @@ struct Uttered {
 pub(super) struct Guard {
     uttered: BTreeMap<(NodeId, TxId), Vec<Uttered>>,
     /// Until when a machine without its disk signs nothing: "a guard that is … missing
-    /// where the board or the peers know this node … signs nothing for vote timeout +
+    /// where the log or the peers know this node … signs nothing for vote timeout +
     /// 2 × skew" (section 4). Milliseconds from the start, and the rules that name its keys.
     quiet_until: BTreeMap<usize, (u64, Arc<Rules>)>,
 }
@@ -52,14 +52,14 @@ impl Invariant for Guard {
                 disk: disk @ (Disk::Lost | Disk::Restored),
             } => {
                 let machine = &world.places()[*place];
-                let board = world.store().views()[machine.view()].board();
-                let known = board.member(world.node_id(*place));
+                let state = world.store().views()[machine.view()].state();
+                let known = state.member(world.node_id(*place));
                 // With a backup put back it has a disk again; how old, its generation says.
                 self.quiet_until.remove(place);
                 if *disk == Disk::Lost && known.is_some_and(|member| member.generation > 0) {
                     let until = world.now_ms() + world.rules().vote_lifetime_ms();
                     self.quiet_until
-                        .insert(*place, (until, board.rules().clone()));
+                        .insert(*place, (until, state.rules().clone()));
                 }
                 Ok(())
             }

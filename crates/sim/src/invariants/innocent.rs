@@ -5,7 +5,7 @@
 //! dissent is, and a trustee long absent where silence is. Such schedules tell themselves
 //! apart: honest clients asked for different values, or the policy bans for silence.
 //!
-//! A trustee that lost its disk while the store lost the board is reminded by nobody of
+//! A trustee that lost its disk while the store lost the log is reminded by nobody of
 //! what it signed (as in `guard`): it may be found voting twice.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,7 +107,7 @@ fn judge(world: &World, kind: ViolationType, banned: bool) -> Result<(), &'stati
 
 /// An honest minority: its clients asked for another value than those of others, and its
 /// vote stands in the log against t others. A vote of an earlier life of the ballot,
-/// which the board has forgotten, stands against nobody.
+/// which the log has forgotten, stands against nobody.
 fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result<(), &'static str> {
     let Ok(tx_id) = TxId::new(tx_id) else {
         return Err("there is no such transaction");
@@ -118,7 +118,7 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
     if !honest_store(world) {
         return Ok(());
     }
-    let Some(ballot) = world.store().views()[view].board().ballot(&tx_id) else {
+    let Some(ballot) = world.store().views()[view].state().ballot(&tx_id) else {
         return Err("there is no such ballot");
     };
     let own = ballot.votes.get(node_id);
@@ -137,7 +137,7 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
         .any(|(value, by)| own.is_some_and(|own| own != *value) && by.len() >= t);
     match stands {
         true => Ok(()),
-        false => Err("on the board it does not stand against t others"),
+        false => Err("in the log it does not stand against t others"),
     }
 }
 

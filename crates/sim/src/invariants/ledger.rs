@@ -1,5 +1,5 @@
-//! What a board's events come to, counted here once more and in another way than the
-//! board does it: the invariants that judge boards compare with this.
+//! What a log's events come to, counted here once more and in another way than the
+//! log does it: the invariants that judge logs compare with this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,7 +65,7 @@ impl Counted {
         values.map(|value| self.count(value)).max().unwrap_or(0)
     }
 
-    /// A vote was dated further ahead than the board believes: from when on it counts only
+    /// A vote was dated further ahead than the log believes: from when on it counts only
     /// the log's time tells.
     pub(super) fn is_ahead(&self) -> bool {
         self.votes.values().any(|vote| vote.ahead)
@@ -80,7 +80,7 @@ impl Counted {
     }
 }
 
-/// One board.
+/// One log.
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) ballots: BTreeMap<String, Counted>,
@@ -199,15 +199,15 @@ impl Ledger {
     }
 }
 
-/// The ledgers of all of the store's boards.
+/// The ledgers of all of the store's logs.
 #[derive(Default)]
 pub(super) struct Ledgers {
     views: Vec<Ledger>,
 }
 
 impl Ledgers {
-    /// The ledger of the board that has just got an entry, as it was before. None where
-    /// the store has lied about that board, or its time was turned back.
+    /// The ledger of the log that has just got an entry, as it was before. None where
+    /// the store has lied about that log, or its time was turned back.
     pub(super) fn before(&mut self, world: &World, view: usize) -> Option<&mut Ledger> {
         let shown = world.store().views().get(view)?;
         if shown.is_forged() || shown.was_turned_back() {
@@ -225,7 +225,7 @@ impl Ledgers {
         self.views.get_mut(view).filter(|ledger| !ledger.broken)
     }
 
-    /// The ledger of a board that the store has not lied about.
+    /// The ledger of a log that the store has not lied about.
     pub(super) fn now(&self, world: &World, view: usize) -> Option<&Ledger> {
         let shown = world.store().views().get(view)?;
         let ledger = self.views.get(view).filter(|ledger| !ledger.broken)?;

@@ -92,15 +92,15 @@ impl Invariant for Liveness {
         if world.wants_rules() {
             return Err("the trustees do not get the rules that they want".into());
         }
-        let board = world.store().views()[0].board();
+        let state = world.store().views()[0].state();
         if let Some(asked) = world.asked_once_more()
             && asked.len() >= world.rules().threshold()
-            && board.ballot(&Tx::LAST.id()).is_none()
+            && state.ballot(&Tx::LAST.id()).is_none()
         {
             return Err("the last ballot has not even begun".into());
         }
-        for ballot in board.ballots() {
-            if let Some(due) = board.due(ballot, board.time_ms()).ops.first() {
+        for ballot in state.ballots() {
+            if let Some(due) = state.due(ballot, state.time_ms()).ops.first() {
                 return Err(format!("{} waits for {due:?}", ballot.tx_id));
             }
             let fine = self
@@ -223,8 +223,8 @@ pub(super) fn is_asked(world: &World) -> bool {
     if !honest_store(world) || world.plan().has_lying_store() {
         return false;
     }
-    let board = world.store().views()[0].board();
-    let free = |member: &usize| !board.is_banned(&world.cluster().node_id(*member));
+    let state = world.store().views()[0].state();
+    let free = |member: &usize| !state.is_banned(&world.cluster().node_id(*member));
     let free: Vec<usize> = world.honest().filter(free).collect();
     let submitters = world.plan().shape.submitters;
     world.are_enough(&free) && free.iter().any(|member| *member < submitters)

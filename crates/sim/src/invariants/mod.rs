@@ -17,7 +17,7 @@ mod parsed;
 #[cfg(test)]
 mod tests;
 
-/// The store keeps one board and shows it as it is.
+/// The store keeps one log and shows it as it is.
 fn honest_store(world: &World) -> bool {
     let views = world.store().views();
     views.len() == 1 && views.iter().all(|view| !view.is_forged())
@@ -72,7 +72,7 @@ fn clocks(world: &World, place: usize) -> Now {
     }
 }
 
-/// Whom an entry of the board bans.
+/// Whom an entry of the log bans.
 fn banned_by(entry: &BoardEntry) -> impl Iterator<Item = &str> {
     entry.events.iter().filter_map(|event| match &event.event {
         Some(wire::board_event::Event::Banned(banned)) => Some(banned.node_id.as_str()),
@@ -102,7 +102,7 @@ invariants! {
     once Once,
     innocent Innocent,
     guard Guard,
-    verdicts Verdicts,
+    verdicts Outcomes,
     committed Committed,
     finished Finished,
     stage Stage,

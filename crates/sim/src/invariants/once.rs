@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::{ChainAsk, Delivery, Effect, Prepared};
 use quorate_protocol::TxId;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 
@@ -46,9 +46,9 @@ impl Invariant for Once {
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
         match what {
             Happening::Entry { view, entry } => {
-                let board = world.store().views()[*view].board();
+                let state = world.store().views()[*view].state();
                 for event in &entry.events {
-                    self.on_board(board, &event.tx_id, event.event.as_ref())?;
+                    self.in_log(state, &event.tx_id, event.event.as_ref())?;
                 }
                 Ok(())
             }
@@ -61,7 +61,7 @@ impl Invariant for Once {
                     return Ok(());
                 };
                 for event in entries.iter().flat_map(|entry| &entry.events) {
-                    self.on_board(engine.board(), &event.tx_id, event.event.as_ref())?;
+                    self.in_log(engine.state(), &event.tx_id, event.event.as_ref())?;
                 }
                 Ok(())
             }
@@ -79,9 +79,9 @@ impl Invariant for Once {
 }
 
 impl Once {
-    fn on_board(
+    fn in_log(
         &mut self,
-        board: &Board,
+        state: &LogState,
         tx_id: &str,
         event: Option<&Event>,
     ) -> Result<(), String> {
@@ -98,7 +98,7 @@ impl Once {
                 self.reserved.insert((tx_id, reservation.nonce));
             }
             Some(Event::Certified(_)) => {
-                let ballot = board.ballot(&tx_id);
+                let ballot = state.ballot(&tx_id);
                 let reservation = ballot.and_then(|ballot| ballot.reservation.as_ref());
                 if let Some(reservation) = reservation {
                     self.certified.insert((tx_id, reservation.nonce));
@@ -130,7 +130,7 @@ impl Once {
                 "{tx_id} is on the chain under nonce {nonce}, not its own"
             ));
         }
-        // The account itself has seen t approvals, before the board perhaps.
+        // The account itself has seen t approvals, before the log perhaps.
         if world.safe().is_some() {
             return Ok(());
         }
@@ -169,7 +169,7 @@ impl Once {
         self.handed.insert(nonce, (delivery.call.clone(), pays));
         let engine = world.places()[place].engine();
         let ballot = engine.and_then(|engine| {
-            let mut ballots = engine.board().ballots();
+            let mut ballots = engine.state().ballots();
             ballots.find(|ballot| {
                 let reservation = ballot.reservation.as_ref();
                 ballot.state == BallotState::Submitted
@@ -202,7 +202,7 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
     let name = world.node_id(place);
     let engine = world.places()[place].engine();
     let ballot = engine.and_then(|engine| {
-        let mut ballots = engine.board().ballots();
+        let mut ballots = engine.state().ballots();
         ballots.find(|ballot| {
             let reservation = ballot.reservation.as_ref();
             reservation.is_some_and(|r| r.payload == payload && r.nonce == nonce)
@@ -227,7 +227,7 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
         ));
     }
     if let ChainAsk::Send { raw } = ask {
-        // Of a store that shows two boards the audit store has read one.
+        // Of a store that shows two logs the audit store has read one.
         let variants = world.audit().variants().iter();
         let mut variants = variants.filter(|((of, _), _)| of == tx_id);
         let is_it = |(_, prepared): &(u32, Prepared)| prepared.raw == *raw;

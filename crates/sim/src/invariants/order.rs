@@ -3,7 +3,7 @@
 //! before or after its ban; under which epoch a ballot opened. Nothing else does"
 //! (section 5).
 //!
-//! At the end one ballot's statements are recorded twice on fresh boards, each in
+//! At the end one ballot's statements are recorded twice on fresh logs, each in
 //! another order, every move taken as soon as the table gives it. Compared are: who is
 //! found to have done what (exactly), the state (but ABORTED_SPLIT may stand for
 //! ABORTED_BYZANTINE, and where 2t <= N two values may both get t votes), and that the
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use fastrand::Rng;
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::misbehaviour::Kind;
 use quorate_protocol::wire::{BallotState, SignedStatement, ViolationType};
 use quorate_testkit::{FakeVerifier, ops};
@@ -53,9 +53,9 @@ impl Invariant for Order {
             return Ok(());
         }
         let mut rng = Rng::with_seed(world.plan().seed);
-        let board = world.store().views()[0].board();
+        let state = world.store().views()[0].state();
         // Those with something to find are the more telling ones.
-        let ballots = || board.ballots().filter(|ballot| is_short(world, ballot));
+        let ballots = || state.ballots().filter(|ballot| is_short(world, ballot));
         let telling = ballots()
             .filter(|ballot| !ballot.violations.is_empty())
             .count();
@@ -157,7 +157,7 @@ fn proven(ballot: &Ballot, votes: &[&SignedStatement]) -> Found {
 }
 
 fn replay(world: &World, ballot: &Ballot, votes: &[&SignedStatement]) -> (BallotState, Found) {
-    let mut board = Board::new(ballot.rules.clone());
+    let mut state = LogState::new(ballot.rules.clone());
     let times = ballot
         .votes
         .values()
@@ -171,15 +171,15 @@ fn replay(world: &World, ballot: &Ballot, votes: &[&SignedStatement]) -> (Ballot
     for vote in votes {
         let op = ops::record_vote((*vote).clone());
         // What is refused leaves no trace, and the comparison shows that.
-        let _ = board.apply(&op, now_ms, &FakeVerifier);
-        while let Some(next) = board.next_move(&ballot.tx_id, now_ms) {
+        let _ = state.apply(&op, now_ms, &FakeVerifier);
+        while let Some(next) = state.next_move(&ballot.tx_id, now_ms) {
             let op = ops::advance(&ballot.tx_id, next.to);
-            if board.apply(&op, now_ms, &FakeVerifier).is_err() {
+            if state.apply(&op, now_ms, &FakeVerifier).is_err() {
                 break;
             }
         }
     }
-    match board.ballot(&ballot.tx_id) {
+    match state.ballot(&ballot.tx_id) {
         Some(ballot) => (ballot.state, proven(ballot, votes)),
         None => (BallotState::Unspecified, Found::new()),
     }

@@ -19,7 +19,7 @@ use super::{honest_store, is_binding};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// What the board says of a payment is so, and nobody approves another one before.
+/// What the log says of a payment is so, and nobody approves another one before.
 #[derive(Default)]
 pub(super) struct Paid {
     /// By member and transaction: the nonces that it has approved.
@@ -72,8 +72,8 @@ impl Paid {
         tx_id: &str,
         changed: &StateChanged,
     ) -> Result<(), String> {
-        let board = world.store().views()[view].board();
-        let ballot = TxId::new(tx_id).ok().and_then(|tx_id| board.ballot(&tx_id));
+        let state = world.store().views()[view].state();
+        let ballot = TxId::new(tx_id).ok().and_then(|tx_id| state.ballot(&tx_id));
         let reservation = ballot.and_then(|ballot| ballot.reservation.as_ref());
         let Some(reservation) = reservation.filter(|_| world.sees_clearly() && is_binding(world))
         else {

@@ -1,5 +1,5 @@
 //! "Reputation is an integer of thousandths, starts at 1000, stays in 0–1000, grows by
-//! 10 with each good vote, and is a pure function of the board's events" (section 5).
+//! 10 with each good vote, and is a pure function of the log's events" (section 5).
 
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ impl Invariant for Reputation {
             };
             for member in world.rules().members() {
                 let name = &member.node_id;
-                let held = view.board().member(name).map(|state| state.reputation);
+                let held = view.state().member(name).map(|state| state.reputation);
                 let given = ledger.reputation(name.as_str());
                 if held != Some(given) {
                     return Err(format!(

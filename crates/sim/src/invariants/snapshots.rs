@@ -1,4 +1,4 @@
-//! A snapshot and the segments behind it give the same board as all segments do.
+//! A snapshot and the segments behind it give the same log as all segments do.
 
 use quorate_testkit::archive::{MemoryArchive, snapshots_change_nothing};
 
@@ -27,7 +27,7 @@ impl Invariant for Snapshots {
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
         for view in world.store().views() {
-            let (rules, segments) = (view.board().rules().first(), view.segments());
+            let (rules, segments) = (view.state().rules().first(), view.segments());
             if segments.len() % ONE_IN == 0 || view.was_turned_back() {
                 let mut archive = MemoryArchive::default();
                 let every = 1 + segments.len() / 16;

@@ -16,7 +16,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 /// Effects come in the order that the design asks for.
 #[derive(Default)]
 pub(super) struct Stage {
-    /// Statements of all votes that any of the store's boards has recorded.
+    /// Statements of all votes that any of the store's logs has recorded.
     recorded: BTreeSet<Vec<u8>>,
 }
 
@@ -79,8 +79,8 @@ fn is_written(world: &World, place: usize, domain: Domain, statement: &[u8]) -> 
             .as_ref()
             .is_some_and(|(_, bytes)| bytes == statement),
         _ => {
-            let verdict = entry.verdict.as_ref();
-            verdict.is_some_and(|(kind, bytes)| *kind == domain && bytes == statement)
+            let outcome = entry.outcome.as_ref();
+            outcome.is_some_and(|(kind, bytes)| *kind == domain && bytes == statement)
         }
     });
     match written {

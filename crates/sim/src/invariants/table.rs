@@ -1,6 +1,6 @@
 //! "Guards are tried top to bottom; every ban and every vote re-evaluates the open
 //! ballots it touches" (section 5): states move only along the table, each move has the
-//! row that gives it, and every reader's mirror of the board is the store's own.
+//! row that gives it, and every reader's mirror of the log is the store's own.
 
 use quorate_protocol::statement::{ObservationBody, VoteBody};
 use quorate_protocol::wire::ban_proof::Kind;
@@ -79,11 +79,11 @@ impl Invariant for Table {
             let Some(engine) = place.engine().filter(|_| !view.is_forged()) else {
                 continue;
             };
-            let (mirror, board) = (engine.board(), view.board());
-            let same = (mirror.revision(), mirror.head()) == (board.revision(), board.head());
-            if same && mirror != board {
+            let (mirror, state) = (engine.state(), view.state());
+            let same = (mirror.revision(), mirror.head()) == (state.revision(), state.head());
+            if same && mirror != state {
                 return Err(format!(
-                    "the mirror of {} is not the store's board",
+                    "the mirror of {} is not the store's log",
                     world.node_id(index)
                 ));
             }

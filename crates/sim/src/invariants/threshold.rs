@@ -38,7 +38,7 @@ impl Invariant for Threshold {
         match what {
             Happening::Entry { entry, .. } => {
                 for event in &entry.events {
-                    self.on_board(world, &event.tx_id, event.event.as_ref())?;
+                    self.in_log(world, &event.tx_id, event.event.as_ref())?;
                 }
                 Ok(())
             }
@@ -61,12 +61,7 @@ impl Invariant for Threshold {
 }
 
 impl Threshold {
-    fn on_board(
-        &mut self,
-        world: &World,
-        tx_id: &str,
-        event: Option<&Event>,
-    ) -> Result<(), String> {
+    fn in_log(&mut self, world: &World, tx_id: &str, event: Option<&Event>) -> Result<(), String> {
         match event {
             Some(Event::VoteRecorded(recorded)) => {
                 let signed = recorded.vote.clone().unwrap_or_default();
@@ -145,7 +140,7 @@ impl Threshold {
     /// An engine is about to sign a decision.
     fn decides(&self, world: &World, place: usize, body: &DecisionBody) -> Result<(), String> {
         let engine = world.places()[place].engine();
-        let ballot = engine.and_then(|engine| engine.board().ballot(&body.tx_id));
+        let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
         let good = ballot.map_or(0, |ballot| {
             let votes = ballot.votes.iter().filter(|(by, recorded)| {
                 let choice = self.says(world, &body.tx_id, by, &recorded.vote.signed);

@@ -16,14 +16,14 @@ use super::{clocks, honest_store};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// What a node signs is what its own mirror of the board gives, and is one thing.
+/// What a node signs is what its own mirror of the log gives, and is one thing.
 #[derive(Default)]
-pub(super) struct Verdicts {
+pub(super) struct Outcomes {
     /// By member and transaction: the kind that it has signed.
     said: BTreeMap<(usize, TxId), Domain>,
 }
 
-impl Invariant for Verdicts {
+impl Invariant for Outcomes {
     fn name(&self) -> &'static str {
         "verdicts"
     }
@@ -48,7 +48,7 @@ impl Invariant for Verdicts {
     }
 }
 
-impl Verdicts {
+impl Outcomes {
     fn signs(
         &mut self,
         world: &World,
@@ -65,12 +65,12 @@ impl Verdicts {
         if !engine.is_in_service() {
             return Err(format!("signs a {domain:?} before it is in service"));
         }
-        let board = engine.board();
+        let log_state = engine.state();
         let tx_id = match domain {
             Domain::Decision => {
                 let parsed = parse::<DecisionBody>(statement);
                 let (_, body) = parsed.map_err(|error| error.to_string())?;
-                let ballot = board.ballot(&body.tx_id);
+                let ballot = log_state.ballot(&body.tx_id);
                 let nonce = body.reservation.as_ref().map(|r| r.nonce);
                 // Whom its endpoint has told so believes it: fewer than t are.
                 let is_used = || {
@@ -93,14 +93,14 @@ impl Verdicts {
                         && ballot.value.as_ref() == Some(&body.value)
                 });
                 if !justified {
-                    return Err(format!("decides {}, which its board does not", body.tx_id));
+                    return Err(format!("decides {}, which its log does not", body.tx_id));
                 }
                 body.tx_id
             }
             Domain::Abort => {
                 let parsed = parse::<AbortBody>(statement);
                 let (_, body) = parsed.map_err(|error| error.to_string())?;
-                let state = board.ballot(&body.tx_id).map(|ballot| ballot.state);
+                let state = log_state.ballot(&body.tx_id).map(|ballot| ballot.state);
                 let reason = match state {
                     Some(state) if !is_aborted(state) => None,
                     Some(BallotState::AbortedByzantine) => Some(AbortReason::Byzantine),
@@ -110,7 +110,7 @@ impl Verdicts {
                 };
                 if reason != Some(body.reason) {
                     return Err(format!(
-                        "says that {} is dead, where its board has {state:?}",
+                        "says that {} is dead, where its log has {state:?}",
                         body.tx_id
                     ));
                 }

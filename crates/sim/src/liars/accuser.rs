@@ -58,7 +58,7 @@ impl Accuser {
         // Its own word t times, and with what others say who are too few.
         let t = stage.rules.threshold();
         lies.push(stage.propose(ops::ban_accused(victim, vec![own.clone(); t])));
-        let member = stage.board.and_then(|board| board.member(victim));
+        let member = stage.state.and_then(|state| state.member(victim));
         if let Some(member) = member {
             let mut all = member.accusations.clone();
             all.remove(stage.me);

@@ -4,14 +4,14 @@
 //!
 //! What must come of it: every reader believes an entry only when its own clock plus skew
 //! agrees, so nothing ends earlier than the skew allows; until then it waits, for whoever
-//! writes to the store can stall those who read it. The board's time never runs backwards. A vote from
+//! writes to the store can stall those who read it. The log's time never runs backwards. A vote from
 //! further in the future than the skew, or older than vote timeout + 2 × skew, is not
 //! recorded; nobody is accused for it.
 
 use std::collections::BTreeSet;
 
 use quorate_protocol::TxId;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{BallotState, BoardOp};
 use quorate_testkit::ops;
 
@@ -54,13 +54,13 @@ impl Liar for ClockLiar {
                 lies
             }
             Cue::Entries(entries) => {
-                let Some(board) = stage.board else {
+                let Some(state) = stage.state else {
                     return Vec::new();
                 };
                 let about: BTreeSet<_> = told(entries).map(|(tx_id, _)| tx_id).collect();
                 let moves = about
                     .into_iter()
-                    .flat_map(|tx_id| self.moves(stage, board, &tx_id));
+                    .flat_map(|tx_id| self.moves(stage, state, &tx_id));
                 moves.collect()
             }
             _ => Vec::new(),
@@ -71,8 +71,8 @@ impl Liar for ClockLiar {
 
 impl ClockLiar {
     /// What time alone would give this ballot, at its time and a skew before.
-    fn moves(&mut self, stage: &Stage<'_>, board: &Board, tx_id: &TxId) -> Vec<Lie> {
-        let Some(ballot) = board.ballot(tx_id) else {
+    fn moves(&mut self, stage: &Stage<'_>, log_state: &LogState, tx_id: &TxId) -> Vec<Lie> {
+        let Some(ballot) = log_state.ballot(tx_id) else {
             return Vec::new();
         };
         let state = (
@@ -100,7 +100,7 @@ impl ClockLiar {
         }
         if ballot.state == BallotState::ThresholdReached
             && let Some(settled) = ballot.settled_ms()
-            && let Some(reservation) = board.next_reservation(ballot)
+            && let Some(reservation) = log_state.next_reservation(ballot)
         {
             moves.push((ops::reserve(tx_id, reservation), settled));
         }

@@ -76,7 +76,7 @@ impl Liar for FalseObserver {
                 }
             }
         }
-        // A few of the operations do: the board refuses each alike.
+        // A few of the operations do: the log refuses each alike.
         lies.truncate(5);
         if !observations.is_empty() && !self.budget.is_spent() {
             lies.extend(stage.to_all(&batch(wire::Batch {

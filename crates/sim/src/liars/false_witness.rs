@@ -1,13 +1,13 @@
-//! Sends made-up evidence against honest trustees, to peers and to the board: one vote
+//! Sends made-up evidence against honest trustees, to peers and to the log: one vote
 //! twice, votes of two trustees or for two transactions as two of one, too small or
 //! repeated majorities, and a second vote that it signs itself. It has true statements
 //! of others, too, and asks for bans by them where they do not convict: of who dissents,
-//! before the board has done what follows from the votes; of who made two choices, so far
+//! before the log has done what follows from the votes; of who made two choices, so far
 //! apart that it may have lost its memory between them.
 //!
 //! What must come of it: nobody honest is convicted. Where every signature is good the
 //! evidence is worth the votes in it; with a signature of its own making the liar is
-//! accused and banned (INVALID_SIGNATURE). The board refuses each ban that is not proven,
+//! accused and banned (INVALID_SIGNATURE). The log refuses each ban that is not proven,
 //! and each that would come before the ballot's own move.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,7 +66,7 @@ impl Liar for FalseWitness {
                 });
                 let mut lies = self.hear(stage, votes);
                 for (tx_id, event) in told(entries) {
-                    // The board may refuse what it would have taken later.
+                    // The log may refuse what it would have taken later.
                     if matches!(event, Event::StateChanged(_) | Event::Expired(_)) {
                         lies.extend(self.remind(stage, &tx_id));
                     }
@@ -246,7 +246,7 @@ fn forged(stage: &Stage<'_>, victim: &NodeId, tx_id: &TxId, choice: Choice) -> S
     stage.state_as(victim, &body)
 }
 
-/// Tells everybody, and asks the board for a ban.
+/// Tells everybody, and asks the log for a ban.
 fn charge(stage: &Stage<'_>, victim: &NodeId, kind: Kind) -> Vec<Lie> {
     let misbehaviour = Misbehaviour { kind: Some(kind) };
     let mut lies = vec![stage.propose(ops::ban_for(victim, misbehaviour.clone()))];

@@ -2,7 +2,7 @@
 //!
 //! What must come of it: the vote counts nowhere and is relayed by nobody; each node
 //! that hears it closes the stream, refuses the liar and accuses it, and t accusations
-//! ban. The board refuses the vote.
+//! ban. The log refuses the vote.
 
 use quorate_protocol::statement::{Body, KeyRole, VoteBody};
 use quorate_protocol::{Choice, Domain, TxId};

@@ -7,7 +7,7 @@
 //! does. A transaction at a nonce that was reserved for another one is NONCE_TAKEN: t
 //! observations of it, and the ballot is reserved anew at another nonce. The reserved
 //! payload at the reserved nonce, sent early, confirms only with the certificate on the
-//! board, and is not sent twice.
+//! log, and is not sent twice.
 
 use quorate_protocol::wire::board_event::Event;
 
@@ -16,7 +16,7 @@ use super::{Budget, Cue, Liar, Lie, Stage, told};
 /// Does not wait for t.
 #[derive(Debug, Default)]
 pub(super) struct Greedy {
-    /// Reservations that the board has shown.
+    /// Reservations that the log has shown.
     reserved: u64,
     budget: Budget<16>,
 }

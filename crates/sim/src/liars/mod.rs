@@ -4,7 +4,7 @@
 //! `quorate test-byzantine` drive the same liars.
 
 use prost::Message as _;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{Body, Header, KeyRole, VoteBody, bytes_to_sign};
 use quorate_protocol::wire::{
     self, BoardEntry, BoardOp, SignedStatement, TracedVote, board_event, frame,
@@ -16,7 +16,7 @@ use crate::calls;
 /// What a liar is told.
 #[derive(Clone, Debug)]
 pub enum Cue<'a> {
-    /// Everything is there: its streams will come up, and news from the board. Comes
+    /// Everything is there: its streams will come up, and news from the log. Comes
     /// once, first.
     Start,
     /// The time that it asked for with [`Lie::Wake`] has come.
@@ -61,7 +61,7 @@ pub enum Lie {
         /// The bytes.
         bytes: Vec<u8>,
     },
-    /// Asks the board.
+    /// Asks the log.
     Propose {
         /// What.
         op: BoardOp,
@@ -90,8 +90,8 @@ pub struct Stage<'a> {
     pub rules: &'a Rules,
     /// Its wall clock: milliseconds since the Unix epoch.
     pub now_ms: u64,
-    /// The board as far as the liar has read it, if it reads it.
-    pub board: Option<&'a Board>,
+    /// The log as far as the liar has read it, if it reads it.
+    pub state: Option<&'a LogState>,
     /// Its trustee's keys.
     pub keys: &'a dyn Keys,
     /// A number that differs from cue to cue, for whoever wants to be unpredictable.
@@ -170,7 +170,7 @@ impl Stage<'_> {
         self.others().map(say).collect()
     }
 
-    /// An operation for the board, stamped with the liar's time.
+    /// An operation for the log, stamped with the liar's time.
     pub fn ask(&self, op: wire::board_op::Op) -> Lie {
         self.propose(BoardOp { op: Some(op) })
     }

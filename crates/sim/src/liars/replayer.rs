@@ -1,6 +1,6 @@
 //! Repeats whatever it hears from others, to everybody: at once, and again much later,
 //! when the ballots are long over and the rounds of observation gone. What it reads on
-//! the board it asks for once more.
+//! the log it asks for once more.
 //!
 //! What must come of it: nothing, for every statement is as true from its mouth as from
 //! its signer's. An observation of an earlier round concludes nothing, an old decision

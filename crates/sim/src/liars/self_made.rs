@@ -3,7 +3,7 @@
 //!
 //! What must come of it: nodes know that document's digest from nowhere, so its votes
 //! and decisions count for nothing, its certificate verifies for nobody who starts from
-//! the cluster id, and the board refuses both. Its ballot for the change of rules is one
+//! the cluster id, and the log refuses both. Its ballot for the change of rules is one
 //! vote of t, and is removed when nobody joins it.
 
 use prost::Message as _;
@@ -78,8 +78,8 @@ pub(super) fn own_rules(rules: &Rules) -> RulesDigest {
 /// The reservation that the ballot would get if it were decided next.
 fn reservation(stage: &Stage<'_>, tx_id: &TxId, value: &Value) -> Reservation {
     let chain = stage.rules.chain();
-    let before = stage.board.map_or(0, |board| {
-        let reserved = board.ballots().filter(|b| b.reservation.is_some());
+    let before = stage.state.map_or(0, |state| {
+        let reserved = state.ballots().filter(|b| b.reservation.is_some());
         reserved.count() as u64
     });
     Reservation {

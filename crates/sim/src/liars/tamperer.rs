@@ -2,14 +2,14 @@
 //! do not give, certificates of nothing, reservations with another payload, leases of
 //! others, starts that nobody made.
 //!
-//! What must come of it: the board refuses every one of them and is as it was, but for
+//! What must come of it: the log refuses every one of them and is as it was, but for
 //! the leases, which anybody may take and give back in anybody's name: they are advice,
 //! and nothing is sent twice or never for want of one.
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::STATES;
-use quorate_protocol::board::Board;
 use quorate_protocol::detector::proof_digest;
+use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, BootBody, DecisionBody, ObservationBody, OperatorActBody, VoteBody,
 };
@@ -54,7 +54,7 @@ fn t_times(stage: &Stage<'_>, one: SignedStatement) -> Vec<SignedStatement> {
 
 fn tamper(stage: &Stage<'_>, tx_id: &TxId, turn: u32) -> Option<BoardOp> {
     let victim = stage.pick_other(5 * turn + 2)?;
-    let ballot = stage.board.and_then(|board| board.ballot(tx_id));
+    let ballot = stage.state.and_then(|state| state.ballot(tx_id));
     let value = ballot.and_then(|ballot| ballot.value.clone());
     let value = value.unwrap_or(Value::Number(1));
     let mut reservation = reservation(stage, tx_id, &value);
@@ -74,7 +74,7 @@ fn tamper(stage: &Stage<'_>, tx_id: &TxId, turn: u32) -> Option<BoardOp> {
         3 => {
             // One that the votes do not give.
             let to = STATES[stage.pick(STATES.len(), 5 * turn + 4)];
-            let next = stage.board.and_then(|b| b.next_move(tx_id, stage.now_ms));
+            let next = stage.state.and_then(|b| b.next_move(tx_id, stage.now_ms));
             if next.is_some_and(|next| next.to == to) {
                 return None;
             }
@@ -143,10 +143,10 @@ fn tamper(stage: &Stage<'_>, tx_id: &TxId, turn: u32) -> Option<BoardOp> {
 
 /// A pardon by its own operator alone, of whoever is banned.
 fn unban(stage: &Stage<'_>) -> Option<BoardOp> {
-    let board = stage.board?;
+    let state = stage.state?;
     let mut members = stage.rules.members();
     members.find_map(|member| {
-        let ban = board.member(&member.node_id)?.ban.as_ref()?;
+        let ban = state.member(&member.node_id)?.ban.as_ref()?;
         let act = stage.state(&OperatorActBody {
             kind: OperatorActKind::Unban,
             subject: member.node_id.to_string(),
@@ -178,13 +178,13 @@ fn observation(
 
 /// What is, or would be, reserved for the ballot.
 fn reservation(stage: &Stage<'_>, tx_id: &TxId, value: &Value) -> Reservation {
-    let of_ballot = |board: &Board| {
-        let ballot = board.ballot(tx_id)?;
+    let of_ballot = |state: &LogState| {
+        let ballot = state.ballot(tx_id)?;
         let own = ballot.reservation.clone();
-        own.or_else(|| board.next_reservation(ballot))
+        own.or_else(|| state.next_reservation(ballot))
     };
     let chain = stage.rules.chain();
-    stage.board.and_then(of_ballot).unwrap_or(Reservation {
+    stage.state.and_then(of_ballot).unwrap_or(Reservation {
         account: chain.account.clone(),
         nonce: chain.first_nonce,
         payload: stage.rules.payload(tx_id, value),

@@ -2,7 +2,7 @@
 //! others decided.
 //!
 //! What must come of it: none of it counts, as if it were silent. Peers excuse it, for
-//! it may have moved to an epoch that they have not seen, and the board refuses it. With
+//! it may have moved to an epoch that they have not seen, and the log refuses it. With
 //! enough votes missing, SILENT_FAILURE.
 
 use quorate_protocol::RulesDigest;

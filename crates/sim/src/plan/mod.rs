@@ -417,7 +417,7 @@ pub enum Act {
         /// Whose.
         node: usize,
     },
-    /// A ballot is archived and collected, if the board lets it.
+    /// A ballot is archived and collected, if the log lets it.
     Collect {
         /// Which.
         tx: Tx,

@@ -86,13 +86,13 @@ impl World {
         if !self.plan.once_more || self.once_more.is_some() || !self.is_live() {
             return false;
         }
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         let able = |member: &usize| {
             let place = &self.places[*member];
             let now = self.now_of(place);
             let signs =
                 |engine: &Engine| engine.is_in_service() && engine.signing_stopped(now).is_none();
-            place.engine().is_some_and(signs) && !board.is_banned(&place.node_id)
+            place.engine().is_some_and(signs) && !state.is_banned(&place.node_id)
         };
         let able: Vec<usize> = self.honest().filter(able).collect();
         for member in &able {
@@ -205,7 +205,7 @@ impl World {
             acts,
         };
         self.operate(Op::GiveUp(op));
-        let ballot = self.store.views[0].board().ballot(&tx_id);
+        let ballot = self.store.views[0].state().ballot(&tx_id);
         let given_up = ballot.filter(|ballot| ballot.given_up);
         if let Some(reservation) = given_up.and_then(|ballot| ballot.reservation.clone()) {
             self.cancellations.push(reservation.nonce);
@@ -224,7 +224,7 @@ impl World {
     /// t operators lift a ban, and pardon what it was for.
     pub(super) fn unban(&mut self, node: usize) {
         let node_id = self.cluster.node_id(node);
-        let member = self.store.views[0].board().member(&node_id);
+        let member = self.store.views[0].state().member(&node_id);
         let Some(ban) = member.and_then(|member| member.ban.clone()) else {
             return;
         };
@@ -255,9 +255,9 @@ impl World {
         subject: &str,
         pardoned: &[[u8; 32]],
     ) -> Vec<SignedStatement> {
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         // Banned members' acts count for lifting a ban, not for giving up.
-        let may = |node_id: &NodeId| kind == OperatorActKind::Unban || !board.is_banned(node_id);
+        let may = |node_id: &NodeId| kind == OperatorActKind::Unban || !state.is_banned(node_id);
         (0..self.cluster.n())
             .filter(|i| self.is_member(*i) && may(&self.cluster.node_id(*i)))
             .take(self.cluster.t())

@@ -1,4 +1,4 @@
-//! Carrying out what engines want: keys, journal, board, chain, audit store.
+//! Carrying out what engines want: keys, journal, log, chain, audit store.
 
 use quorate_engine::{ChainAnswer, Effect, Event, SendOutcome};
 

@@ -83,7 +83,7 @@ impl World {
             let is_over = is_final(ballot.state) && ballot.is_proven() && !may_be_undone;
             is_over || able.iter().filter(stays).count() >= ballot.rules.threshold()
         };
-        let mut ballots = self.store.views[0].board().ballots();
+        let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
             && self.plan.liars.len() < self.least_threshold()
             // With old rules a nonce that t falsely see taken ends the ballot.
@@ -114,16 +114,16 @@ impl World {
             self.epochs.wanted.pop_front();
             return;
         };
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         let is_lost =
             |ballot: &Ballot| is_aborted(ballot.state) || ballot.state == BallotState::Failed;
-        let tries = board.proposals().map(|(_, proposal)| &proposal.tx_id);
+        let tries = state.proposals().map(|(_, proposal)| &proposal.tx_id);
         let latest = tries
-            .filter(|tx_id| !board.ballot(tx_id).is_some_and(is_lost))
+            .filter(|tx_id| !state.ballot(tx_id).is_some_and(is_lost))
             .filter_map(Tx::of_rules)
             .max();
         let is_new = latest.is_some() && latest != self.epochs.voted;
-        let is_under_way = latest.is_some_and(|tx| board.ballot(&tx.id()).is_some());
+        let is_under_way = latest.is_some_and(|tx| state.ballot(&tx.id()).is_some());
         if !is_new && (is_under_way || self.now < self.epochs.patient_until) {
             return;
         }
@@ -162,7 +162,7 @@ impl World {
                 }
                 Some(Happened::RulesChanged(_)) => {
                     self.cluster =
-                        Arc::new(self.cluster.under(self.store.views[0].board().rules()));
+                        Arc::new(self.cluster.under(self.store.views[0].state().rules()));
                     self.epochs.wanted.pop_front();
                     self.epochs.patient_until = 0;
                     self.schedule(0, Due::Epoch);
@@ -186,7 +186,7 @@ impl World {
             return;
         };
         let (now_ms, mut votes) = (self.true_wall(), Vec::new());
-        for ballot in self.store.views[0].board().ballots() {
+        for ballot in self.store.views[0].state().ballots() {
             let then = self.cluster_of(ballot.tx_id.as_str());
             let stolen = ballot.rules.members_not_in(self.rules());
             let stolen = stolen.filter_map(|member| then.index(&member.node_id));

@@ -11,10 +11,10 @@ use crate::world::chain::Mined;
 /// What an invariant is shown.
 #[derive(Debug)]
 pub enum Happening<'a> {
-    /// The store's board took an operation. Lying stores keep several boards; an
+    /// The store's log took an operation. Lying stores keep several logs; an
     /// honest one has view 0 only. (What a lying store forges is not shown here.)
     Entry {
-        /// Which of the store's boards.
+        /// Which of the store's logs.
         view: usize,
         /// Its new entry.
         entry: &'a BoardEntry,
@@ -106,7 +106,7 @@ pub trait Invariant: Send {
     /// The sorts of happenings that it is shown: all that it judges or counts.
     fn watches(&self) -> &'static [Sort];
 
-    /// Judges one happening, before it has any effect but on the store's boards, which
+    /// Judges one happening, before it has any effect but on the store's logs, which
     /// already hold a new entry.
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String>;
 

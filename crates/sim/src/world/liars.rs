@@ -73,7 +73,7 @@ impl World {
             me: &place.node_id,
             rules: self.cluster.rules(),
             now_ms: self.wall(index),
-            board: Some(self.store.views[place.view].board()),
+            state: Some(self.store.views[place.view].state()),
             keys: &keys,
             dice,
         };

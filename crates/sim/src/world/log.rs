@@ -1,5 +1,5 @@
-//! The board as a replicated log: the store keeps segments in order, and what they mean
-//! every reader finds for itself. What the log is in truth is shown as the store's board;
+//! The log as a replicated log: the store keeps segments in order, and what they mean
+//! every reader finds for itself. What the log is in truth is shown as the store's log;
 //! a store that was put back to an earlier snapshot gets the rest from its readers.
 
 use quorate_engine::{Event, Ticket, Written};
@@ -69,7 +69,7 @@ impl World {
     pub(super) fn log_say(&mut self, place: usize, op: &BoardOp, time_ms: u64, wait: u64) {
         let Some(op) = &op.op else { return };
         let view = self.places[place].view;
-        let head = self.store.views[view].board().head();
+        let head = self.store.views[view].state().head();
         let said = messages_of(op)
             .into_iter()
             .filter_map(|message| message.said);
@@ -136,12 +136,12 @@ impl World {
         }
         view.segments.push(segment.clone());
         view.kept += 1;
-        let before_ms = view.board.time_ms();
+        let before_ms = view.state.time_ms();
         let applied = view
-            .board
+            .state
             .apply_segment(&segment, &quorate_testkit::FakeVerifier);
-        view.turned_back |= view.board.time_ms() < before_ms;
-        self.fingerprint = mix(self.fingerprint, self.store.views[index].board().time_ms());
+        view.turned_back |= view.state.time_ms() < before_ms;
+        self.fingerprint = mix(self.fingerprint, self.store.views[index].state().time_ms());
         self.log_judge(index, &news);
         for entry in applied.entries {
             self.store.views[index].log.push(entry.clone());
@@ -244,12 +244,12 @@ impl World {
             .to_vec();
         if !segments.is_empty() {
             let from = read as u64 + 1;
-            let custody = engine.board().custody();
+            let custody = engine.state().custody();
             self.feed(index, Event::Segments { from, segments });
             // An engine reads no further than to the end of an epoch at once.
             if self.places[index]
                 .engine()
-                .is_some_and(|it| it.board().custody() != custody)
+                .is_some_and(|it| it.state().custody() != custody)
             {
                 self.log_feed(index, life);
             }

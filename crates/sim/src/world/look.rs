@@ -92,7 +92,7 @@ impl World {
             .filter(|member| !self.is_liar_member(*member) && self.is_member(*member))
     }
 
-    /// The store's boards.
+    /// The store's logs.
     pub fn store(&self) -> &Store {
         &self.store
     }

@@ -1,10 +1,10 @@
-//! The world of one schedule: machines with real engines, a store with a pure board, a
+//! The world of one schedule: machines with real engines, a store with a pure state, a
 //! model chain, clients, liars, and a queue of what is due. Time passes only here.
 //!
 //! `process` starts and kills, `effects` carries out what engines want, `faults` makes
 //! things go wrong, `net` carries frames, `clients` ask, `liars` lie; `place`, `store`,
 //! `chain` and `audit` are what there is, and `look` is what may be asked about it.
-//! Whatever is asked of the store goes through `board`.
+//! Whatever is asked of the store goes through `log`.
 
 pub mod audit;
 mod blocks;
@@ -157,7 +157,7 @@ pub struct Failure {
 pub struct Outcome {
     /// What broke, if anything did.
     pub failure: Option<Failure>,
-    /// Ballots that the store's board saw, finished or not.
+    /// Ballots that the store's log saw, finished or not.
     pub ballots: u64,
     /// Events that engines were given.
     pub events: u64,
@@ -199,7 +199,7 @@ pub struct World {
     events: u64,
     fingerprint: u64,
     calm: bool,
-    /// Members that lost what they had written. What of it never reached the board
+    /// Members that lost what they had written. What of it never reached the log
     /// nobody has, and nobody can remind them of; where the store has lost it, too,
     /// nobody can remind them of anything.
     forgetful: BTreeSet<usize>,
@@ -302,9 +302,9 @@ impl World {
         if let Err(said) = panics::caught(aloud, || self.live()) {
             self.fail(PANIC, said);
         }
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         let outcome = Outcome {
-            ballots: board.ballots().count() as u64,
+            ballots: state.ballots().count() as u64,
             events: self.events,
             took_ms: self.now,
             fingerprint: self.fingerprint,
@@ -380,7 +380,7 @@ impl World {
             && self.unexplained_refusal().is_none()
             && !self.holds_votes()
             && self.store.views.iter().all(|view| {
-                view.board().ballots().all(|ballot| {
+                view.state().ballots().all(|ballot| {
                     let called = ballot.roll_called || ballot.deadline_ms().is_none();
                     quorate_protocol::ballot::is_final(ballot.state) && called && ballot.is_proven()
                 })
@@ -398,13 +398,13 @@ impl World {
         let signs = |member: &usize| {
             let place = &self.places[*member];
             let stopped = place.engine.as_deref().is_some_and(Engine::is_stopped);
-            !stopped && !view.board().is_banned(&place.node_id)
+            !stopped && !view.state().is_banned(&place.node_id)
         };
         let able: Vec<usize> = self.honest().filter(signs).collect();
         self.are_enough(&able) && able.iter().any(|i| *i < self.plan.shape.submitters)
     }
 
-    /// Whether an honest engine holds a vote that the board may lack: it is recorded in its
+    /// Whether an honest engine holds a vote that the log may lack: it is recorded in its
     /// turn, or too old in the end.
     fn holds_votes(&self) -> bool {
         let mut honest = self.places.iter().enumerate();
@@ -414,27 +414,27 @@ impl World {
         })
     }
 
-    /// An honest member that refuses another, and whom, without that the board says
+    /// An honest member that refuses another, and whom, without that the log says
     /// why: no ban, and none of its own accusations. While an accusation is on its way
     /// this is so for a moment.
     pub fn unexplained_refusal(&self) -> Option<(&NodeId, &NodeId)> {
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         let judged = self.places.iter().enumerate().filter(|(index, place)| {
-            let is_behind = |engine: &Engine| engine.board().revision() < board.revision();
-            // A banned member's accusations reach the board no more.
+            let is_behind = |engine: &Engine| engine.state().revision() < state.revision();
+            // A banned member's accusations reach the log no more.
             !self.is_liar(*index)
                 && !place.engine().is_none_or(is_behind)
-                && !board.is_banned(self.node_id(*index))
+                && !state.is_banned(self.node_id(*index))
         });
         let refusals = judged.flat_map(|(index, place)| {
             let own = self.node_id(index);
             place.unwelcome().map(move |refused| (own, refused))
         });
         refusals.into_iter().find(|(own, refused)| {
-            let accused = board.member(refused);
+            let accused = state.member(refused);
             let accused = accused.is_some_and(|m| m.accusations.contains_key(*own));
             !accused
-                && !board.is_banned(refused)
+                && !state.is_banned(refused)
                 && [own, refused].iter().all(|id| self.rules().is_member(id))
         })
     }

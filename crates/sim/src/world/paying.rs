@@ -50,9 +50,9 @@ impl World {
 
     /// The ledger is told what it will revert, once the payload is known.
     fn mark_reverts(&mut self, payload: &[u8]) {
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         for tx_id in &self.faults.reverts {
-            let reservation = board.ballot(tx_id).and_then(|b| b.reservation.as_ref());
+            let reservation = state.ballot(tx_id).and_then(|b| b.reservation.as_ref());
             if reservation.is_some_and(|reservation| reservation.payload == payload) {
                 self.chain.reverted.insert(payload.to_vec());
             }

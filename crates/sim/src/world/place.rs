@@ -49,20 +49,20 @@ impl Journal {
                 }
                 entry.guard = Some((choice, statement));
             }
-            Record::Verdict {
+            Record::Outcome {
                 tx_id,
                 domain,
                 statement,
             } => {
                 let entry = self.entries.entry(tx_id.clone()).or_default();
-                if let Some((first, _)) = &entry.verdict
+                if let Some((first, _)) = &entry.outcome
                     && *first != domain
                 {
                     return Err(format!(
                         "the verdict on {tx_id} goes from {first:?} to {domain:?}"
                     ));
                 }
-                entry.verdict = Some((domain, statement));
+                entry.outcome = Some((domain, statement));
             }
             Record::Final { tx_id, state } => {
                 self.entries.entry(tx_id).or_default().ended = Some(state);
@@ -84,8 +84,8 @@ impl Journal {
     }
 
     /// What is said of a transaction in this domain, if anything.
-    pub fn verdict(&self, tx_id: &TxId) -> Option<Domain> {
-        Some(self.entries.get(tx_id)?.verdict.as_ref()?.0)
+    pub fn outcome(&self, tx_id: &TxId) -> Option<Domain> {
+        Some(self.entries.get(tx_id)?.outcome.as_ref()?.0)
     }
 }
 
@@ -157,7 +157,7 @@ impl Place {
         &self.alerts
     }
 
-    /// Which of the store's boards it is shown.
+    /// Which of the store's logs it is shown.
     pub fn view(&self) -> usize {
         self.view
     }

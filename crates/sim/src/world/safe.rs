@@ -359,7 +359,7 @@ impl World {
 
     /// The ballot for which a nonce is reserved.
     fn has(&self, nonce: u64) -> Option<&Ballot> {
-        let mut ballots = self.store.views[0].board().ballots();
+        let mut ballots = self.store.views[0].state().ballots();
         ballots.find(|ballot| {
             let reservation = ballot.reservation.as_ref();
             reservation.is_some_and(|reservation| reservation.nonce == nonce)
@@ -392,10 +392,10 @@ impl World {
 
     /// t operators give a submission up, each at its own node.
     pub(super) fn safe_give_up(&mut self, tx: Tx) {
-        let board = self.store.views[0].board();
+        let state = self.store.views[0].state();
         let runs = |place: &&usize| {
             let place = &self.places[**place];
-            place.engine.is_some() && !board.is_banned(&place.node_id)
+            place.engine.is_some() && !state.is_banned(&place.node_id)
         };
         let members: Vec<usize> = (0..self.cluster.n())
             .filter(|i| self.is_member(*i))

@@ -1,17 +1,17 @@
 //! The store: it keeps the order of segments, and may lie about them. What they mean is
-//! derived once more here: that is the board as it is in truth.
+//! derived once more here: that is the log as it is in truth.
 
 use std::sync::Arc;
 
 use quorate_protocol::Rules;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BoardEntry;
 use quorate_testkit::FakeVerifier;
 
 /// One log of the store, and what it means.
 #[derive(Clone)]
 pub struct View {
-    pub(super) board: Board,
+    pub(super) state: LogState,
     pub(super) log: Vec<BoardEntry>,
     /// All segments that were ever written, and how many of them the store has.
     pub(super) segments: Vec<Vec<u8>>,
@@ -24,7 +24,7 @@ pub struct View {
 impl View {
     fn new(rules: Arc<Rules>) -> Self {
         Self {
-            board: Board::new(rules),
+            state: LogState::new(rules),
             log: Vec::new(),
             segments: Vec::new(),
             kept: 0,
@@ -33,9 +33,9 @@ impl View {
         }
     }
 
-    /// The board.
-    pub fn board(&self) -> &Board {
-        &self.board
+    /// The log.
+    pub fn state(&self) -> &LogState {
+        &self.state
     }
 
     /// Its segments.
@@ -68,10 +68,10 @@ impl View {
     pub(super) fn rebuild(&mut self) -> Vec<BoardEntry> {
         self.forged = true;
         self.segments.truncate(self.kept);
-        self.board = Board::new(self.board.rules().first().clone());
+        self.state = LogState::new(self.state.rules().first().clone());
         let before = std::mem::take(&mut self.log);
         for segment in &self.segments {
-            let applied = self.board.apply_segment(segment, &FakeVerifier);
+            let applied = self.state.apply_segment(segment, &FakeVerifier);
             self.log.extend(applied.entries);
         }
         let same = before.iter().zip(&self.log).take_while(|(a, b)| a == b);

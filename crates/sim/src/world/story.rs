@@ -73,7 +73,7 @@ enum Who {
     Members(Vec<usize>),
     /// The second machine of a twin.
     Second(usize),
-    /// The board, the chain, the plan.
+    /// The log, the chain, the plan.
     Other(String),
 }
 
@@ -179,7 +179,7 @@ impl Story {
         }
     }
 
-    // ---- the board
+    // ---- the log
 
     fn entry(&mut self, world: &World, view: usize, entry: &BoardEntry) {
         let who = match view {
@@ -393,7 +393,7 @@ impl Story {
         }
     }
 
-    /// The board, the chain or the plan does this.
+    /// The log, the chain or the plan does this.
     fn line(&mut self, world: &World, who: &str, said: &str) {
         self.push(world, world.now_ms(), Who::Other(who.into()), said);
     }
@@ -485,7 +485,7 @@ fn again(attempt: u32) -> String {
 /// The transaction for which this is reserved.
 fn reserved(world: &World, nonce: u64, payload: &[u8]) -> Option<String> {
     let views = world.store().views().iter();
-    let mut ballots = views.flat_map(|view| view.board().ballots());
+    let mut ballots = views.flat_map(|view| view.state().ballots());
     let found = ballots.find(|ballot| {
         let reservation = ballot.reservation.as_ref();
         reservation.is_some_and(|r| r.nonce == nonce && r.payload == payload)
@@ -499,8 +499,8 @@ fn transaction(world: &World, mined: &Mined) -> String {
     if let Some(tx) = reserved(world, nonce, &mined.payload) {
         return format!("{tx} (nonce {nonce})");
     }
-    let board = world.store().views()[0].board();
-    let cancelled = board.ballots().find(|ballot| {
+    let state = world.store().views()[0].state();
+    let cancelled = state.ballots().find(|ballot| {
         let reservation = ballot.reservation.as_ref();
         ballot.given_up && reservation.is_some_and(|r| r.nonce == nonce)
     });
@@ -512,7 +512,7 @@ fn transaction(world: &World, mined: &Mined) -> String {
     }
 }
 
-/// An event of the board in words, if a reader should see it.
+/// An event of the log in words, if a reader should see it.
 fn told(event: &BoardEvent) -> Option<String> {
     let tx = &event.tx_id;
     Some(match event.event.as_ref()? {

@@ -1,6 +1,6 @@
 //! A liar on a stage of its own.
 
-use quorate_protocol::board::{Board, Outcome};
+use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::{BoardEntry, BoardOp, SignedStatement, frame};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
@@ -15,7 +15,7 @@ pub(crate) struct Actor {
     liar: Box<dyn Liar>,
     pub(crate) dice: u64,
     pub(crate) now_ms: u64,
-    pub(crate) board: Board,
+    pub(crate) state: LogState,
 }
 
 struct FakeKeys<'a>(&'a Cluster, usize);
@@ -36,7 +36,7 @@ impl Actor {
     pub(crate) fn of(kind: LiarKind, cluster: Cluster, member: usize) -> Self {
         Self {
             me: cluster.node_id(member),
-            board: Board::new(cluster.rules().clone()),
+            state: LogState::new(cluster.rules().clone()),
             cluster,
             member,
             liar: kind.make(),
@@ -56,7 +56,7 @@ impl Actor {
             me: &self.me,
             rules: self.cluster.rules(),
             now_ms: self.now_ms,
-            board: Some(&self.board),
+            state: Some(&self.state),
             keys: &keys,
             dice: self.dice,
         };
@@ -73,15 +73,15 @@ impl Actor {
         self.cue(Cue::Heard { peer, body })
     }
 
-    /// The board goes on so, and the liar reads it.
+    /// The log goes on so, and the liar reads it.
     pub(crate) fn reads(&mut self, op: &BoardOp, now_ms: u64) -> Vec<Lie> {
         let entry = self.write(op, now_ms);
         self.cue(Cue::Entries(&[entry]))
     }
 
-    /// The board goes on so.
+    /// The log goes on so.
     pub(crate) fn write(&mut self, op: &BoardOp, now_ms: u64) -> BoardEntry {
-        match self.board.apply(op, now_ms, &FakeVerifier) {
+        match self.state.apply(op, now_ms, &FakeVerifier) {
             Ok(Outcome::Applied(entry)) => entry,
             other => panic!("{op:?}: {other:?}"),
         }
@@ -96,8 +96,8 @@ impl Actor {
         }
         let to = quorate_protocol::wire::BallotState::ThresholdReached;
         lies.extend(self.reads(&ops::advance(tx_id, to), NOW));
-        let ballot = self.board.ballot(tx_id).expect("a ballot");
-        let reservation = self.board.next_reservation(ballot).expect("a reservation");
+        let ballot = self.state.ballot(tx_id).expect("a ballot");
+        let reservation = self.state.next_reservation(ballot).expect("a reservation");
         let settled = ballot.settled_ms().expect("a threshold");
         self.now_ms = self.now_ms.max(settled);
         lies.extend(self.reads(&ops::reserve(tx_id, reservation), settled));
@@ -119,7 +119,7 @@ pub(crate) fn said(lies: &[Lie]) -> impl Iterator<Item = (&NodeId, &frame::Body)
     })
 }
 
-/// What was asked of the board.
+/// What was asked of the log.
 pub(crate) fn proposed(lies: &[Lie]) -> impl Iterator<Item = (&BoardOp, u64)> {
     lies.iter().filter_map(|lie| match lie {
         Lie::Propose { op, now_ms } => Some((op, *now_ms)),

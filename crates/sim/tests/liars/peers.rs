@@ -15,11 +15,11 @@ use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
 use super::kit::{Actor, all_dice, batches, proposed, said, votes};
 
-/// What the pure board says to what a liar asks of it.
+/// What the pure state says to what a liar asks of it.
 fn refused(actor: &Actor, lies: &[Lie]) -> usize {
     let mut count = 0;
     for (op, now_ms) in proposed(lies) {
-        let answer = actor.board.clone().apply(op, now_ms, &FakeVerifier);
+        let answer = actor.state.clone().apply(op, now_ms, &FakeVerifier);
         assert!(answer.is_err(), "{op:?}: {answer:?}");
         count += 1;
     }
@@ -287,7 +287,7 @@ fn a_false_witness_convicts_nobody() {
         for evidence in batches(&lies).flat_map(|batch| &batch.evidence) {
             count += 1;
             match convict(evidence, rules, &FakeVerifier) {
-                // That one dissents, and the board does not show the others' votes yet.
+                // That one dissents, and the log does not show the others' votes yet.
                 Ok(conviction) => {
                     assert_eq!(conviction.kind, ViolationType::MinorityVote);
                     assert_eq!(conviction.node_id, cluster.node_id(3));
@@ -330,7 +330,7 @@ fn a_false_witness_brings_two_choices_too_early_or_too_far_apart() {
             let pairs = evidence.filter(|evidence| evidence.kind.as_ref() == Some(&pair));
             pairs.filter(|evidence| convicts(evidence)).count()
         };
-        // The board shows none of them yet; then only one.
+        // The log shows none of them yet; then only one.
         let lies = actor.hears(0, &heard);
         assert_eq!(brings(&lies), 4, "{apart_ms} ms apart");
         let lies = actor.reads(&ops::record_vote(first), NOW);
@@ -361,7 +361,7 @@ fn an_accusers_word_is_one_word() {
     let (mut taken, mut bans) = (0, 0);
     for (op, now_ms) in proposed(&lies) {
         let ban = matches!(op.op, Some(wire::board_op::Op::Ban(_)));
-        match actor.board.apply(op, now_ms, &FakeVerifier) {
+        match actor.state.apply(op, now_ms, &FakeVerifier) {
             Ok(_) => taken += usize::from(!ban),
             Err(_) => assert!(ban, "{op:?}"),
         }
@@ -369,11 +369,11 @@ fn an_accusers_word_is_one_word() {
     }
     assert!(taken >= 13 && bans >= 13, "{taken} {bans}");
     for i in 0..5 {
-        let member = actor.board.member(&actor.cluster.node_id(i)).unwrap();
+        let member = actor.state.member(&actor.cluster.node_id(i)).unwrap();
         assert!(member.ban.is_none());
         assert_eq!(member.reputation, 1_000);
     }
-    let first = actor.board.member(&actor.cluster.node_id(0)).unwrap();
+    let first = actor.state.member(&actor.cluster.node_id(0)).unwrap();
     assert_eq!(
         first.accusations.len(),
         2,
@@ -466,15 +466,15 @@ fn a_self_made_ruler_stands_under_a_document_that_nobody_decided() {
     let bytes = prost::Message::encode_to_vec(&proof);
     let id = rules.cluster_id();
     assert!(quorate_protocol::proof::verify(&bytes, &id, None, &FakeVerifier).is_err());
-    // The board takes its one vote for a change of rules, and nothing else.
+    // The log takes its one vote for a change of rules, and nothing else.
     let mut taken = Vec::new();
     for (op, now_ms) in proposed(&lies) {
-        if actor.board.apply(op, now_ms, &FakeVerifier).is_ok() {
+        if actor.state.apply(op, now_ms, &FakeVerifier).is_ok() {
             taken.push(op.clone());
         }
     }
     assert_eq!(taken.len(), 1);
-    let ballot = actor.board.ballot(&TxId::rules(2, 1)).unwrap();
+    let ballot = actor.state.ballot(&TxId::rules(2, 1)).unwrap();
     assert_eq!(
         (ballot.state, ballot.is_started()),
         (BallotState::Collecting, false)

@@ -11,9 +11,9 @@ use quorate_testkit::{FakeVerifier, NOW, number, ops, tx};
 
 use super::kit::{Actor, all_dice, proposed, votes};
 
-/// What the board is but for leases.
+/// What the log is but for leases.
 fn but_for_leases(actor: &Actor) -> String {
-    let states = actor.board.ballots().map(|ballot| {
+    let states = actor.state.ballots().map(|ballot| {
         format!(
             "{} {:?} {:?} {:?} {:?} {:?}",
             ballot.tx_id,
@@ -25,7 +25,7 @@ fn but_for_leases(actor: &Actor) -> String {
         )
     });
     let members = (0..actor.cluster.n())
-        .map(|i| format!("{:?}", actor.board.member(&actor.cluster.node_id(i))));
+        .map(|i| format!("{:?}", actor.state.member(&actor.cluster.node_id(i))));
     states.chain(members).collect()
 }
 
@@ -47,15 +47,15 @@ fn a_tamperer_changes_nothing_but_leases() {
         assert!(lies.len() > 6, "{}", lies.len());
         for (op, now_ms) in proposed(&lies) {
             let before = but_for_leases(&actor);
-            match (&op.op, actor.board.apply(op, now_ms, &FakeVerifier)) {
+            match (&op.op, actor.state.apply(op, now_ms, &FakeVerifier)) {
                 (Some(Op::Lease(_) | Op::Release(_)), answer) => {
                     leases += usize::from(answer.is_ok());
                 }
-                // Where the board stands already.
+                // Where the log stands already.
                 (_, Ok(answer)) => {
                     assert_eq!(
                         answer,
-                        quorate_protocol::board::Outcome::Unchanged,
+                        quorate_protocol::state::Outcome::Unchanged,
                         "{op:?}"
                     );
                 }
@@ -93,7 +93,7 @@ fn the_greedy_sends_what_nobody_has_certified() {
         payload: payload(&actor, "b", 2),
     };
     assert_eq!(lies, [reserved]);
-    assert!(actor.board.ballot(&tx("b")).unwrap().certificate.is_none());
+    assert!(actor.state.ballot(&tx("b")).unwrap().certificate.is_none());
     let lies = actor.asked(&tx("c"), number(3));
     assert!(matches!(lies[..], [Lie::Transact { nonce: 8, .. }]));
 }
@@ -109,12 +109,12 @@ fn a_clock_liars_votes_lie_at_the_edges_and_beyond() {
         assert_eq!(said.len(), 1, "one choice, one time");
         let (_, body) = parse::<VoteBody>(said.first().unwrap()).unwrap();
         offs.insert(i128::from(body.time_ms) - i128::from(NOW));
-        // At an honest time the board takes what is within the edges.
+        // At an honest time the log takes what is within the edges.
         let (op, _) = proposed(&lies).next().unwrap();
         let rules = actor.cluster.rules();
         let good = body.time_ms <= NOW + rules.clock_skew_ms()
             && body.time_ms + rules.vote_lifetime_ms() >= NOW;
-        let answer = actor.board.apply(op, NOW, &FakeVerifier);
+        let answer = actor.state.apply(op, NOW, &FakeVerifier);
         assert_eq!(answer.is_ok(), good, "{answer:?}");
         *(if good { &mut taken } else { &mut not }) += 1;
     }
@@ -132,7 +132,7 @@ fn a_clock_liar_asks_for_moves_before_their_time() {
         lies.extend(actor.reads(&ops::record_vote(vote), NOW));
     }
     // Started, and undecided: what the deadline would give, stamped with it.
-    let deadline = actor.board.ballot(&id).unwrap().deadline_ms().unwrap();
+    let deadline = actor.state.ballot(&id).unwrap().deadline_ms().unwrap();
     let timed_out = ops::advance(&id, BallotState::AbortedTimeout);
     let stamps: Vec<_> = proposed(&lies)
         .filter(|(op, _)| **op == timed_out)
@@ -142,7 +142,7 @@ fn a_clock_liar_asks_for_moves_before_their_time() {
         stamps.contains(&(deadline + 1)) && stamps.contains(&1),
         "{stamps:?}"
     );
-    let mut early = actor.board.clone();
+    let mut early = actor.state.clone();
     assert!(early.apply(&timed_out, NOW, &FakeVerifier).is_err());
     assert!(early.apply(&timed_out, deadline + 1, &FakeVerifier).is_ok());
     // The end of a settle window likewise.

@@ -5,7 +5,7 @@
 //! Labels have few values: members of the rules (`node_id`), the endpoints that are
 //! configured, and words of this program. Never a transaction.
 //!
-//! What the board says is counted from the entries of its log that the node believes
+//! What the log says is counted from the entries that the node believes
 //! and that are not older than its start: every node counts the whole cluster, so ask
 //! for `max` over nodes, not for `sum`.
 
@@ -142,9 +142,9 @@ macro_rules! list {
 }
 
 list! {
-    // Votes and ballots, from the board.
+    // Votes and ballots, from the log.
     votes_received: Many<Counter, 1> = ("node_id")
-        "Votes that the board recorded, by trustee";
+        "Votes that the log recorded, by trustee";
     votes_rejected_byzantine: Many<Counter, 1> = ("type")
         "Votes and frames that proved misbehaviour or were accused of it, by type";
     threshold_reached: Counter = ()
@@ -154,7 +154,7 @@ list! {
     ballot_moves: Many<Counter, 1> = ("state")
         "Moves of ballots, by the state that was entered";
     ballots: Many<Gauge, 1> = ("state")
-        "Ballots on the board, by state";
+        "Ballots in the state, by state";
     ballots_expired: Counter = ()
         "Ballots removed because they never started";
     votes_wanted: Gauge = ()
@@ -162,9 +162,9 @@ list! {
     active_votes: Gauge = ()
         "Ballots that still collect votes or settle";
     ballot_duration: Many<Histogram, 1> [seconds] {LONG} = ("state")
-        "From the opening of a ballot to the state that ended it, by the board's time";
+        "From the opening of a ballot to the state that ended it, by the log's time";
     last_vote_timestamp: Many<Gauge, 1> [seconds] = ("node_id")
-        "When the board last recorded a vote of this trustee, as seconds since 1970; its age is time() minus this";
+        "When the log last recorded a vote of this trustee, as seconds since 1970; its age is time() minus this";
     stage_duration: Many<Histogram, 1> [seconds] {SECONDS} = ("stage")
         "How long a vote or a submission was in one stage of the pipeline";
 
@@ -172,11 +172,11 @@ list! {
     blockchain_submissions: Many<Counter, 1> = ("state")
         "Submissions reserved, confirmed and failed";
     submission_latency: Histogram [seconds] {SETTLED} = ()
-        "From the reservation to the confirmation, by the board's time";
+        "From the reservation to the confirmation, by the log's time";
     submission_age: Gauge [seconds] = ()
-        "How long the oldest ballot that is SUBMITTED has been so; 0 when there is none, and while the node reads the board";
+        "How long the oldest ballot that is SUBMITTED has been so; 0 when there is none, and while the node reads the log";
     etcd_active_transactions: Gauge = ()
-        "Ballots on the board that are not final, whatever keeps the board";
+        "Ballots in the state that are not final, whatever keeps the log";
     postgres_active_submissions: Gauge = ()
         "Submissions in the audit store that are PENDING, whatever keeps it";
     postgres_archived_submissions: Gauge = ()
@@ -206,7 +206,7 @@ list! {
     violations: Many<Counter, 2> = ("node_id", "type")
         "Violations found, by trustee and type";
     accusations: Many<Counter, 2> = ("node_id", "type")
-        "Accusations put on the board, by the accused and type";
+        "Accusations put in the log, by the accused and type";
     sign_guard_refusals: Counter = ()
         "Votes refused because this trustee had made another choice before";
 
@@ -248,7 +248,7 @@ list! {
 
     // Stores.
     etcd_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
-        "How long the keeper of the board took to answer, whichever keeps it";
+        "How long the keeper of the log took to answer, whichever keeps it";
     audit_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
         "How long the audit store took to answer";
     chain_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
@@ -264,11 +264,11 @@ list! {
     etcd_db_quota: Many<Gauge, 1> [bytes] = ("endpoint")
         "The quota of a member of etcd, as far as it tells";
     board_revision: Gauge = ()
-        "The revision of the board that this node believes";
+        "The revision of the log that this node believes";
     audit_revision: Gauge = ()
         "The revision that the audit projection has reached, as this node saw it";
     audit_projection_lag: Gauge = ()
-        "Revisions that the audit projection is behind the board";
+        "Revisions that the audit projection is behind the log";
     audit_projecting: Gauge = ()
         "Whether this node projects into the audit store: 1 or 0";
     collection_failures: Counter = ()
@@ -280,7 +280,7 @@ list! {
     queue_depth: Many<Gauge, 1> = ("queue")
         "How many wait: messages for the driver, clients, held votes, questions to stores and keys, open transactions, alerts to be sent";
     in_service: Gauge = ()
-        "Whether the node has read the board and takes part: 1 or 0";
+        "Whether the node has read the log and takes part: 1 or 0";
     signing_stopped: Gauge = ()
         "Whether the node signs nothing at the moment: 1 or 0";
     ready: Gauge = ()
@@ -292,7 +292,7 @@ list! {
     start_time: Gauge [seconds] = ()
         "When the node started, as seconds since 1970";
     node_info: Many<Gauge, 5> = ("node_id", "version", "board", "audit", "chain")
-        "Always 1: who this is, and what keeps board, audit record and chain";
+        "Always 1: who this is, and what keeps log, audit record and chain";
     rules_info: Many<Gauge, 5> = ("cluster", "cluster_id", "digest", "total", "threshold")
         "Always 1: the rules in force";
     rules_epoch: Gauge = ()

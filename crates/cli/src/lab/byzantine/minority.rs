@@ -18,7 +18,7 @@ pub(crate) async fn act(stage: &Stage) -> Outcome<Ballot> {
     let mut player = stage.enter(LiarKind::Minority).await?;
     player.ask(HONEST).await;
     let liar = stage.liar.node_id().as_str();
-    let recorded = stage.until("the dissent to be on the board", |ballot| {
+    let recorded = stage.until("the dissent to be in the log", |ballot| {
         ballot
             .trustees
             .iter()

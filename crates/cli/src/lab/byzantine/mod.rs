@@ -38,7 +38,7 @@ pub(crate) struct Liar {
     tls: Arc<ClientTls>,
 }
 
-/// The boot generation in the liar's hello. Nobody holds it against the board: it is
+/// The boot generation in the liar's hello. Nobody holds it against the log: it is
 /// there for the honest node, which stops signing when a later one shows.
 const GENERATION: u64 = 1;
 

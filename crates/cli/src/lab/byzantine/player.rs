@@ -1,5 +1,5 @@
 //! A liar of the simulator on live streams: what reaches it is its cue, and what it says
-//! is sent. It has no board and no chain here, so it asks neither.
+//! is sent. It has no log and no chain here, so it asks neither.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -143,7 +143,7 @@ impl Player<'_> {
                 me: self.stage.liar.node_id(),
                 rules: &self.stage.rules,
                 now_ms: clock_ms(),
-                board: None,
+                state: None,
                 keys: &self.stage.liar,
                 dice: DICE,
             };

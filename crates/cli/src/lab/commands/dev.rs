@@ -81,7 +81,7 @@ struct StartArgs {
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
 
-    /// Keep the board in etcd: in those that are named, or else in one that is started
+    /// Keep the log in etcd: in those that are named, or else in one that is started
     /// here and ends with the cluster
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', num_args = 0..)]
     etcd: Option<Vec<String>>,

@@ -47,7 +47,7 @@ pub(crate) enum DevAct {
         /// The node
         node: String,
     },
-    /// Cut the network into parts; the largest keeps the board
+    /// Cut the network into parts; the largest keeps the log
     #[command(after_help = "\
 Examples:
   quorate dev partition node1,node2 node3,node4,node5
@@ -59,7 +59,7 @@ Examples:
         #[arg(required = true, value_name = "NODES")]
         parts: Vec<String>,
     },
-    /// Slow a node down: each frame and each request to the board waits so long
+    /// Slow a node down: each frame and each request to the log waits so long
     #[command(
         after_help = "Examples:\n  quorate dev delay node2 200ms\n  quorate dev delay node2 0"
     )]

@@ -41,7 +41,7 @@ pub(crate) struct Plan {
     pub(crate) log: Option<LogHandle>,
     /// What the nodes log.
     pub(crate) log_level: String,
-    /// Where etcd is, if it keeps the board; else the board is a file.
+    /// Where etcd is, if it keeps the log; else the log is a file.
     pub(crate) etcd: Option<Vec<String>>,
     /// Where its Ethereum node answers, if it pays there; else on the embedded ledger.
     pub(crate) rpc_url: Option<String>,
@@ -88,7 +88,7 @@ pub(crate) struct Built {
     pub(crate) continued: bool,
     /// Its keys come from a seed: everybody who knows it has them.
     pub(crate) seeded: bool,
-    /// Where etcd is, if it keeps the board.
+    /// Where etcd is, if it keeps the log.
     pub(crate) etcd: Option<Vec<String>>,
     /// Where its Ethereum node answers, if it pays there.
     pub(crate) rpc_url: Option<String>,
@@ -114,7 +114,7 @@ pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
         let rules = read_genesis(&genesis).map_err(Failure::usage)?;
         same_cluster(plan, &rules)?;
         same_seed(plan, &layout)?;
-        same_board(plan, &layout, &rules)?;
+        same_state(plan, &layout, &rules)?;
         same_chain(plan, &rules)?;
         rules
     } else {
@@ -232,9 +232,9 @@ fn ethereum_key(plan: &Plan, role: &str, node_id: &NodeId) -> Outcome<EthereumKe
     key.ok_or_else(|| Failure::usage("no key comes of this seed: take another"))
 }
 
-/// A board does not move from a file to etcd or back: to its nodes it would look as if
+/// A log does not move from a file to etcd or back: to its nodes it would look as if
 /// it had been put back to its beginning.
-fn same_board(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
+fn same_state(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
     let first = rules.members().next();
     let Some(config) = first.map(|member| layout.node(&member.node_id).config()) else {
         return Ok(());
@@ -249,7 +249,7 @@ fn same_board(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
         false => ("in a file", "start it without --etcd"),
     };
     Err(Failure::usage(format!(
-        "the cluster in {} keeps its board {is}",
+        "the cluster in {} keeps its log {is}",
         plan.dir.display()
     ))
     .hint(format!(
@@ -472,7 +472,7 @@ fn config(
         .take(2)
         .map(|(peer, ports)| format!("\"{peer}@127.0.0.1:{}\"", ports.grpc))
         .collect();
-    let board = match &plan.etcd {
+    let log_store = match &plan.etcd {
         None => "coordinator = \"embedded\"".to_owned(),
         Some(endpoints) => format!("{IN_ETCD}\netcd_endpoints = {endpoints:?}"),
     };
@@ -498,7 +498,7 @@ fn config(
          [mtls]\nca_cert_path = {}\nclients_ca_path = {}\nnode_cert_path = {}\n\
          node_key_path = {}\n\n\
          [network]\nbootstrap_peers = [{}]\n\n\
-         [storage]\n{board}\nembedded_dir = {}\n\n\
+         [storage]\n{log_store}\nembedded_dir = {}\n\n\
          [consensus]\ncluster_id = \"{}\"\nrules_path = {}\ntotal_nodes = {}\nthreshold = {}\n\n\
          [chain]\n{chain}\n\n\
          [logging]\nlevel = {}\n",

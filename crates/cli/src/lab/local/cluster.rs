@@ -55,7 +55,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Where etcd is, if it keeps the board.
+    /// Where etcd is, if it keeps the log.
     pub(crate) fn etcd(&self) -> Option<&[String]> {
         self.built.etcd.as_deref()
     }

@@ -53,7 +53,7 @@ impl Layout {
         self.root.join("ca")
     }
 
-    /// Board, audit store and ledger, which all nodes of the machine share.
+    /// Log, audit store and ledger, which all nodes of the machine share.
     pub(crate) fn shared(&self) -> PathBuf {
         self.root.join("shared")
     }

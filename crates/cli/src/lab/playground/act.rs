@@ -67,7 +67,7 @@ pub(crate) struct NodeReport {
     pub(crate) in_service: bool,
     /// The number of its part of the network, from 1.
     pub(crate) part: usize,
-    /// It reaches the board.
+    /// It reaches the log.
     pub(crate) board: bool,
     /// How slow it is.
     pub(crate) delay_ms: u64,
@@ -131,7 +131,7 @@ impl From<Answer> for Result<Report, Failure> {
 }
 
 /// The parts of the network that these names mean, largest first is not needed: the
-/// board stays with the largest, and of those of one size with the one named first.
+/// log stays with the largest, and of those of one size with the one named first.
 ///
 /// # Errors
 /// When a name is unknown or named twice.
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_board_stays_with_the_largest_part() {
+    fn the_log_stays_with_the_largest_part() {
         let all = nodes();
         let of = |text: &[&[&str]]| {
             let (parts, board) = parts(&named(text), &all).unwrap();

@@ -174,7 +174,7 @@ impl Mind {
             me: self.liar.node_id(),
             rules: &self.rules,
             now_ms: clock_ms(),
-            board: None,
+            state: None,
             keys: &*self.liar,
             dice: DICE,
         };

@@ -64,7 +64,7 @@ pub(crate) struct Playground {
     cluster: Cluster,
     toys: BTreeMap<NodeId, Toy>,
     parts: Vec<BTreeSet<NodeId>>,
-    /// Which part has the board.
+    /// Which part has the log.
     board: usize,
 }
 
@@ -178,8 +178,8 @@ impl Playground {
         if let Some(toy) = self.toys.get_mut(&node_id) {
             toy.state = State::Running;
         }
-        // A node that is cut off from the board is in service when that is mended.
-        if self.reaches_board(&node_id) {
+        // A node that is cut off from the log is in service when that is mended.
+        if self.reaches_log(&node_id) {
             let in_service = self.cluster.until_one_in_service(&node_id);
             match lied {
                 false => in_service.await?,
@@ -229,10 +229,10 @@ impl Playground {
         }
         (self.parts, self.board) = (cut, board);
         self.apply();
-        let with_board = names(&self.parts[self.board]);
+        let with_log = names(&self.parts[self.board]);
         let parts: Vec<_> = self.parts.iter().map(names).collect();
         Ok(format!(
-            "the network is cut: {}; {with_board} keep the board",
+            "the network is cut: {}; {with_log} keep the log",
             parts.join(" | ")
         ))
     }
@@ -247,7 +247,7 @@ impl Playground {
         toy.delay = delay;
         self.apply();
         Ok(format!(
-            "each frame and each request to the board waits {delay_ms} ms at {node_id}"
+            "each frame and each request to the log waits {delay_ms} ms at {node_id}"
         ))
     }
 
@@ -303,7 +303,7 @@ impl Playground {
         parts.any(|part| part.contains(one) && part.contains(other))
     }
 
-    fn reaches_board(&self, node_id: &NodeId) -> bool {
+    fn reaches_log(&self, node_id: &NodeId) -> bool {
         let part = self.parts.get(self.board);
         part.is_some_and(|part| part.contains(node_id))
     }
@@ -317,7 +317,7 @@ impl Playground {
             let cut = others.filter(|other| !own.is_some_and(|part| part.contains(*other)));
             let hurt = Hurt {
                 cut: cut.cloned().collect(),
-                board_away: !self.reaches_board(node_id),
+                log_away: !self.reaches_log(node_id),
                 delay: toy.delay,
             };
             self.cluster.hurt_node(node_id, &toy.faults, hurt);
@@ -339,7 +339,7 @@ impl Playground {
                 },
                 in_service: asks && self.cluster.is_in_service(node_id, ASKED).await,
                 part: part.map_or(0, |part| part + 1),
-                board: self.reaches_board(node_id),
+                board: self.reaches_log(node_id),
                 delay_ms: u64::try_from(toy.delay.as_millis()).unwrap_or(u64::MAX),
                 pid: runs.then(|| pid.unwrap_or_else(std::process::id)),
             }

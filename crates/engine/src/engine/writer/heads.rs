@@ -24,7 +24,7 @@ impl Engine {
     /// Up to which segment t members hold this node's log, by their last heads; 0 while fewer
     /// have said so.
     pub fn committed(&self) -> u64 {
-        let threshold = self.board.rules().threshold();
+        let threshold = self.state.rules().threshold();
         self.writer.held_by(threshold).unwrap_or(0)
     }
 
@@ -50,7 +50,7 @@ impl Engine {
         if self.writer.unheld.is_empty() {
             return;
         }
-        let held = self.writer.held_by(self.board.rules().threshold());
+        let held = self.writer.held_by(self.state.rules().threshold());
         let is_held = |tx_id: &TxId| self.locals.get(tx_id).is_none_or(|l| l.decided_at <= held);
         self.touched
             .extend(self.writer.unheld.extract_if(.., is_held));
@@ -58,7 +58,7 @@ impl Engine {
 
     /// Takes in how far a member holds the log.
     pub(in crate::engine) fn take_head(&mut self, head: SignedHead) -> Worth {
-        let asks_back = self.board.asks_back(&head.body);
+        let asks_back = self.state.asks_back(&head.body);
         let writer = &mut self.writer;
         let order = |head: &SignedHead| (head.body.number, head.body.time_ms);
         let known = writer.heads.get(&head.node_id);
@@ -80,7 +80,7 @@ impl Engine {
             // It may have read it in the store.
             self.put_back();
             // t others, or all where t needs all, know better than this node alone.
-            let rules = self.board.rules();
+            let rules = self.state.rules();
             let enough = rules.threshold().min(rules.total() - 1).max(1);
             if self.writer.apart.len() >= enough {
                 self.leave_log();
@@ -100,7 +100,7 @@ impl Engine {
 
     /// Whether the regular heads are too rare to let the log's time follow the clocks.
     pub(in crate::engine) fn log_time_may_lag(&self) -> bool {
-        self.board.rules().clock_skew_ms() < 2 * HEAD_EVERY_MS
+        self.state.rules().clock_skew_ms() < 2 * HEAD_EVERY_MS
     }
 
     /// Says how far this node holds the log, where that is news to others.
@@ -109,7 +109,7 @@ impl Engine {
         if self.writer.signing_head || matches!(self.signing, Signing::Quarantined { .. }) {
             return;
         }
-        let Head { number, digest } = self.board.head();
+        let Head { number, digest } = self.state.head();
         let head = HeadBody {
             time_ms: now.wall_ms,
             number,
@@ -118,8 +118,8 @@ impl Engine {
         let own = self.writer.heads.get(&self.config.node_id);
         let said_ms = own.map_or(0, |head| head.body.time_ms);
         // What it said last lets the log's time go on by the skew.
-        let skew_ms = self.board.rules().clock_skew_ms();
-        let alarm = self.board.next_alarm_ms(said_ms.saturating_add(skew_ms));
+        let skew_ms = self.state.rules().clock_skew_ms();
+        let alarm = self.state.next_alarm_ms(said_ms.saturating_add(skew_ms));
         let rested = |for_ms: u64| {
             let told = self.writer.told_mono;
             told.is_none_or(|at| now.mono_ms >= at + for_ms)
@@ -128,7 +128,7 @@ impl Engine {
             || rested(HEAD_EVERY_MS)
             || alarm.is_some_and(|at_ms| at_ms <= now.wall_ms)
             // All clocks were ahead: the log's time goes back when t say so.
-            || (rested(RETRY_MS) && self.board.asks_back(&head));
+            || (rested(RETRY_MS) && self.state.asks_back(&head));
         if wanted && now.mono_ms >= self.writer.looked_mono + HEAD_EVERY_MS {
             // Nobody hears of what somebody takes out of the middle.
             self.writer.looked_mono = now.mono_ms;
@@ -138,7 +138,7 @@ impl Engine {
         if wanted {
             (self.writer.signing_head, self.writer.tells) = (true, false);
             self.writer.told_mono = Some(now.mono_ms);
-            let rules = self.board.rules().clone();
+            let rules = self.state.rules().clone();
             self.sign(now, |_| Pending::SignHead, &rules, &head);
         }
     }
@@ -148,7 +148,7 @@ impl Engine {
         now: Now,
         result: Result<SignedStatement, String>,
     ) {
-        let rules = self.board.rules().clone();
+        let rules = self.state.rules().clone();
         self.writer.signing_head = false;
         let opened = result.ok().and_then(|signed| {
             statement::open::<HeadBody>(&signed, &rules, self.verifier.as_ref()).ok()

@@ -1,13 +1,13 @@
-//! The board's reservations against the chain.
+//! The log's reservations against the chain.
 
 use quorate_chain::Chain;
 use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
 use quorate_protocol::TxId;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{BallotState, ChainOutcome, Reservation};
 use quorate_protocol::words::outcome_word;
 
-/// One reservation of the board, and what the chain shows for its nonce.
+/// One reservation of the log, and what the chain shows for its nonce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reserved {
     /// The transaction.
@@ -18,7 +18,7 @@ pub struct Reserved {
     pub nonce: u64,
     /// What the chain shows, for people.
     pub shows: String,
-    /// It fits: a stranger's transaction, none where the board says CONFIRMED, or one
+    /// It fits: a stranger's transaction, none where the log says CONFIRMED, or one
     /// that took effect where it says FAILED, does not.
     pub fits: bool,
 }
@@ -27,14 +27,14 @@ pub struct Reserved {
 pub(crate) type Submission = (TxId, BallotState, Reservation);
 
 /// Looks at each reservation, and behind the last one. `collected` are those of ballots
-/// that have left the board, as far as they are known.
+/// that have left the state, as far as they are known.
 pub(crate) async fn compare(
     chain: &dyn Chain,
-    board: &Board,
+    log_state: &LogState,
     collected: Vec<Submission>,
 ) -> (Vec<Reserved>, Option<String>) {
     let mut all = Vec::new();
-    let ballots = board.ballots().filter_map(|ballot| {
+    let ballots = log_state.ballots().filter_map(|ballot| {
         let reservation = ballot.reservation.clone()?;
         Some((ballot.tx_id.clone(), ballot.state, reservation))
     });
@@ -60,7 +60,7 @@ pub(crate) async fn compare(
                     format!("its transaction, reverted in block {block_number}"),
                     !done,
                 ),
-                // A cancellation is one that the board gave up.
+                // A cancellation is one that the log gave up.
                 (false, _) => (
                     format!("another transaction, in block {block_number}"),
                     failed,
@@ -91,8 +91,8 @@ pub(crate) async fn compare(
             fits,
         });
     }
-    let target = board.rules().chain();
-    let next = target.first_nonce.saturating_add(board.reservations());
+    let target = log_state.rules().chain();
+    let next = target.first_nonce.saturating_add(log_state.reservations());
     let behind = Reservation {
         account: target.account.clone(),
         nonce: next,
@@ -101,7 +101,7 @@ pub(crate) async fn compare(
     let unexplained = match look(chain, behind).await {
         Ok(Sighting::Nothing | Sighting::Unused { .. }) => None,
         Ok(_) => Some(format!(
-            "the account {} has a transaction with nonce {next}, which the board has given to nobody",
+            "the account {} has a transaction with nonce {next}, which the log has given to nobody",
             target.account
         )),
         Err(why) => Some(format!("nonce {next} could not be looked at: {why}")),
@@ -174,7 +174,7 @@ mod tests {
                 payload: reservation.payload,
                 succeeded,
             };
-            let (reserved, unexplained) = compare(&chain, &script.board, Vec::new()).await;
+            let (reserved, unexplained) = compare(&chain, &script.state, Vec::new()).await;
             let [reserved] = &*reserved else {
                 panic!("{reserved:?}");
             };

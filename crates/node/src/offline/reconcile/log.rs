@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::{is_final, state_name};
-use quorate_protocol::board::{Board, subject};
+use quorate_protocol::state::{LogState, subject};
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp};
 
@@ -18,26 +18,26 @@ pub(super) struct Compared {
     /// The revision that it led to.
     pub(super) same: u64,
     /// By what this node holds.
-    pub(super) own: Board,
+    pub(super) own: LogState,
     /// By what the store has.
-    pub(super) found: Board,
+    pub(super) found: LogState,
     /// What only this node has.
     pub(super) lost: Vec<BoardEntry>,
-    /// Ballots that have left this node's board.
+    /// Ballots that have left this node's log.
     collected: BTreeSet<TxId>,
 }
 
 /// One side, derived on.
 struct Side {
-    board: Board,
+    state: LogState,
     next: u64,
     waiting: std::vec::IntoIter<Vec<u8>>,
 }
 
 impl Side {
-    fn from(board: &Board, next: u64) -> Self {
+    fn from(state: &LogState, next: u64) -> Self {
         Self {
-            board: board.clone(),
+            state: state.clone(),
             next,
             waiting: Vec::new().into_iter(),
         }
@@ -59,42 +59,42 @@ impl Side {
 
 /// Compares what `stores` hold behind the entries of an earlier version, which `log` has read.
 pub(super) async fn compare(stores: &Stores, log: &Log) -> Result<Compared, ReconcileError> {
-    let board = log.board();
+    let state = log.state();
     let verifier = stores.verifier.as_ref();
     let kept = async |from| Ok(stores.journal.segments(from)?);
     let there = async |from| Ok(log.segments(from).await?);
-    let (mut own, mut found) = (Side::from(board, 1), Side::from(board, 1));
-    let (mut number, mut same) = (0, board.revision());
+    let (mut own, mut found) = (Side::from(state, 1), Side::from(state, 1));
+    let (mut number, mut same) = (0, state.revision());
     let mut collected = BTreeSet::new();
     let (mut ours, mut theirs) = loop {
         let ours = own.segment(kept).await?;
         let theirs = found.segment(there).await?;
         match (ours, theirs) {
             (Some(ours), Some(theirs)) if ours == theirs => {
-                let applied = own.board.apply_segment(&ours, verifier);
+                let applied = own.state.apply_segment(&ours, verifier);
                 collected.extend(applied.entries.iter().filter_map(collects));
-                (number, same) = (number + 1, own.board.revision());
+                (number, same) = (number + 1, own.state.revision());
             }
             other => break other,
         }
     };
-    found.board = own.board.clone();
+    found.state = own.state.clone();
     let mut lost = Vec::new();
     while let Some(segment) = ours {
-        let applied = own.board.apply_segment(&segment, verifier);
+        let applied = own.state.apply_segment(&segment, verifier);
         collected.extend(applied.entries.iter().filter_map(collects));
         lost.extend(applied.entries);
         ours = own.segment(kept).await?;
     }
     while let Some(segment) = theirs {
-        found.board.apply_segment(&segment, verifier);
+        found.state.apply_segment(&segment, verifier);
         theirs = found.segment(there).await?;
     }
     Ok(Compared {
         number,
         same,
-        own: own.board,
-        found: found.board,
+        own: own.state,
+        found: found.state,
         lost,
         collected,
     })
@@ -115,9 +115,13 @@ impl Compared {
     }
 }
 
-/// Every reservation and every end in the log that was `believed` which `board` does
-/// not have; of what left that board (`collected`), too.
-fn contradictions(believed: &Board, collected: &BTreeSet<TxId>, board: &Board) -> Vec<String> {
+/// Every reservation and every end in the log that was `believed` which `state` does
+/// not have; of what left that log (`collected`), too.
+fn contradictions(
+    believed: &LogState,
+    collected: &BTreeSet<TxId>,
+    state: &LogState,
+) -> Vec<String> {
     let mut conflicts = Vec::new();
     let mut named = BTreeSet::new();
     let first = believed.rules().chain().first_nonce;
@@ -125,10 +129,10 @@ fn contradictions(believed: &Board, collected: &BTreeSet<TxId>, board: &Board) -
         let Some(tx_id) = believed.reserved_for(nonce) else {
             continue;
         };
-        let holder = match board.reserved_for(nonce) {
+        let holder = match state.reserved_for(nonce) {
             None => "now it is nobody's".to_owned(),
             Some(other) if other != tx_id => format!("now it is {other}'s"),
-            Some(_) if is_reserved_alike(believed, board, tx_id, nonce) => continue,
+            Some(_) if is_reserved_alike(believed, state, tx_id, nonce) => continue,
             Some(_) => "now it is reserved otherwise".to_owned(),
         };
         conflicts.push(format!("nonce {nonce} was reserved for {tx_id}; {holder}"));
@@ -136,7 +140,7 @@ fn contradictions(believed: &Board, collected: &BTreeSet<TxId>, board: &Board) -
     }
     let stayed = believed.ballots().map(|ballot| &ballot.tx_id);
     for tx_id in stayed.chain(collected).filter(|id| !named.contains(id)) {
-        let (was, now) = (state(believed, tx_id), state(board, tx_id));
+        let (was, now) = (state_text(believed, tx_id), state_text(state, tx_id));
         if let Some(was) = was.filter(|was| is_final(*was) && now != Some(*was)) {
             let was = state_name(was);
             let says = now.map_or("unknown", state_name);
@@ -146,11 +150,11 @@ fn contradictions(believed: &Board, collected: &BTreeSet<TxId>, board: &Board) -
     conflicts
 }
 
-/// Whether two boards that gave a nonce to the same transaction still hold, or have left
+/// Whether two logs that gave a nonce to the same transaction still hold, or have left
 /// behind, the same for it. What was reserved is not known of a ballot that was
 /// collected: how it ended is compared then.
-fn is_reserved_alike(believed: &Board, board: &Board, tx_id: &TxId, nonce: u64) -> bool {
-    let (Some(was), Some(now)) = (believed.ballot(tx_id), board.ballot(tx_id)) else {
+fn is_reserved_alike(believed: &LogState, state: &LogState, tx_id: &TxId, nonce: u64) -> bool {
+    let (Some(was), Some(now)) = (believed.ballot(tx_id), state.ballot(tx_id)) else {
         return true;
     };
     match &was.reservation {
@@ -161,9 +165,9 @@ fn is_reserved_alike(believed: &Board, board: &Board, tx_id: &TxId, nonce: u64) 
 }
 
 /// The state of a ballot, collected or not.
-fn state(board: &Board, tx_id: &TxId) -> Option<BallotState> {
-    let ballot = board.ballot(tx_id).map(|ballot| ballot.state);
-    ballot.or_else(|| board.collected(tx_id))
+fn state_text(state: &LogState, tx_id: &TxId) -> Option<BallotState> {
+    let ballot = state.ballot(tx_id).map(|ballot| ballot.state);
+    ballot.or_else(|| state.collected(tx_id))
 }
 
 /// An operation in a few words.

@@ -16,7 +16,7 @@ use quorate_chain::ethereum::forget_final_block;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::Rules;
-use quorate_protocol::board::{Board, Outcome};
+use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::wire::BoardOp;
 
 use crate::config::Config;
@@ -87,11 +87,11 @@ pub struct Reconciliation {
     pub audit: Result<u64, String>,
     /// Rows of the audit store that are not as the log says.
     pub audit_findings: Vec<Finding>,
-    /// What the chain shows for the board's reservations.
+    /// What the chain shows for the log's reservations.
     pub reserved: Vec<Reserved>,
     /// What the chain shows that no reservation explains.
     pub unexplained: Option<String>,
-    /// Nothing keeps this node from signing any more, as far as the board goes.
+    /// Nothing keeps this node from signing any more, as far as the log goes.
     pub may_sign: bool,
 }
 
@@ -111,8 +111,8 @@ pub enum ReconcileError {
     /// The journal or the kept log failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The board's store.
-    #[error("board: {0}")]
+    /// The log's store.
+    #[error("the log's store: {0}")]
     Store(#[from] StoreError),
     /// What the store has lost could not be put back.
     #[error("while the store got back what it has lost: {0}")]
@@ -132,8 +132,8 @@ struct Stores {
     kept: Replica,
 }
 
-/// Compares what a node that does not run has believed with the board, the audit store
-/// and the chain, and puts back what the board has lost.
+/// Compares what a node that does not run has believed with the log, the audit store
+/// and the chain, and puts back what the log has lost.
 ///
 /// # Errors
 /// [`ReconcileError`], for instance when the node runs; then repeating is safe.
@@ -159,7 +159,7 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
         true => 0,
         false => found - compared.same,
     };
-    let mut board = compared.found.clone();
+    let mut state = compared.found.clone();
     let lost = compared.lost.iter().map(|entry| {
         let op = entry.op.clone().unwrap_or_default();
         Lost {
@@ -168,7 +168,7 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
             what: log::describe(&op),
             fate: match others {
                 0 => Fate::PutBack,
-                _ => fate(&mut board, &op, stores.verifier.as_ref()),
+                _ => fate(&mut state, &op, stores.verifier.as_ref()),
             },
         }
     });
@@ -186,7 +186,7 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
         unexplained: None,
         may_sign: others == 0,
     };
-    let board = match others {
+    let state = match others {
         0 => {
             if !options.dry_run && !compared.lost.is_empty() {
                 let journal = SharedJournal::new(stores.journal);
@@ -218,14 +218,14 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
         Err(error) => done.audit = Err(error.to_string()),
     }
     (done.reserved, done.unexplained) =
-        chain::compare(stores.chain.as_ref(), &board, Vec::new()).await;
+        chain::compare(stores.chain.as_ref(), &state, Vec::new()).await;
     Ok(done)
 }
 
 /// What becomes of an operation where the log has gone on without it: its trustee says again
 /// what still counts.
-fn fate(board: &mut Board, op: &BoardOp, verifier: &CachedVerifier) -> Fate {
-    match board.apply(op, board.time_ms(), verifier) {
+fn fate(state: &mut LogState, op: &BoardOp, verifier: &CachedVerifier) -> Fate {
+    match state.apply(op, state.time_ms(), verifier) {
         Ok(Outcome::Unchanged) => Fate::Needless,
         Ok(Outcome::Applied(_)) => Fate::Refused("it is said again by who it came from".to_owned()),
         Err(refusal) => Fate::Refused(refusal.to_string()),

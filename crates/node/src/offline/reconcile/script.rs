@@ -1,13 +1,13 @@
-//! A board that a test leads where it wants it.
+//! A log that a test leads where it wants it.
 
-use quorate_protocol::board::{Board, Outcome, RETENTION_MS};
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::state::{LogState, Outcome, RETENTION_MS};
 use quorate_protocol::wire::{BallotState, BoardOp, ChainOutcome, Reservation};
 use quorate_protocol::{TxId, Value};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, ops, tx};
 
 pub(crate) struct Script {
-    pub(crate) board: Board,
+    pub(crate) state: LogState,
     cluster: Cluster,
     now_ms: u64,
 }
@@ -25,7 +25,7 @@ impl Script {
     fn with(options: Options) -> Self {
         let cluster = Cluster::with(3, 2, options);
         Self {
-            board: Board::new(cluster.rules().clone()),
+            state: LogState::new(cluster.rules().clone()),
             cluster,
             now_ms: NOW,
         }
@@ -45,14 +45,14 @@ impl Script {
     }
 
     fn does(&mut self, op: &BoardOp) {
-        let done = self.board.apply(op, self.now_ms, &FakeVerifier);
+        let done = self.state.apply(op, self.now_ms, &FakeVerifier);
         assert!(matches!(done, Ok(Outcome::Applied(_))), "{done:?}");
     }
 
     pub(super) fn reservation(&self, tx_id: &TxId) -> Reservation {
-        let ballot = self.board.ballot(tx_id).unwrap();
+        let ballot = self.state.ballot(tx_id).unwrap();
         let made = ballot.reservation.clone();
-        made.unwrap_or_else(|| self.board.next_reservation(ballot).unwrap())
+        made.unwrap_or_else(|| self.state.next_reservation(ballot).unwrap())
     }
 
     /// SUBMITTED, with the nonce that comes next.
@@ -64,7 +64,7 @@ impl Script {
             self.does(&ops::record_vote(vote));
         }
         self.does(&ops::advance(&tx_id, BallotState::ThresholdReached));
-        self.now_ms = self.board.ballot(&tx_id).unwrap().settled_ms().unwrap();
+        self.now_ms = self.state.ballot(&tx_id).unwrap().settled_ms().unwrap();
         let reservation = self.reservation(&tx_id);
         self.does(&ops::reserve(&tx_id, reservation.clone()));
         let decisions = self
@@ -85,7 +85,7 @@ impl Script {
         tx_id
     }
 
-    /// A day later it leaves the board.
+    /// A day later it leaves the state.
     pub(super) fn collect(&mut self, tx_id: &TxId) {
         self.now_ms += RETENTION_MS;
         self.does(&ops::collect(tx_id));

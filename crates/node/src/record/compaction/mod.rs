@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_log::LogStore;
-use quorate_protocol::board::RETENTION_MS;
+use quorate_protocol::state::RETENTION_MS;
 
 use crate::record::journal::{Retention, SharedJournal};
 use crate::record::put_back::LogError;

@@ -1,8 +1,8 @@
 //! The journal: what this node must never forget, in a SQLite file of its own. The
-//! sign guard, the verdicts and the log's segments lie here, so nothing is signed before the
+//! sign guard, the signed outcomes and the log's segments lie here, so nothing is signed before the
 //! commit (write-ahead log, `synchronous = FULL`) has answered.
 //!
-//! The tables refuse by themselves to change a guard's choice, to turn a verdict into
+//! The tables refuse by themselves to change a guard's choice, to turn a signed outcome into
 //! its opposite, or to delete either: a bug above must not be able to make this
 //! trustee a liar.
 
@@ -28,9 +28,9 @@ const SCHEMA: i64 = 5;
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reached {
-    /// How many pasts it had lost: revisions are compared within one.
-    pub past: u64,
-    /// The board's revision.
+    /// How many forks it had lost: revisions are compared within one.
+    pub fork: u64,
+    /// The log's revision.
     pub revision: u64,
 }
 
@@ -157,7 +157,7 @@ const V3: &str = "
 CREATE TABLE address (node_id TEXT PRIMARY KEY, statement BLOB NOT NULL, signature BLOB NOT NULL) WITHOUT ROWID;
 ";
 
-/// What version 4 adds: how many pasts the audit store had lost then.
+/// What version 4 adds: how many forks the audit store had lost then.
 const V4: &str = "
 ALTER TABLE audit_seen ADD COLUMN past INTEGER NOT NULL DEFAULT 0;
 ";
@@ -301,7 +301,7 @@ impl Journal {
     }
 
     /// The highest revision that this node has seen the audit store reach, 0 before the
-    /// first, and how many pasts the store had lost then.
+    /// first, and how many forks the store had lost then.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -324,7 +324,7 @@ impl Journal {
     }
 
     /// Keeps the revision that the audit store has reached; a lower one than before
-    /// changes nothing, unless the store has lost another past since.
+    /// changes nothing, unless the store has lost another fork since.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -334,7 +334,7 @@ impl Journal {
              ON CONFLICT (id) DO UPDATE
              SET past = excluded.past, revision = excluded.revision
              WHERE excluded.past > past OR excluded.revision > revision",
-            params![to_sql(seen.past)?, to_sql(seen.revision)?],
+            params![to_sql(seen.fork)?, to_sql(seen.revision)?],
         )?;
         Ok(())
     }
@@ -351,10 +351,10 @@ impl Journal {
         let guard: Option<(Vec<u8>, Vec<u8>)> = guard
             .query_row(key, |r| Ok((r.get(0)?, r.get(1)?)))
             .optional()?;
-        let mut verdict = self
+        let mut outcome = self
             .connection
             .prepare_cached("SELECT domain, statement FROM verdict WHERE tx_id = ?1")?;
-        let verdict: Option<(String, Vec<u8>)> = verdict
+        let outcome: Option<(String, Vec<u8>)> = outcome
             .query_row(key, |r| Ok((r.get(0)?, r.get(1)?)))
             .optional()?;
         let mut ended = self
@@ -365,7 +365,7 @@ impl Journal {
             guard: guard
                 .map(|(choice, statement)| read_choice(&choice).map(|c| (c, statement)))
                 .transpose()?,
-            verdict: verdict
+            outcome: outcome
                 .map(|(domain, statement)| read_domain(&domain).map(|d| (d, statement)))
                 .transpose()?,
             ended: ended.map(read_state).transpose()?,
@@ -416,9 +416,9 @@ fn audit_seen(connection: &Connection) -> Result<Reached, JournalError> {
     let seen = connection
         .query_row(sql, [], |r| Ok((r.get(0)?, r.get(1)?)))
         .optional()?;
-    let (past, revision) = seen.unwrap_or((0, 0));
+    let (fork, revision) = seen.unwrap_or((0, 0));
     Ok(Reached {
-        past: from_sql("past", past)?,
+        fork: from_sql("past", fork)?,
         revision: from_sql("revision", revision)?,
     })
 }
@@ -450,7 +450,7 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
                 statement
             ],
         ),
-        Record::Verdict {
+        Record::Outcome {
             tx_id,
             domain,
             statement,

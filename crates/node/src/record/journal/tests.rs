@@ -24,8 +24,8 @@ fn guard(choice: impl Into<Choice>, statement: &[u8]) -> Record {
     }
 }
 
-fn verdict(domain: Domain, statement: &[u8]) -> Record {
-    Record::Verdict {
+fn outcome(domain: Domain, statement: &[u8]) -> Record {
+    Record::Outcome {
         tx_id: tx(),
         domain,
         statement: statement.to_vec(),
@@ -45,7 +45,7 @@ fn records_survive_a_restart() {
                 acknowledged: 2,
             },
             guard(Value::Number(u64::MAX), b"vote"),
-            verdict(Domain::Abort, b"abort"),
+            outcome(Domain::Abort, b"abort"),
             Record::Final {
                 tx_id: tx(),
                 state: BallotState::AbortedSplit,
@@ -68,7 +68,7 @@ fn records_survive_a_restart() {
     assert_eq!(journal.segments(1).unwrap(), [b"one"]);
     let entry = JournalEntry {
         guard: Some((Value::Number(u64::MAX).into(), b"vote".to_vec())),
-        verdict: Some((Domain::Abort, b"abort".to_vec())),
+        outcome: Some((Domain::Abort, b"abort".to_vec())),
         ended: Some(BallotState::AbortedSplit),
     };
     assert_eq!(journal.lookup(&tx()).unwrap(), entry);
@@ -107,12 +107,12 @@ fn a_guard_never_takes_another_choice() {
 fn a_decision_and_an_abort_exclude_each_other() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = open(dir.path());
-    journal.commit(&[verdict(Domain::Decision, b"a")]).unwrap();
+    journal.commit(&[outcome(Domain::Decision, b"a")]).unwrap();
     // A reservation made anew is decided anew.
-    journal.commit(&[verdict(Domain::Decision, b"b")]).unwrap();
-    assert!(journal.commit(&[verdict(Domain::Abort, b"c")]).is_err());
-    assert!(journal.commit(&[verdict(Domain::Vote, b"c")]).is_err());
-    let kept = journal.lookup(&tx()).unwrap().verdict;
+    journal.commit(&[outcome(Domain::Decision, b"b")]).unwrap();
+    assert!(journal.commit(&[outcome(Domain::Abort, b"c")]).is_err());
+    assert!(journal.commit(&[outcome(Domain::Vote, b"c")]).is_err());
+    let kept = journal.lookup(&tx()).unwrap().outcome;
     assert_eq!(kept, Some((Domain::Decision, b"b".to_vec())));
     assert!(
         journal
@@ -158,13 +158,13 @@ fn a_newer_journal_and_a_bad_directory_are_refused() {
 fn what_was_seen_of_the_audit_store_never_falls() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = open(dir.path());
-    let seen = |past, revision| Reached { past, revision };
+    let seen = |fork, revision| Reached { fork, revision };
     assert_eq!(journal.audit_seen().unwrap(), seen(0, 0));
     for (told, kept) in [
         (seen(0, 5), seen(0, 5)),
         (seen(0, 3), seen(0, 5)),
         (seen(0, 9), seen(0, 9)),
-        // A past was lost: what was seen of it is no measure any more.
+        // A fork was lost: what was seen of it is no measure any more.
         (seen(1, 2), seen(1, 2)),
         (seen(1, 1), seen(1, 2)),
         // A backup from before that, which has caught up.
@@ -182,7 +182,7 @@ fn what_was_seen_of_the_audit_store_never_falls() {
 fn a_journal_of_version_1_is_brought_to_the_newest() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = open(dir.path());
-    journal.commit(&[verdict(Domain::Decision, b"a")]).unwrap();
+    journal.commit(&[outcome(Domain::Decision, b"a")]).unwrap();
     journal
         .connection
         .execute_batch(
@@ -194,12 +194,12 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
     drop(journal);
     let mut journal = open(dir.path());
     let seen = Reached {
-        past: 1,
+        fork: 1,
         revision: 1,
     };
     journal.keep_audit_seen(seen).unwrap();
     assert_eq!(journal.audit_seen().unwrap(), seen);
-    let kept = journal.lookup(&tx()).unwrap().verdict;
+    let kept = journal.lookup(&tx()).unwrap().outcome;
     assert_eq!(kept, Some((Domain::Decision, b"a".to_vec())));
     assert_eq!(journal.addresses().unwrap(), []);
 }
@@ -249,7 +249,7 @@ fn segments_are_read_in_pieces_and_forgotten_from_an_end() {
 }
 
 #[test]
-fn the_floor_rises_past_what_is_old_or_too_much_and_that_is_never_forgotten() {
+fn the_floor_rises_fork_what_is_old_or_too_much_and_that_is_never_forgotten() {
     use quorate_protocol::segment::{Head, compose};
     let dir = tempfile::tempdir().unwrap();
     let mut journal = open(dir.path());

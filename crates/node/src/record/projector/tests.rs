@@ -17,19 +17,19 @@ use crate::watch::alerts::Alerts;
 
 /// A node's view of a store that only says where the log ends; none: it is away.
 #[derive(Default)]
-struct Board {
+struct Log {
     head: Mutex<Option<u64>>,
     asked: AtomicUsize,
 }
 
-impl Board {
+impl Log {
     fn set(&self, head: Option<u64>) {
         *self.head.lock().unwrap() = head;
     }
 }
 
 #[tonic::async_trait]
-impl LogStore for Board {
+impl LogStore for Log {
     async fn append(&self, _: u64, _: Vec<u8>) -> Result<Written, StoreError> {
         Err(StoreError::Unavailable("it takes nothing".into()))
     }
@@ -67,7 +67,7 @@ impl LogStore for Board {
 
 struct Node {
     projector: Projector,
-    board: Arc<Board>,
+    state: Arc<Log>,
     pulse: watch::Sender<Pulse>,
     _home: tempfile::TempDir,
 }
@@ -81,15 +81,15 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     let meter = Arc::new(Meter::default());
     let alerts = Alerts::new(meter.clone(), own.clone(), cluster.rules(), None);
     let alerts = Arc::new(alerts);
-    let board = Arc::new(Board::default());
+    let state = Arc::new(Log::default());
     let audit = SeenAudit::new(store.clone(), journal, alerts.clone()).unwrap();
     let kept = Arc::new(Replica::open(home.path()).unwrap());
     let feed = Arc::new(Feed::new(cluster_id, kept));
-    board.set(Some(1));
+    state.set(Some(1));
     let pulse = watch::Sender::new(Pulse::default());
     let following = Own {
         node_id: own.clone(),
-        store: board.clone(),
+        store: state.clone(),
         pulse: pulse.subscribe(),
         mailbox: Mailbox::new().0,
     };
@@ -102,7 +102,7 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     let projector = Projector::new(feed, Arc::new(audit), following, rows, collector);
     let node = Node {
         projector,
-        board,
+        state,
         pulse,
         _home: home,
     };
@@ -167,7 +167,7 @@ impl Node {
     }
 
     fn asked(&self) -> usize {
-        self.board.asked.load(Ordering::Relaxed)
+        self.state.asked.load(Ordering::Relaxed)
     }
 }
 
@@ -181,13 +181,13 @@ fn two() -> ([Node; 2], tempfile::TempDir) {
 }
 
 #[tokio::test]
-async fn who_is_cut_off_from_the_board_leaves_the_record_to_others() {
+async fn who_is_cut_off_from_the_log_leaves_the_record_to_others() {
     let ([mut a, mut b], _home) = two();
     assert!(a.leads().await && !b.leads().await);
     a.due();
     assert!(a.leads().await && !b.leads().await);
     // It would never find out by itself: it has nothing to read.
-    a.board.set(None);
+    a.state.set(None);
     a.just_now();
     assert!(a.leads().await, "prolonged just now");
     a.due();
@@ -199,22 +199,22 @@ async fn who_is_cut_off_from_the_board_leaves_the_record_to_others() {
         assert!(!a.leads().await);
     }
     b.leads_soon().await;
-    a.board.set(Some(1));
+    a.state.set(Some(1));
     assert!(!a.leads().await, "another's");
     b.projector.give_back().await;
     a.leads_soon().await;
 }
 
 #[tokio::test]
-async fn who_does_not_come_to_believe_the_boards_log_leaves_the_record_to_others() {
+async fn who_does_not_come_to_believe_the_logs_log_leaves_the_record_to_others() {
     let ([mut a, mut b], _home) = two();
     assert!(a.leads().await);
     for ahead in [3, 9] {
-        a.board.set(Some(ahead));
+        a.state.set(Some(ahead));
         a.due();
         assert!(a.leads().await, "a little behind");
     }
-    // Time goes by, and it has come to where the board was, which has gone on.
+    // Time goes by, and it has come to where the log was, which has gone on.
     let since = |a: &mut Node| {
         a.projector
             .trails
@@ -230,7 +230,7 @@ async fn who_does_not_come_to_believe_the_boards_log_leaves_the_record_to_others
     assert!(since(&mut a).is_some());
     a.due();
     assert!(!a.leads().await);
-    b.board.set(Some(3));
+    b.state.set(Some(3));
     b.believes([2, 3]);
     b.leads_soon().await;
     // What it believes it may project, and when it believes all it may lead again.
@@ -241,13 +241,13 @@ async fn who_does_not_come_to_believe_the_boards_log_leaves_the_record_to_others
 }
 
 #[tokio::test]
-async fn only_who_has_the_lease_asks_the_board_and_only_when_it_has_nothing_to_project() {
+async fn only_who_has_the_lease_asks_the_log_and_only_when_it_has_nothing_to_project() {
     let ([mut a, mut b], _home) = two();
     assert!(a.leads().await);
     for revision in 2..=5 {
         a.believes([revision]);
         a.due();
-        a.board.set(Some(revision));
+        a.state.set(Some(revision));
         assert!(a.leads().await && !b.leads().await);
     }
     assert_eq!((a.asked(), b.asked()), (0, 0));
@@ -262,7 +262,7 @@ async fn only_who_has_the_lease_asks_the_board_and_only_when_it_has_nothing_to_p
 async fn who_has_not_read_so_far_yet_looks_for_nothing_that_is_old() {
     let ([mut a, mut b], _home) = two();
     b.believes([2, 3]);
-    b.board.set(Some(3));
+    b.state.set(Some(3));
     assert!(b.leads().await);
     b.projector.give_back().await;
     a.leads_soon().await;

@@ -1,11 +1,11 @@
-//! The latest snapshot of the board in `log.db`, and the archive of ballots that are over. One
+//! The latest snapshot of the log in `log.db`, and the archive of ballots that are over. One
 //! transaction changes both, behind all entries up to there.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use quorate_protocol::board::{Archive, Archived, Board, Place, Snapshot, Whole};
 use quorate_protocol::segment::Head;
+use quorate_protocol::state::{Archive, Archived, LogState, Place, Snapshot, Whole};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 use rusqlite::types::FromSqlError;
@@ -15,23 +15,23 @@ use super::Replica;
 use crate::record::journal::{JournalError, column};
 
 impl Replica {
-    /// The board of the latest snapshot, if that can be read and the journal `holds` its head.
+    /// The log of the latest snapshot, if that can be read and the journal `holds` its head.
     /// Else none, and all is derived anew.
     pub(crate) fn restore(
         self: &Arc<Self>,
         rules: &Arc<Rules>,
         holds: impl FnOnce(Head) -> Result<bool, JournalError>,
-    ) -> Result<Option<Board>, JournalError> {
+    ) -> Result<Option<LogState>, JournalError> {
         let state: Option<Vec<u8>> = self
             .select("SELECT state FROM snapshot", [], |row| row.get(0))
             .pop();
         if let Some(state) = state {
-            if let Some(board) = Board::restore(&state, rules, self.clone())
-                && self.digest(board.revision()).is_some()
-                && holds(board.head())?
+            if let Some(log_state) = LogState::restore(&state, rules, self.clone())
+                && self.digest(log_state.revision()).is_some()
+                && holds(log_state.head())?
             {
-                self.whole.send_replace(board.revision());
-                return Ok(Some(board));
+                self.whole.send_replace(log_state.revision());
+                return Ok(Some(log_state));
             }
             tracing::warn!(
                 "snapshot.discarded: it is not of this log or version; all segments are read"
@@ -139,7 +139,7 @@ impl Archive for Replica {
 
 #[cfg(test)]
 mod tests {
-    use quorate_protocol::board::RETENTION_MS;
+    use quorate_protocol::state::RETENTION_MS;
     use quorate_protocol::wire::ChainOutcome;
     use quorate_protocol::wire::log_message::Said;
     use quorate_testkit::archive::snapshots_change_nothing;
@@ -150,19 +150,19 @@ mod tests {
     /// Six ballots, two at a time, up to CONFIRMED; then a late vote, roll calls, collection,
     /// and a vote on what was collected.
     fn a_day(cluster: &Cluster) -> Vec<Vec<u8>> {
-        let (mut board, mut log) = (Board::new(cluster.rules().clone()), Vec::new());
+        let (mut state, mut log) = (LogState::new(cluster.rules().clone()), Vec::new());
         let mut write = |said: &[Said], now| {
-            let heads = (0..3).map(|i| Said::Head(cluster.head(i, &board.head(), now)));
-            let segment = cluster.segment(0, &board.head(), heads.chain(said.to_vec()), now);
-            board.apply_segment(&segment, &FakeVerifier);
+            let heads = (0..3).map(|i| Said::Head(cluster.head(i, &state.head(), now)));
+            let segment = cluster.segment(0, &state.head(), heads.chain(said.to_vec()), now);
+            state.apply_segment(&segment, &FakeVerifier);
             log.push(segment);
-            board.clone()
+            state.clone()
         };
         let vote = |i, name, now| Said::Vote(cluster.vote(i, &tx(name), number(1), now));
         for (at, name) in (0..).zip(["b", "a", "c", "d", "f", "e"]) {
             let (now, id) = (NOW + at / 2, tx(name));
-            let board = write(&[0, 1].map(|i| vote(i, name, now)), now);
-            let reserved = board.ballot(&id).unwrap().reservation.clone().unwrap();
+            let state = write(&[0, 1].map(|i| vote(i, name, now)), now);
+            let reserved = state.ballot(&id).unwrap().reservation.clone().unwrap();
             let decide = |i| cluster.decision(i, &id, &number(1), Some(&reserved));
             write(&[0, 1].map(decide).map(Said::Decision), now);
             let see =
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_is_the_same_whatever_lies_in_the_file() {
+    fn a_log_is_the_same_whatever_lies_in_the_file() {
         for every in 1..=4 {
             let (_dir, kept, most) = stored(&a_day(&cluster()), every);
             assert_eq!(most, 6);
@@ -215,12 +215,12 @@ mod tests {
         kept.keep(&entries).unwrap();
         let damage = "UPDATE ballots SET ballot = substr(ballot, 2) WHERE tx_id = 'a'";
         kept.connection().execute(damage, []).unwrap();
-        let board = kept
+        let state = kept
             .restore(cluster.rules(), |_| Ok(true))
             .unwrap()
             .unwrap();
-        assert!(board.ballot(&tx("b")).is_some() && kept.failure().is_none());
-        assert!(board.ballot(&tx("a")).is_none());
+        assert!(state.ballot(&tx("b")).is_some() && kept.failure().is_none());
+        assert!(state.ballot(&tx("a")).is_none());
         assert!(
             kept.failure()
                 .unwrap()

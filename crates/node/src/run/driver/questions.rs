@@ -47,7 +47,7 @@ impl Driver {
                     .collect()
             });
         }
-        if self.engine.board().rules().safe().is_some() {
+        if self.engine.state().rules().safe().is_some() {
             // Nothing is committed there, and one slow answer must hold up no other.
             chain.into_iter().for_each(|ask| self.ask_chain(vec![ask]));
         } else if !chain.is_empty() {

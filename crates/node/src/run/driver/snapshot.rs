@@ -10,7 +10,7 @@ const EVERY: u64 = 6_000;
 impl Driver {
     /// Takes one if it is due. The segments up to here are durable.
     pub(super) async fn take_snapshot(&mut self) {
-        let progress = self.engine.board().revision() + self.engine.position();
+        let progress = self.engine.state().revision() + self.engine.position();
         if progress < *self.snapshot_due.get_or_insert(progress + EVERY) {
             return;
         }
@@ -22,16 +22,16 @@ impl Driver {
         let stored = tokio::task::spawn_blocking(move || {
             kept.keep(&entries)?;
             kept.store(&snapshot)?;
-            Ok::<_, JournalError>(snapshot.into_board(kept))
+            Ok::<_, JournalError>(snapshot.into_state(kept))
         });
         match stored.await.unwrap_or_else(|error| Err(error.into())) {
-            Ok(board) => self.engine.resume(board),
+            Ok(state) => self.engine.resume(state),
             Err(error) => {
                 tracing::warn!(%error, "snapshot.failed: memory grows until one succeeds")
             }
         }
         // Each holds all open ballots: with very many of them it comes more seldom.
-        let resident = self.engine.board().ballots().count() as u64;
+        let resident = self.engine.state().ballots().count() as u64;
         self.snapshot_due = Some(progress + EVERY.max(4 * resident));
     }
 }

@@ -74,11 +74,11 @@ pub(super) async fn assemble(
     let clock = Clock::start(parts.faults.clock_ahead_ms);
     let (mailbox, inbox) = Mailbox::new();
     let registry = Registry::new();
-    let meter = Arc::new(Meter::new(&parts.node_id, engine.board().rules()));
+    let meter = Arc::new(Meter::new(&parts.node_id, engine.state().rules()));
     let (switch, pbft) = pbft::switch(&parts, &meter);
     parts.store = switch.clone();
     parts.store = Distant::over(parts.store, parts.faults.network.as_ref());
-    meter.resume(engine.board());
+    meter.resume(engine.state());
     measure(&mut parts, &meter);
     let alerts = Arc::new(Alerts::new(
         meter.clone(),
@@ -337,7 +337,7 @@ impl Common {
             stopping: self.stopping.clone(),
         };
         tokio::spawn(monitor.run(look));
-        let strangers = unexpected::Watch {
+        let unexpected = unexpected::Watch {
             rules: self.rules.get(),
             chain: self.chain.clone(),
             store: self.store.clone(),
@@ -345,7 +345,7 @@ impl Common {
             pulse: self.pulse.clone(),
             alerts: self.alerts.clone(),
         };
-        tokio::spawn(strangers.run());
+        tokio::spawn(unexpected.run());
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),

@@ -176,7 +176,7 @@ impl NodeHandle {
     }
 
     /// Waits until a look at the engine gives something; none when the node ended
-    /// before. It looks after every change of the board, and every 50 ms besides, for
+    /// before. It looks after every change of the log, and every 50 ms besides, for
     /// streams come and go without one.
     pub async fn until<T: Send + 'static>(
         &self,

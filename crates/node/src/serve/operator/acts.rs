@@ -1,4 +1,4 @@
-//! `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`: handed to the engine, and followed until the board or the
+//! `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`: handed to the engine, and followed until the log or the
 //! other node shows what came of it.
 
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ use crate::serve::service::proposals;
 use crate::shared::mailbox::{Gone, Message};
 use crate::shared::status::ApiError;
 
-/// How long an answer waits for the board. What takes longer still goes on.
+/// How long an answer waits for the log. What takes longer still goes on.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Operators {
@@ -58,13 +58,13 @@ pub(super) async fn ban(node: &Operators, by: &str, whom: NodeId) -> Result<BanR
 }
 
 fn accused(engine: &Engine, whom: &NodeId) -> BanResponse {
-    let board = engine.board();
-    let member = board.member(whom).cloned().unwrap_or_default();
+    let state = engine.state();
+    let member = state.member(whom).cloned().unwrap_or_default();
     BanResponse {
         node_id: whom.to_string(),
         accused: member.accusations.contains_key(engine.node_id()),
         accused_by: member.accusations.keys().map(NodeId::to_string).collect(),
-        threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
+        threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
         banned: member.ban.is_some(),
     }
 }
@@ -89,7 +89,7 @@ pub(super) async fn unban(
     };
     let before = whom.clone();
     let (was_banned, refused) = node
-        .look(move |engine| (engine.board().is_banned(&before), engine.refuses(&before)))
+        .look(move |engine| (engine.state().is_banned(&before), engine.refuses(&before)))
         .await?;
     if !was_banned && refused {
         return Err(ApiError::NotPossible {
@@ -124,8 +124,8 @@ pub(super) async fn unban(
 }
 
 fn lifted(engine: &Engine, whom: &NodeId) -> UnbanResponse {
-    let board = engine.board();
-    let ban = board.member(whom).and_then(|member| member.ban.as_ref());
+    let state = engine.state();
+    let ban = state.member(whom).and_then(|member| member.ban.as_ref());
     let acts = engine.unban_acts(whom);
     let own = |(by, _): &&(NodeId, SignedStatement)| by == engine.node_id();
     UnbanResponse {
@@ -136,7 +136,7 @@ fn lifted(engine: &Engine, whom: &NodeId) -> UnbanResponse {
             .into_iter()
             .collect(),
         acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
-        threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
+        threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
         lifted: ban.is_none(),
     }
 }
@@ -180,16 +180,20 @@ pub(super) async fn give_up(
 
 /// Why there is nothing to give up.
 fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
-    let board = engine.board();
+    let log_state = engine.state();
     let refused = |why| {
         let reason = "NOT_SUBMITTED";
         Some(ApiError::NotPossible { reason, why })
     };
-    let ended = board.collected(&tx_id);
-    let Some(state) = board.ballot(&tx_id).map(|ballot| ballot.state).or(ended) else {
+    let ended = log_state.collected(&tx_id);
+    let Some(state) = log_state
+        .ballot(&tx_id)
+        .map(|ballot| ballot.state)
+        .or(ended)
+    else {
         return Some(ApiError::UnknownTransaction(tx_id));
     };
-    if board.rules().safe().is_none() {
+    if log_state.rules().safe().is_none() {
         let why = "this chain has no transaction that hangs: nothing needs giving up";
         return refused(why.to_owned());
     }
@@ -203,8 +207,8 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
 }
 
 fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
-    let board = engine.board();
-    let ballot = board.ballot(tx_id);
+    let state = engine.state();
+    let ballot = state.ballot(tx_id);
     let acts: Vec<(NodeId, SignedStatement)> = match ballot {
         // Those that did it, also after a restart.
         Some(ballot) if ballot.given_up => {
@@ -224,7 +228,7 @@ fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
         tx_id: tx_id.to_string(),
         act: own.map(|(_, act)| act.clone()),
         acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
-        threshold: u32::try_from(board.rules().threshold()).unwrap_or(u32::MAX),
+        threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
         given_up: ballot.is_some_and(|ballot| ballot.given_up),
     }
 }

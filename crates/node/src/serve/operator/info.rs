@@ -29,13 +29,13 @@ struct Seen {
 
 pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
     let look = node.mailbox.look(|engine, now| {
-        let ballots = engine.board().census().into_iter();
+        let ballots = engine.state().census().into_iter();
         Seen {
             wall_ms: now.wall_ms,
             generation: engine.generation(),
             in_service: engine.is_in_service(),
             signing_stopped: engine.signing_stopped(now),
-            revision: engine.board().revision(),
+            revision: engine.state().revision(),
             ballots: ballots
                 .map(|(state, count)| BallotCount {
                     state: state.into(),

@@ -1,4 +1,4 @@
-//! `Peers` and `Reputation`: the other trustees as this node and the board see them.
+//! `Peers` and `Reputation`: the other trustees as this node and the log see them.
 
 use quorate_engine::Engine;
 use quorate_protocol::NodeId;
@@ -31,16 +31,16 @@ pub(super) async fn peers(node: &Operators) -> Result<PeersResponse, ApiError> {
 }
 
 fn seen(engine: &Engine) -> Vec<PeerNode> {
-    let board = engine.board();
-    let others = board.rules().members();
+    let state = engine.state();
+    let others = state.rules().members();
     let others = others.filter(|member| member.node_id != *engine.node_id());
     let peer = |member: &quorate_protocol::rules::Member| PeerNode {
         node_id: member.node_id.to_string(),
         peer_id: member.peer_id.0.to_vec(),
         connected: engine.connected().any(|id| *id == member.node_id),
-        banned: board.is_banned(&member.node_id),
+        banned: state.is_banned(&member.node_id),
         refused: engine.refuses(&member.node_id),
-        generation: board.member(&member.node_id).map_or(0, |m| m.generation),
+        generation: state.member(&member.node_id).map_or(0, |m| m.generation),
         last_heard_ms: engine.last_heard_ms(&member.node_id).unwrap_or(0),
         ..PeerNode::default()
     };
@@ -66,12 +66,12 @@ pub(super) async fn reputation(
 }
 
 fn standing(engine: &Engine, of: Option<&NodeId>) -> Vec<TrusteeReputation> {
-    let board = engine.board();
-    let members = board.rules().members();
+    let log_state = engine.state();
+    let members = log_state.rules().members();
     let members = members.filter(|member| of.is_none_or(|of| member.node_id == *of));
     let standing = |member: &quorate_protocol::rules::Member| {
         let node_id = &member.node_id;
-        let state = board.member(node_id).cloned().unwrap_or_default();
+        let state = log_state.member(node_id).cloned().unwrap_or_default();
         let ban = state.ban.as_ref();
         let acts = engine.unban_acts(node_id);
         TrusteeReputation {

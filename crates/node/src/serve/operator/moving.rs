@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::{Engine, OperatorAct};
 use quorate_pbft::{MAX_MEMBERS, quorum};
-use quorate_protocol::board::StoreKind;
+use quorate_protocol::state::StoreKind;
 use quorate_protocol::wire::MoveLogResponse;
 
 use super::Operators;
@@ -26,7 +26,7 @@ pub(super) async fn move_log(
     name: &str,
 ) -> Result<MoveLogResponse, ApiError> {
     let store: StoreKind = name.parse().map_err(refused)?;
-    let before = node.look(|engine| engine.board().custody()).await?;
+    let before = node.look(|engine| engine.state().custody()).await?;
     let moves = store != node.switch.kind();
     if moves {
         check(node, store).await?;
@@ -34,7 +34,7 @@ pub(super) async fn move_log(
     node.act(OperatorAct::Move { store }, SHOWN_WITHIN).await?;
     tracing::warn!(operator = by, coordinator = %store, "operator.move_log");
     let shown = move |engine: &Engine| {
-        let (custody, agreed) = (engine.board().custody(), engine.board().wishing(store));
+        let (custody, agreed) = (engine.state().custody(), engine.state().wishing(store));
         let agreed: Vec<_> = agreed.map(ToString::to_string).collect();
         (custody != before || agreed.contains(&engine.node_id().to_string()))
             .then_some((custody, agreed))

@@ -1,4 +1,4 @@
-//! `Violations`: what the board shows, and what it has forgotten from the audit store.
+//! `Violations`: what the log shows, and what it has forgotten from the audit store.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -66,7 +66,7 @@ pub(super) async fn violations(
     wanted: Wanted,
 ) -> Result<ViolationsResponse, ApiError> {
     let asked = wanted.clone();
-    let mut found = node.look(move |engine| on_board(engine, &asked)).await?;
+    let mut found = node.look(move |engine| in_log(engine, &asked)).await?;
     // One more than asked for tells whether there are more.
     let filter = Filter {
         tx_id: wanted.tx_id.clone(),
@@ -92,7 +92,7 @@ pub(super) async fn violations(
             let lacking: Vec<_> = rows.filter(|row| !known.contains(&key(row))).collect();
             found.violations.extend(lacking);
         }
-        // The board's part is worth having without it; the answer says so.
+        // The log's part is worth having without it; the answer says so.
         Ok(Err(error)) => tracing::debug!(%error, "operator.no_record"),
         Err(_) => tracing::debug!(error = "no answer", "operator.no_record"),
     }
@@ -108,12 +108,12 @@ fn key(violation: &ViolationRecord) -> (String, String, i32) {
     (v.node_id.clone(), v.tx_id.clone(), v.r#type)
 }
 
-/// What the board shows, of violations the latest only: nobody waits for the engine while
+/// What the log shows, of violations the latest only: nobody waits for the engine while
 /// evidence is copied that would be left out. Violations come without the rules.
-fn on_board(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
-    let board = engine.board();
+fn in_log(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
+    let log_state = engine.state();
     let mut found = ViolationsResponse::default();
-    let all = board.ballots().flat_map(|ballot| {
+    let all = log_state.ballots().flat_map(|ballot| {
         let of_ballot = ballot.violations.iter();
         of_ballot.map(|violation| (&ballot.tx_id, violation))
     });
@@ -135,8 +135,8 @@ fn on_board(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
             proof: evidence.map(|evidence| proof(Kind::Evidence(evidence))),
         });
     }
-    for member in board.rules().members() {
-        let Some(state) = board.member(&member.node_id) else {
+    for member in log_state.rules().members() {
+        let Some(state) = log_state.member(&member.node_id) else {
             continue;
         };
         let further = state.further_accusations.values();
@@ -162,7 +162,7 @@ fn on_board(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
                 r#type: ban.kind.into(),
                 since_ms: ban.since_ms,
                 proof_digest: proof_digest(&ban.proof).to_vec(),
-                proof: ban_evidence(&ban.proof, board.rules()),
+                proof: ban_evidence(&ban.proof, log_state.rules()),
             });
         }
     }

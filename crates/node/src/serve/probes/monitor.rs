@@ -117,9 +117,9 @@ impl Monitor {
         let found = findings.filter_map(|finding| {
             Some(Found {
                 name: match finding.cause {
-                    Cause::BoardUnavailable => Name::BoardUnavailable,
+                    Cause::LogUnavailable => Name::LogUnavailable,
                     Cause::AuditUnavailable => Name::AuditUnavailable,
-                    Cause::ClockOff | Cause::BoardAhead => Name::Clock,
+                    Cause::ClockOff | Cause::LogAhead => Name::Clock,
                     _ => return None,
                 },
                 about: self.alerts.this_node(),
@@ -137,7 +137,7 @@ impl Monitor {
             findings.push(Finding::new(Cause::Stopping, "the node drains"));
         }
         if !self.pulse.borrow().in_service {
-            let detail = "the board is not read to its end, or this start is not on it";
+            let detail = "the log is not read to its end, or this start is not on it";
             findings.push(Finding::new(Cause::NotInService, detail));
         }
         if !self.pulse.borrow().room {
@@ -163,7 +163,7 @@ impl Monitor {
     /// Why nothing is signed or believed. A driver that does not answer is found by its beats.
     async fn engine(&self) -> Vec<Finding> {
         let look = self.mailbox.look(|engine, now| {
-            let ahead = engine.board_is_ahead(now).map(|until| (until, now.wall_ms));
+            let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
             (engine.signing_stopped(now), ahead)
         });
         let answered = tokio::time::timeout(self.limits.answer, look).await;
@@ -171,14 +171,14 @@ impl Monitor {
             return Vec::new();
         };
         let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
-        let ahead = ahead.map(|(until, now)| Finding::new(Cause::BoardAhead, ahead_of(until, now)));
+        let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));
         stopped.into_iter().chain(ahead).collect()
     }
 
     /// Asks all stores at once.
     async fn stores(&self) -> Vec<Finding> {
         let within = self.limits.answer;
-        let (board, audit, chain, members) = tokio::join!(
+        let (log_store, audit, chain, members) = tokio::join!(
             answered(within, self.store.last()),
             answered(within, self.audit.cursor()),
             self.chain(within),
@@ -186,14 +186,14 @@ impl Monitor {
         );
         let mut findings = Vec::new();
         for (cause, answer) in [
-            (Cause::BoardUnavailable, board),
+            (Cause::LogUnavailable, log_store),
             (Cause::AuditUnavailable, audit),
         ] {
             findings.extend(answer.err().map(|why| Finding::new(cause, why)));
         }
         findings.extend(chain);
         for (store, cause) in [
-            ("board", Cause::BoardUnavailable),
+            ("board", Cause::LogUnavailable),
             ("audit", Cause::AuditUnavailable),
             ("chain", Cause::ChainUnavailable),
         ] {
@@ -204,7 +204,7 @@ impl Monitor {
                 .set(f64::from(u8::from(!away)));
         }
         let lacks = self.lacks.borrow().clone();
-        findings.extend(lacks.map(|why| Finding::new(Cause::BoardUnavailable, why)));
+        findings.extend(lacks.map(|why| Finding::new(Cause::LogUnavailable, why)));
         let members = members.unwrap_or_default();
         findings.extend(self.members(&members));
         findings
@@ -292,7 +292,7 @@ pub(crate) fn ahead_of(until_ms: u64, now_ms: u64) -> String {
     let until = OffsetDateTime::from(until).replace_nanosecond(0);
     let until = until.ok().and_then(|until| until.format(&Rfc3339).ok());
     format!(
-        "the board's time is {} s ahead of this node's clock, until {}",
+        "the log's time is {} s ahead of this node's clock, until {}",
         until_ms.saturating_sub(now_ms).div_ceil(1_000),
         until.unwrap_or_else(|| format!("{until_ms} ms after 1970"))
     )
@@ -304,7 +304,7 @@ fn space(members: &[MemberStatus], quota_percent: u64) -> Vec<Finding> {
     let near = members.iter().find_map(|member| {
         let (used, quota) = (member.used_bytes.unwrap_or_default(), member.quota_bytes?);
         let detail = format!("{} uses {used} of {quota} bytes", member.endpoint);
-        is_near(used, quota, quota_percent).then(|| Finding::new(Cause::BoardQuota, detail))
+        is_near(used, quota, quota_percent).then(|| Finding::new(Cause::LogQuota, detail))
     });
     // The alarm of one member keeps all of them from taking anything.
     let full = members.iter().find_map(|member| {
@@ -315,7 +315,7 @@ fn space(members: &[MemberStatus], quota_percent: u64) -> Vec<Finding> {
         );
         trouble
             .contains("NOSPACE")
-            .then(|| Finding::new(Cause::BoardUnavailable, detail))
+            .then(|| Finding::new(Cause::LogUnavailable, detail))
     });
     near.into_iter().chain(full).collect()
 }
@@ -386,9 +386,9 @@ mod tests {
             }
         };
         let near = found(&member);
-        assert!(near.has(Cause::BoardQuota) && near.takes_votes());
+        assert!(near.has(Cause::LogQuota) && near.takes_votes());
         member.trouble = Some("alarm:NOSPACE ".into());
         let full = found(&member);
-        assert!(full.has(Cause::BoardUnavailable) && !full.takes_votes());
+        assert!(full.has(Cause::LogUnavailable) && !full.takes_votes());
     }
 }

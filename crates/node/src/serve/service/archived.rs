@@ -1,4 +1,4 @@
-//! What the board has forgotten, from the audit store.
+//! What the log has forgotten, from the audit store.
 
 use std::time::Duration;
 

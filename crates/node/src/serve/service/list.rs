@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use quorate_protocol::TxId;
-use quorate_protocol::board::Place;
+use quorate_protocol::state::Place;
 use quorate_protocol::wire::{BallotState, ListRequest, ListResponse};
 
 use super::{Api, MAX_RESPONSE, ballot_of};
@@ -90,7 +90,7 @@ async fn places(api: &Api, query: Query) -> Result<(Vec<Place>, Option<Place>), 
     for _ in 0..SEARCHED.1 {
         let (states, from) = (query.states.clone(), after.take());
         let some = api
-            .look(move |engine| engine.board().list(&states, from.as_ref(), limit))
+            .look(move |engine| engine.state().list(&states, from.as_ref(), limit))
             .await?;
         after = some.get(limit - 1).cloned();
         found.extend(

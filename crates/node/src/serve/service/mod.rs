@@ -303,8 +303,8 @@ fn parse_timeout(text: &str) -> Option<Duration> {
 /// The ballot as the engine shows it, and why its payment waits; a collected one is but
 /// its final state.
 fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
-    let board = engine.board();
-    let waits = waits.and_then(|waits| waits.of(board.ballot(tx_id)?, board));
+    let log_state = engine.state();
+    let waits = waits.and_then(|waits| waits.of(log_state.ballot(tx_id)?, log_state));
     let view = engine.view(tx_id).map(|mut view| {
         if let Some(waits) = waits {
             view.reason = format!("{}; {waits}", view.reason);
@@ -312,7 +312,7 @@ fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Bal
         view
     });
     view.or_else(|| {
-        let state = engine.board().collected(tx_id)?;
+        let state = engine.state().collected(tx_id)?;
         Some(Ballot {
             tx_id: tx_id.to_string(),
             state: state.into(),
@@ -324,12 +324,12 @@ fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Bal
 
 /// What is proposed for the next epoch, and how far each ballot has come.
 pub(crate) fn proposals(engine: &Engine) -> Vec<wire::RulesProposal> {
-    let board = engine.board();
-    let all = board.proposals().map(|(node_id, proposal)| {
-        let ballot = board.ballot(&proposal.tx_id);
+    let log_state = engine.state();
+    let all = log_state.proposals().map(|(node_id, proposal)| {
+        let ballot = log_state.ballot(&proposal.tx_id);
         let state = ballot
             .map(|it| it.state)
-            .or(board.collected(&proposal.tx_id));
+            .or(log_state.collected(&proposal.tx_id));
         let votes = ballot.iter().flat_map(|it| it.counted_votes());
         let votes = votes.filter(|vote| vote.body.choice.value().is_some());
         wire::RulesProposal {
@@ -447,10 +447,10 @@ impl VoteService for Api {
         let wanted = tx_id.clone();
         let found = self
             .look(move |engine| {
-                if engine.board().collected(&wanted).is_some() {
+                if engine.state().collected(&wanted).is_some() {
                     return Some(None);
                 }
-                let known = engine.board().ballot(&wanted).is_some();
+                let known = engine.state().ballot(&wanted).is_some();
                 known.then(|| {
                     Some(GetCertificateResponse {
                         proof: engine.proof(&wanted),
@@ -472,7 +472,7 @@ impl VoteService for Api {
         _request: Request<GetRulesRequest>,
     ) -> Result<Response<GetRulesResponse>, Status> {
         let (read, proposals) = self
-            .look(|engine| (engine.board().rules().clone(), proposals(engine)))
+            .look(|engine| (engine.state().rules().clone(), proposals(engine)))
             .await?;
         self.rules.learn(&read);
         let rules = self.rules.get();

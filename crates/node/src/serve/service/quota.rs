@@ -1,9 +1,9 @@
 //! How many ballots one client may keep open that too few others have voted on. The
-//! board gives a trustee 10,000 of them; without a share of its own, one client with a
+//! log gives a trustee 10,000 of them; without a share of its own, one client with a
 //! bug would use all of them up, and its trustee could vote on nothing more until they
 //! expire.
 //!
-//! What is counted is what this node took from the client since its start: the board's
+//! What is counted is what this node took from the client since its start: the log's
 //! own limit holds across restarts.
 
 use std::collections::{BTreeMap, HashMap};
@@ -19,8 +19,8 @@ use quorate_tls::Identity;
 use super::Api;
 use crate::shared::status::ApiError;
 
-/// How long a vote whose call ended without an answer may still reach the board: so
-/// long it counts, although no board shows it.
+/// How long a vote whose call ended without an answer may still reach the log: so
+/// long it counts, although no log shows it.
 const UNDERWAY: Duration = Duration::from_secs(30);
 
 /// What each client keeps open.
@@ -37,9 +37,9 @@ type Clients = Mutex<HashMap<Identity, BTreeMap<TxId, Standing>>>;
 enum Standing {
     /// Its call has not ended.
     Called,
-    /// The board has it, and will tell when the ballot starts or ends.
+    /// The log has it, and will tell when the ballot starts or ends.
     Recorded,
-    /// Its call ended without an answer. The board may show it until then.
+    /// Its call ended without an answer. The log may show it until then.
     Unanswered(Instant),
 }
 
@@ -91,7 +91,7 @@ impl Quota {
         }))
     }
 
-    /// Takes what the board tells: ballots that have started or ended count no more.
+    /// Takes what the log tells: ballots that have started or ended count no more.
     pub(crate) fn believed(&self, engine: &Engine, entries: &[BoardEntry]) {
         let events = entries.iter().flat_map(|entry| &entry.events);
         for tx_id in events.filter_map(|event| TxId::new(&event.tx_id).ok()) {
@@ -180,15 +180,15 @@ impl Api {
 
 /// Whether a ballot counts: it is open, and not started yet.
 fn counts(engine: &Engine, tx_id: &TxId) -> bool {
-    let ballot = engine.board().ballot(tx_id);
+    let ballot = engine.state().ballot(tx_id);
     ballot.is_some_and(|ballot| ballot.is_open() && !ballot.is_started())
 }
 
 /// Whether a vote on it would leave a ballot that counts.
 fn would_count(engine: &Engine, tx_id: &TxId) -> bool {
-    let board = engine.board();
-    match board.ballot(tx_id) {
-        None => board.collected(tx_id).is_none(),
+    let state = engine.state();
+    match state.ballot(tx_id) {
+        None => state.collected(tx_id).is_none(),
         Some(ballot) => {
             let starts = ballot.votes.len() + 1 >= ballot.rules.starters();
             ballot.is_open() && !ballot.is_started() && !starts

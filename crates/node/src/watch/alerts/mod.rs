@@ -98,8 +98,8 @@ names! {
     CertificatesNotTaken, "certificates_not_taken", "QuorateCertificatesNotTaken", Warning;
     /// A peer speaks no version of the protocol that this node speaks.
     NoCommonVersion, "no_common_version", "QuorateNoCommonVersion", Warning;
-    /// What keeps the board does not answer.
-    BoardUnavailable, "board_unavailable", "QuorateEtcdUnhealthy", Critical;
+    /// What keeps the log does not answer.
+    LogUnavailable, "board_unavailable", "QuorateEtcdUnhealthy", Critical;
     /// The audit store does not answer.
     AuditUnavailable, "audit_unavailable", "QuoratePostgresDown", Critical;
     /// Old rows could not be archived.

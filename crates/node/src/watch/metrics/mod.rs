@@ -1,9 +1,8 @@
 //! What a node measures about itself: the list is `quorate-telemetry`'s, here is what
-//! feeds it. [`board`] counts what the log says, [`stores`] times the stores,
-//! [`sample`] looks around when somebody asks for the metrics.
+//! feeds it. [`state`] counts what the log says, [`stores`] times the stores.
 
-mod board;
 mod pbft;
+mod state;
 pub(crate) mod stores;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +20,7 @@ use quorate_telemetry::{Metrics, Stage, StageSink};
 
 use crate::shared::clock::wall_ms;
 use crate::shared::queue::Queue;
-use board::OnBoard;
+use state::InLog;
 
 /// What stands for a node that is no member: names that others choose must not become
 /// series.
@@ -37,7 +36,7 @@ pub(crate) struct Meter {
     pub(crate) own: Option<NodeId>,
     /// Milliseconds since the Unix epoch.
     started_ms: u64,
-    board: Mutex<OnBoard>,
+    state: Mutex<InLog>,
     streams: Mutex<Streams>,
 }
 
@@ -85,7 +84,7 @@ impl Meter {
             members: Mutex::default(),
             own,
             started_ms: wall_ms(),
-            board: Mutex::default(),
+            state: Mutex::default(),
             streams: Mutex::default(),
         }
     }

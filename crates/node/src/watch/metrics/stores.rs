@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_audit::archive::{Archived, Horizon};
-use quorate_audit::fork::{Losses, LostPast, Parting};
+use quorate_audit::fork::{Divergence, Losses, LostFork};
 use quorate_audit::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionRow, SubmissionState,
     ViolationRow, VoteRow,
@@ -270,7 +270,7 @@ audit_methods! {
     fn mark(&self) -> Mark;
     fn digests(&self, after: u64, limit: u32) -> Vec<(u64, [u8; 32])>;
     fn log(&self, after: u64, limit: u32) -> Vec<BoardEntry>;
-    fn set_aside(&self, parting: Arc<Parting>) -> LostPast;
+    fn quarantine(&self, parting: Arc<Divergence>) -> LostFork;
     fn losses(&self) -> Losses;
     fn lease(&self, holder: &NodeId, ttl: Duration) -> bool;
     fn archivable(&self, horizon: Horizon) -> Archived;

@@ -1,11 +1,11 @@
-//! Why a payment waits: what the board has decided, held against what the chain shows.
+//! Why a payment waits: what the log has decided, held against what the chain shows.
 
 use std::collections::VecDeque;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_chain::{Report, TroubleKind};
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -64,7 +64,7 @@ pub(crate) struct Waits {
 
 impl Waits {
     /// One sentence about a ballot that is SUBMITTED and approved; none about others.
-    pub(crate) fn of(&self, ballot: &Ballot, board: &Board) -> Option<String> {
+    pub(crate) fn of(&self, ballot: &Ballot, state: &LogState) -> Option<String> {
         let nonce = ballot.reservation.as_ref()?.nonce;
         let approved = ballot.certificate.is_some() || ballot.given_up;
         if ballot.state != BallotState::Submitted || !approved || ballot.rules.safe().is_none() {
@@ -80,7 +80,7 @@ impl Waits {
             let stands = format!("nonce {nonce} is used on the chain{}", self.is_final(nonce));
             (stands, held(&AFTERWARDS))
         } else if nonce > next {
-            let first = match board.reserved_for(next) {
+            let first = match state.reserved_for(next) {
                 Some(tx_id) => format!("nonce {next}, of {tx_id}, comes before its own, {nonce}"),
                 None => format!("nonce {next} comes before its own, {nonce}"),
             };
@@ -137,8 +137,8 @@ mod tests {
             passed: Passed::default(),
         };
         let of = |waits: &Waits, tx_id| {
-            let ballot = script.board.ballot(tx_id).unwrap();
-            waits.of(ballot, &script.board).unwrap()
+            let ballot = script.state.ballot(tx_id).unwrap();
+            waits.of(ballot, &script.state).unwrap()
         };
         let held = "; gas costs 130 gwei, and max_fee_gwei is 100";
         waits.passed.note(0, AT - 60_000);
@@ -175,7 +175,7 @@ mod tests {
             report: Report::default(),
             passed: Passed::default(),
         };
-        let ballot = script.board.ballot(&tx_id).unwrap();
-        assert_eq!(waits.of(ballot, &script.board), None);
+        let ballot = script.state.ballot(&tx_id).unwrap();
+        assert_eq!(waits.of(ballot, &script.state), None);
     }
 }

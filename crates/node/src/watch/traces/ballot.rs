@@ -25,8 +25,8 @@ pub(crate) enum Way {
     Client,
     /// A peer sent it.
     Stream(StreamId),
-    /// The board had it first.
-    Board,
+    /// The log had it first.
+    Log,
 }
 
 /// One vote on its way.
@@ -85,17 +85,17 @@ pub(super) struct Ballot {
     pub(super) tx: Arc<str>,
     /// Its spans are exported as they come; else they are kept back until it ends.
     pub(super) shown: bool,
-    /// The board opened it at this time: milliseconds since the Unix epoch. What is
+    /// The log opened it at this time: milliseconds since the Unix epoch. What is
     /// under the root may go out.
     pub(super) opened_ms: Option<u64>,
     pub(super) state: BallotState,
-    /// The board's votes.
+    /// The log's votes.
     pub(super) voters: BTreeMap<NodeId, Choice>,
     pub(super) tracks: Vec<Track>,
     pub(super) submission: Option<Submission>,
     /// When it came to its state: milliseconds since the Unix epoch.
     pub(super) since_ms: u64,
-    /// States it came to, and what else the board says of its way to the chain.
+    /// States it came to, and what else the log says of its way to the chain.
     pub(super) path: Vec<SpanEvent>,
     /// Spans kept back.
     pub(super) held: Vec<Span>,
@@ -127,12 +127,12 @@ impl Ballot {
         tracks.find(|track| track.voter == *voter && track.choice == *choice)
     }
 
-    /// The board has this very vote.
+    /// The log has this very vote.
     pub(super) fn has(&self, voter: &NodeId, choice: &Choice) -> bool {
         self.voters.get(voter) == Some(choice)
     }
 
-    /// What the board says of it.
+    /// What the log says of it.
     pub(super) fn passes(&mut self, at_ms: u64, name: &'static str, attributes: Attributes) {
         // Leases may come and go for as long as a submission is stuck.
         if self.path.len() < PASSED {

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use quorate_engine::{AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, SendOutcome, Ticket, Written};
 use quorate_protocol::TxId;
-use quorate_protocol::board::Board;
+use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{AbortBody, Body, DecisionBody, ObservationBody, parse};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{LogBatch, SignedStatement};
@@ -62,7 +62,7 @@ impl Traces {
             moves.extend(tx_id.map(|tx_id| (tx_id, name)));
         }
         for (tx_id, name) in moves {
-            self.write(ticket, Asked::Board { tx_id, name });
+            self.write(ticket, Asked::Log { tx_id, name });
         }
     }
 
@@ -80,7 +80,7 @@ impl Traces {
         for question in self.writing.remove(&ticket).unwrap_or_default() {
             match &question.what {
                 Asked::Vote(key) => self.wrote_vote(&question, key, result),
-                Asked::Board { tx_id, name } => {
+                Asked::Log { tx_id, name } => {
                     let now = Instant::now();
                     if *name == Stage::SubmissionLock.name() {
                         self.measure(Stage::SubmissionLock, question.began, now);
@@ -177,12 +177,12 @@ impl Traces {
     }
 
     /// The chain is asked.
-    pub(crate) fn asks_chain(&mut self, ticket: Ticket, ask: &ChainAsk, board: &Board) {
+    pub(crate) fn asks_chain(&mut self, ticket: Ticket, ask: &ChainAsk, state: &LogState) {
         let (tx_id, step) = match ask {
             // Every node looks, all the time.
             ChainAsk::Look { .. } => return,
             ChainAsk::Prepare { reservation, .. } => {
-                let Some(tx_id) = board.reserved_for(reservation.nonce).cloned() else {
+                let Some(tx_id) = state.reserved_for(reservation.nonce).cloned() else {
                     return;
                 };
                 self.begin_submission(&tx_id, Instant::now(), Vec::new());
@@ -195,7 +195,7 @@ impl Traces {
                 (tx_id, "chain.sent")
             }
             ChainAsk::Deliver(delivery) => {
-                let Some(tx_id) = board.reserved_for(delivery.nonce).cloned() else {
+                let Some(tx_id) = state.reserved_for(delivery.nonce).cloned() else {
                     return;
                 };
                 self.begin_submission(&tx_id, Instant::now(), Vec::new());

@@ -1,4 +1,4 @@
-//! Lies that the board shows: what proves them, who is banned for them, and which streams
+//! Lies that the log shows: what proves them, who is banned for them, and which streams
 //! were closed for them.
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use quorate_telemetry::span::{Attributes, SpanEvent};
 use quorate_telemetry::{Span, Stage};
 
 use super::ballot::Way;
-use super::board::Reading;
+use super::state::Reading;
 use super::vote::{shown, votes_of};
 use super::{CLOSED, LIES, Traces};
 
@@ -25,7 +25,7 @@ use super::{CLOSED, LIES, Traces};
 const CLOSED_FOR_IT: Duration = Duration::from_secs(10);
 
 impl Traces {
-    /// The board shows that somebody misbehaved.
+    /// The log shows that somebody misbehaved.
     pub(super) fn violation(
         &mut self,
         (index, event): (u64, &BoardEvent),
@@ -101,7 +101,7 @@ impl Traces {
         let (_, voter, choice) = &key;
         let second = !self.ballot(tx_id).has(voter, choice);
         if second {
-            self.arrive(&key, Way::Board, reading.read, None);
+            self.arrive(&key, Way::Log, reading.read, None);
         }
         let times = (reading.handled.began, reading.handled.ended);
         let at_ns = self.ns(times.1);
@@ -147,7 +147,7 @@ impl Traces {
         self.emit(tx_id, vec![span]);
     }
 
-    /// The board shows a ban.
+    /// The log shows a ban.
     pub(super) fn banned(&mut self, event: &BoardEvent, index: u64, banned: &Banned) {
         let Ok(node_id) = NodeId::new(&banned.node_id) else {
             return;

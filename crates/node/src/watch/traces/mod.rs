@@ -9,7 +9,7 @@
 //! | span | from | until |
 //! |---|---|---|
 //! | `decision` | the log's time of opening | the same: it is there at once |
-//! | `vote.receive` | the vote is here | this node's mirror of the board has it |
+//! | `vote.receive` | the vote is here | this node's mirror of the log has it |
 //! | `vote.validate` | its signature waits for verification | it is verified |
 //! | `vote.store` | this node writes it into the log | the store has answered |
 //! | `vote.count` | its entry was read from the log | the mirror counts it |
@@ -26,10 +26,10 @@
 //! | `decision.closed` | the log's time of opening | the log's time of the end |
 
 mod ballot;
-mod board;
 mod chain;
 mod lies;
 mod rows;
+mod state;
 #[cfg(test)]
 mod tests;
 mod vote;
@@ -49,7 +49,7 @@ use ballot::{Ballot, Names};
 
 pub(crate) use rows::Rows;
 
-/// Transactions that are followed before the board knows them, and after they ended:
+/// Transactions that are followed before the log knows them, and after they ended:
 /// so many, the oldest go first.
 const UNOPENED: usize = 1024;
 const ENDED: usize = 1024;
@@ -93,7 +93,7 @@ enum Asked {
     /// To record a vote.
     Vote(VoteKey),
     /// To move a ballot.
-    Board { tx_id: TxId, name: &'static str },
+    Log { tx_id: TxId, name: &'static str },
     /// The audit store.
     Audit { tx_id: TxId, step: &'static str },
     /// The chain.
@@ -278,7 +278,7 @@ impl Traces {
             .with("quorate.node_id", own)
     }
 
-    /// A span of what the board says: the same on every node.
+    /// A span of what the log says: the same on every node.
     fn common(
         &self,
         tx_id: &TxId,
@@ -287,7 +287,7 @@ impl Traces {
     ) -> Span {
         let ns = |ms: u64| ms.saturating_mul(1_000_000);
         let root = TraceContext::decision(&self.cluster_id, tx_id);
-        let span_id = SpanId::on_board(&self.cluster_id, tx_id, (name, revision, index));
+        let span_id = SpanId::in_log(&self.cluster_id, tx_id, (name, revision, index));
         let mut span = Span::new(root, span_id, name, (ns(start_ms), ns(end_ms)))
             .with("quorate.tx_id", tx_id.to_string())
             .with("quorate.revision", revision);

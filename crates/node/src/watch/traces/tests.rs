@@ -1,8 +1,8 @@
 use std::sync::Mutex;
 
 use quorate_engine::{Now, Written};
-use quorate_protocol::board::{Board, Outcome};
 use quorate_protocol::segment::pack;
+use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::statement::{VoteBody, bytes_to_sign, parse};
 use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp, LogBatch, SignedStatement};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, messages_of, number, ops, tx};
@@ -19,10 +19,10 @@ impl StageSink for Sink {
     }
 }
 
-/// One node's traces over a board of its own.
+/// One node's traces over a log of its own.
 struct Bench {
     cluster: Cluster,
-    board: Board,
+    state: LogState,
     traces: Traces,
     sink: Arc<Sink>,
     in_service: bool,
@@ -41,7 +41,7 @@ impl Bench {
             7,
         );
         Self {
-            board: Board::new(cluster.rules().clone()),
+            state: LogState::new(cluster.rules().clone()),
             cluster,
             traces,
             sink,
@@ -68,7 +68,7 @@ impl Bench {
     }
 
     fn apply(&mut self, op: &BoardOp) -> BoardEntry {
-        match self.board.apply(op, NOW, &FakeVerifier) {
+        match self.state.apply(op, NOW, &FakeVerifier) {
             Ok(Outcome::Applied(entry)) => entry,
             other => panic!("{other:?}"),
         }
@@ -81,8 +81,8 @@ impl Bench {
         };
         self.traces.entries(Arrival::now());
         self.traces.handled(Instant::now(), Instant::now());
-        let (board, in_service) = (&self.board, self.in_service);
-        self.traces.believed(&[entry], board, now, in_service);
+        let (state, in_service) = (&self.state, self.in_service);
+        self.traces.believed(&[entry], state, now, in_service);
     }
 
     fn happens(&mut self, op: &BoardOp) {
@@ -198,7 +198,7 @@ fn a_lie_shows_its_ballot_at_once_with_both_values() {
 }
 
 #[test]
-fn two_nodes_say_the_same_of_the_board() {
+fn two_nodes_say_the_same_of_the_log() {
     let said = |own: usize, seed| {
         let mut bench = Bench::with_ratio(1.0);
         bench.traces.own = bench.cluster.node_id(own);

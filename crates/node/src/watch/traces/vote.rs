@@ -67,7 +67,7 @@ impl Traces {
             Reject::Unavailable { reason, .. } => (*reason).into(),
             // The messages of these may name values.
             Reject::SecondChoice { .. } => "this trustee has already chosen otherwise".into(),
-            Reject::Refused(_) => "the board refused it".into(),
+            Reject::Refused(_) => "the log refused it".into(),
             other => other.to_string().into(),
         };
         if let Some(ballot) = self.ballots.get_mut(&tx_id)
@@ -139,7 +139,7 @@ impl Traces {
     ) -> bool {
         let from = match way {
             Way::Stream(stream) => self.streams.get(&stream).cloned(),
-            Way::Client | Way::Board => None,
+            Way::Client | Way::Log => None,
         };
         let from = from.map(|peer| self.names.of(&peer));
         let receive = self.ids.next_id();
@@ -147,7 +147,7 @@ impl Traces {
         let ballot = self.ballot(tx_id);
         let known = ballot.has(voter, choice) || ballot.track(voter, choice).is_some();
         // What is in the log is no invention.
-        if known || (way != Way::Board && !ballot.has_room(members)) {
+        if known || (way != Way::Log && !ballot.has_room(members)) {
             return false;
         }
         ballot.tracks.push(Track {
@@ -213,7 +213,7 @@ impl Traces {
     /// This node writes a vote into the log.
     pub(super) fn writes_vote(&mut self, ticket: Ticket, signed: &SignedStatement) {
         let Some(key) = self.key(signed) else { return };
-        self.arrive(&key, Way::Board, Instant::now(), None);
+        self.arrive(&key, Way::Log, Instant::now(), None);
         let (tx_id, voter, choice) = &key;
         if let Some(ballot) = self.ballots.get_mut(tx_id)
             && let Some(track) = ballot.track(voter, choice)
@@ -281,14 +281,14 @@ impl Traces {
         let ends = [track.answered, track.counted.map(|(at, _)| at)];
         let end = ends.into_iter().flatten().max();
         let end = end.unwrap_or_else(|| self.handled.ended.max(track.began));
-        if track.way != Way::Board && track.counted.is_some() {
+        if track.way != Way::Log && track.counted.is_some() {
             self.measure(Stage::Receive, track.began, end);
         }
         let values = self.shows_values();
         let Some(ballot) = self.ballots.get(tx_id) else {
             return;
         };
-        // What never came onto the board hangs under nothing.
+        // What never came into the log hangs under nothing.
         if !self.is_on() || ballot.opened_ms.is_none() {
             return;
         }
@@ -297,7 +297,7 @@ impl Traces {
         let way = match track.way {
             Way::Client => "client",
             Way::Stream(_) => "stream",
-            Way::Board => "board",
+            Way::Log => "board",
         };
         let mut span = self
             .span(root, &tx, name, (track.began, end))

@@ -76,27 +76,30 @@ impl Traces {
     }
 
     fn waits_for(&mut self, tx_id: &TxId, engine: &Engine, payments: &Payments) {
-        let board = engine.board();
-        let (Some(ballot), Some(on_board)) = (self.ballots.get(tx_id), board.ballot(tx_id)) else {
+        let log_state = engine.state();
+        let (Some(ballot), Some(in_log)) = (self.ballots.get(tx_id), log_state.ballot(tx_id))
+        else {
             return;
         };
         let (root, tx): (TraceContext, _) = (ballot.root, ballot.tx.clone());
         let since_ms = ballot.since_ms;
-        let missing = self.names.list(on_board.without_vote());
+        let missing = self.names.list(in_log.without_vote());
         let own = engine.node_id();
         let connected: Vec<_> = engine.connected().collect();
-        let members = on_board.rules.members().map(|member| &member.node_id);
+        let members = in_log.rules.members().map(|member| &member.node_id);
         let away = members.filter(|id| *id != own && !connected.contains(id));
         let away = self.names.list(away);
-        let count = on_board.leading().map_or(0, |(_, count)| count);
-        let state = on_board.state;
+        let count = in_log.leading().map_or(0, |(_, count)| count);
+        let state = in_log.state;
         let step = match state {
             BallotState::Collecting => "votes",
             BallotState::ThresholdReached => "its reservation",
-            _ if on_board.certificate.is_none() => "t trustees' decisions",
+            _ if in_log.certificate.is_none() => "t trustees' decisions",
             _ => "the chain, and t trustees who see it there",
         };
-        let paid = payments.waits().and_then(|waits| waits.of(on_board, board));
+        let paid = payments
+            .waits()
+            .and_then(|waits| waits.of(in_log, log_state));
         let step = paid.map_or_else(|| step.to_owned(), |why| format!("{step}: {why}"));
         let now = Instant::now();
         let id = (self.ids.next_id(), "ballot.waiting");
@@ -105,14 +108,14 @@ impl Traces {
             .with("quorate.state", state_name(state))
             .with("quorate.waits_for", step)
             .with("quorate.count", count)
-            .with("quorate.threshold", on_board.rules.threshold())
+            .with("quorate.threshold", in_log.rules.threshold())
             .with("quorate.missing", missing)
             .with("quorate.unreachable", away);
         span.start_ns = span.start_ns.min(since_ms.saturating_mul(1_000_000));
-        if let Some(deadline_ms) = on_board.deadline_ms() {
+        if let Some(deadline_ms) = in_log.deadline_ms() {
             span = span.with("quorate.deadline_ms", deadline_ms);
         }
-        if let Some(lease) = &on_board.lease {
+        if let Some(lease) = &in_log.lease {
             span = span.with("quorate.submitter", self.names.of(&lease.holder));
         }
         self.emit(tx_id, vec![span]);

@@ -10,7 +10,7 @@ use crate::plan::{Act, Disk, Forgery, Handed, Shape, Step};
 use crate::tx::Tx;
 
 /// A day on which a ballot may be collected: milliseconds.
-const RETENTION_MS: u64 = quorate_protocol::board::RETENTION_MS;
+const RETENTION_MS: u64 = quorate_protocol::state::RETENTION_MS;
 
 /// The ballot that a trustee forgets; no other has its number.
 const FORGOTTEN: Tx = Tx(20);

@@ -266,11 +266,11 @@ fn flaws(
     flaws
 }
 
-/// What a liar asks of the board.
+/// What a liar asks of the log.
 pub(super) fn op(world: &World, place: usize, op: &BoardOp) -> String {
     let own = world.node_id(place);
     let Some(op) = &op.op else {
-        return "asks the board for nothing".into();
+        return "asks the log for nothing".into();
     };
     let asked = match op {
         Op::RecordVote(op) => match &op.vote {
@@ -331,5 +331,5 @@ pub(super) fn op(world: &World, place: usize, op: &BoardOp) -> String {
         Op::Supersede(op) => format!("to supersede {}", op.tx_id),
         Op::Collect(op) => format!("to forget {}", op.tx_id),
     };
-    format!("asks the board {asked}")
+    format!("asks the log {asked}")
 }

@@ -3,14 +3,14 @@ use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
 use crate::offline::reconcile::log::*;
 use crate::offline::reconcile::script::Script;
 
-/// What `now` says otherwise than what was believed; these had left that board.
+/// What `now` says otherwise than what was believed; these had left that log.
 fn said<'a>(
     believed: &Script,
     left: impl IntoIterator<Item = &'a TxId>,
     now: &Script,
 ) -> Vec<String> {
     let left = left.into_iter().cloned().collect();
-    contradictions(&believed.board, &left, &now.board)
+    contradictions(&believed.state, &left, &now.state)
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn the_same_is_no_conflict_whether_it_was_collected_or_not() {
     };
     let (stayed, _, _) = lead(false);
     let (left, gone, open) = lead(true);
-    assert!(left.board.ballot(&gone[0]).is_none() && left.board.ballot(&open).is_some());
+    assert!(left.state.ballot(&gone[0]).is_none() && left.state.ballot(&open).is_some());
     let nothing: [String; 0] = [];
     assert_eq!(said(&stayed, [], &stayed), nothing);
     assert_eq!(said(&left, &gone, &left), nothing);
@@ -51,7 +51,7 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
         said(&believed, [&paid], &now),
         ["nonce 7 was reserved for paid; now it is other's"]
     );
-    // Whether the board has collected that or not.
+    // Whether the log has collected that or not.
     let mut now = Script::new();
     let other = now.ended("other", 1, Confirmed);
     now.collect(&other);

@@ -1,0 +1,320 @@
+//! All ballots of a state. Memory holds those that are open or were changed of late; what is
+//! over may lie in an [`Archive`], and comes back when it is changed or its time is up. So a
+//! state answers the same, and a segment means the same, whatever has left memory.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use elsa::sync::FrozenBTreeMap;
+
+use super::stored::unseal;
+use crate::ballot::Ballot;
+use crate::ids::TxId;
+use crate::rules::Rules;
+use crate::wire::BallotState;
+
+/// Answers of the archive that are remembered between two segments.
+const MOST_REMEMBERED: usize = 1_024;
+
+/// Where a ballot stands in a list: later opened before earlier, then by id.
+pub type Place = (Reverse<u64>, TxId);
+
+/// A ballot that has left memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Archived {
+    /// How it has ended.
+    pub state: BallotState,
+    /// None when it was collected: only its state is left.
+    pub whole: Option<Whole>,
+}
+
+/// See [`Archived`]. Times are milliseconds since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Whole {
+    /// When it opened.
+    pub opened_ms: u64,
+    /// When it is to be looked at again.
+    pub alarm_ms: u64,
+    /// The rest.
+    pub bytes: Vec<u8>,
+}
+
+/// Gives back what [`Snapshot`](super::Snapshot)s have brought, and nothing else. One that
+/// cannot answers "none", and its owner must act on nothing that the state has said since.
+pub trait Archive: Send + Sync {
+    /// A ballot.
+    fn ballot(&self, tx_id: &TxId) -> Option<Archived>;
+    /// Who got a nonce.
+    fn reserved_for(&self, nonce: u64) -> Option<TxId>;
+    /// The earliest alarm after a time.
+    fn next_alarm_ms(&self, after_ms: u64) -> Option<u64>;
+    /// The ballots whose alarm is after one time, up to another.
+    fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId>;
+    /// The first places behind one, of whole ballots in a state.
+    fn list(&self, state: BallotState, after: Option<&Place>, limit: usize) -> Vec<Place>;
+    /// What it gave for this ballot is not what it was given.
+    fn is_damaged(&self, tx_id: &TxId);
+}
+
+/// When each ballot is to be looked at again.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Alarms {
+    in_order: BTreeMap<u64, BTreeSet<TxId>>,
+    pub(super) of: BTreeMap<TxId, u64>,
+}
+
+impl Alarms {
+    pub(super) fn set(&mut self, tx_id: &TxId, at_ms: Option<u64>) {
+        let before = match at_ms {
+            Some(at_ms) => self.of.insert(tx_id.clone(), at_ms),
+            None => self.of.remove(tx_id),
+        };
+        if before == at_ms {
+            return;
+        }
+        if let Some(before) = before
+            && let Some(all) = self.in_order.get_mut(&before)
+        {
+            all.remove(tx_id);
+            if all.is_empty() {
+                self.in_order.remove(&before);
+            }
+        }
+        if let Some(at_ms) = at_ms {
+            self.in_order
+                .entry(at_ms)
+                .or_default()
+                .insert(tx_id.clone());
+        }
+    }
+
+    /// Those that have rung, the earliest first.
+    pub(super) fn rung(&self, now_ms: u64) -> Vec<TxId> {
+        let rung = self.in_order.range(..=now_ms);
+        rung.flat_map(|(_, all)| all).cloned().collect()
+    }
+}
+
+/// What the archive has of a transaction.
+enum Found {
+    Nothing,
+    Collected(BallotState),
+    Whole { ballot: Arc<Ballot>, alarm_ms: u64 },
+}
+
+/// An archive, and what it has answered of late.
+struct Reader {
+    archive: Arc<dyn Archive>,
+    rules: Arc<Rules>,
+    ballots: FrozenBTreeMap<TxId, Box<Found>>,
+    nonces: FrozenBTreeMap<u64, Box<Option<TxId>>>,
+    /// Its first alarm after the log's time: those before have come back.
+    next_alarm_ms: Option<u64>,
+}
+
+impl Reader {
+    fn find(&self, tx_id: &TxId) -> &Found {
+        if let Some(found) = self.ballots.get(tx_id) {
+            return found;
+        }
+        let found = match self.archive.ballot(tx_id) {
+            None => Found::Nothing,
+            Some(Archived { state, whole: None }) => Found::Collected(state),
+            Some(Archived {
+                whole: Some(Whole {
+                    alarm_ms, bytes, ..
+                }),
+                ..
+            }) => match unseal(&bytes, &self.rules) {
+                Some(ballot) => Found::Whole { ballot, alarm_ms },
+                None => {
+                    self.archive.is_damaged(tx_id);
+                    Found::Nothing
+                }
+            },
+        };
+        self.ballots.insert(tx_id.clone(), Box::new(found))
+    }
+}
+
+/// A copy has forgotten the answers. It is good until the archive gets the next snapshot.
+impl Clone for Reader {
+    fn clone(&self) -> Self {
+        Self {
+            archive: self.archive.clone(),
+            rules: self.rules.clone(),
+            ballots: FrozenBTreeMap::new(),
+            nonces: FrozenBTreeMap::new(),
+            next_alarm_ms: self.next_alarm_ms,
+        }
+    }
+}
+
+impl PartialEq for Reader {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.archive, &other.archive)
+    }
+}
+
+impl fmt::Debug for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an archive")
+    }
+}
+
+/// See the module's head.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Ballots {
+    /// Shared, for whoever looks at one for longer.
+    pub(super) resident: BTreeMap<TxId, Arc<Ballot>>,
+    /// Of the resident ones.
+    pub(super) alarms: Alarms,
+    /// Since the last snapshot.
+    pub(super) collected: BTreeMap<TxId, BallotState>,
+    /// Who got which nonce since the last snapshot. A nonce stays used when a stranger took it.
+    pub(super) reserved: BTreeMap<u64, TxId>,
+    /// What has come back since the last snapshot: the archive's word on it is old.
+    pub(super) recalled: BTreeSet<TxId>,
+    /// How many whole ballots only the archive has.
+    pub(super) archived: BTreeMap<BallotState, u64>,
+    reader: Option<Box<Reader>>,
+}
+
+impl Ballots {
+    /// Reads this archive from now on, afresh, at the log's time.
+    pub(super) fn attach(&mut self, archive: Arc<dyn Archive>, rules: Arc<Rules>, now_ms: u64) {
+        self.reader = Some(Box::new(Reader {
+            next_alarm_ms: archive.next_alarm_ms(now_ms),
+            archive,
+            rules,
+            ballots: FrozenBTreeMap::new(),
+            nonces: FrozenBTreeMap::new(),
+        }));
+    }
+
+    /// Forgets the archive's answers when they are many.
+    pub(super) fn tidy(&mut self) {
+        if let Some(reader) = &mut self.reader
+            && reader.ballots.len() + reader.nonces.len() > MOST_REMEMBERED
+        {
+            (reader.ballots, reader.nonces) = (FrozenBTreeMap::new(), FrozenBTreeMap::new());
+        }
+    }
+
+    /// The archive's word on a ballot that is not resident.
+    fn find(&self, tx_id: &TxId) -> &Found {
+        match &self.reader {
+            Some(reader) if !self.recalled.contains(tx_id) => reader.find(tx_id),
+            _ => &Found::Nothing,
+        }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, tx_id: &TxId) -> Option<&Arc<Ballot>> {
+        self.resident.get(tx_id).or_else(|| match self.find(tx_id) {
+            Found::Whole { ballot, .. } => Some(ballot),
+            _ => None,
+        })
+    }
+
+    pub(super) fn get_mut(&mut self, tx_id: &TxId) -> Option<&mut Arc<Ballot>> {
+        self.recall(tx_id);
+        self.resident.get_mut(tx_id)
+    }
+
+    pub(super) fn remove(&mut self, tx_id: &TxId) -> Option<Arc<Ballot>> {
+        self.recall(tx_id);
+        self.resident.remove(tx_id)
+    }
+
+    /// Makes a ballot resident, if there is one.
+    pub(super) fn recall(&mut self, tx_id: &TxId) {
+        if self.reader.is_some()
+            && !self.resident.contains_key(tx_id)
+            && let Found::Whole { ballot, alarm_ms } = self.find(tx_id)
+        {
+            let (ballot, alarm_ms) = (ballot.clone(), *alarm_ms);
+            let count = self.archived.entry(ballot.state).or_default();
+            *count = count.saturating_sub(1);
+            self.alarms.set(tx_id, Some(alarm_ms));
+            self.recalled.insert(tx_id.clone());
+            self.resident.insert(tx_id.clone(), ballot);
+            self.tidy();
+        }
+    }
+
+    /// Recalls those whose alarm is at this time or before.
+    pub(super) fn recall_until(&mut self, until_ms: u64) {
+        let Some(reader) = &mut self.reader else {
+            return;
+        };
+        if let Some(first_ms) = reader.next_alarm_ms.filter(|at_ms| *at_ms <= until_ms) {
+            reader.next_alarm_ms = reader.archive.next_alarm_ms(until_ms);
+            for tx_id in reader.archive.alarms(first_ms - 1, until_ms) {
+                self.recall(&tx_id);
+            }
+        }
+    }
+
+    /// The next alarm after a time; rarely that which a recalled ballot had.
+    pub(super) fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
+        let mut resident = self.alarms.in_order.range(after_ms.saturating_add(1)..);
+        let archived = self
+            .reader
+            .as_ref()
+            .and_then(|reader| match reader.next_alarm_ms? {
+                first_ms if first_ms > after_ms => Some(first_ms),
+                _ => reader.archive.next_alarm_ms(after_ms),
+            });
+        let resident = resident.next().map(|(at_ms, _)| *at_ms);
+        resident.into_iter().chain(archived).min()
+    }
+
+    pub(super) fn collected(&self, tx_id: &TxId) -> Option<BallotState> {
+        if self.reader.is_some()
+            && !self.resident.contains_key(tx_id)
+            && let Found::Collected(state) = self.find(tx_id)
+        {
+            return Some(*state);
+        }
+        self.collected.get(tx_id).copied()
+    }
+
+    pub(super) fn reserved_for(&self, nonce: u64) -> Option<&TxId> {
+        self.reserved.get(&nonce).or_else(|| {
+            let Reader {
+                nonces, archive, ..
+            } = self.reader.as_deref()?;
+            let read = || nonces.insert(nonce, Box::new(archive.reserved_for(nonce)));
+            nonces.get(&nonce).unwrap_or_else(read).as_ref()
+        })
+    }
+
+    /// See [`super::LogState::list`].
+    pub(super) fn list(
+        &self,
+        states: &[BallotState],
+        after: Option<&Place>,
+        limit: usize,
+    ) -> Vec<Place> {
+        let wanted = |state: &BallotState| states.is_empty() || states.contains(state);
+        let resident = self
+            .resident
+            .values()
+            .filter(|ballot| wanted(&ballot.state));
+        let places = resident.map(|ballot| (Reverse(ballot.opened_ms), ballot.tx_id.clone()));
+        let mut places: Vec<Place> = places.filter(|place| Some(place) > after).collect();
+        if let Some(reader) = &self.reader {
+            let most = limit.saturating_add(self.recalled.len());
+            for state in self.archived.keys().copied().filter(wanted) {
+                let archived = reader.archive.list(state, after, most).into_iter();
+                places.extend(archived.filter(|(_, tx_id)| !self.recalled.contains(tx_id)));
+            }
+        }
+        places.sort_unstable();
+        places.truncate(limit);
+        places
+    }
+}

@@ -1,0 +1,112 @@
+//! Which store keeps the log, and from where on. The log says so itself, so all nodes change
+//! over at one segment.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::LogState;
+use crate::ids::NodeId;
+use crate::segment::Head;
+use crate::statement::{OperatorActBody, open};
+use crate::verifier::Verifier;
+use crate::wire::{OperatorActKind, SignedStatement};
+
+/// What can keep the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreKind {
+    /// A file that the nodes of one machine share.
+    Embedded,
+    /// An etcd cluster.
+    Etcd,
+    /// The members' own nodes.
+    Pbft,
+}
+
+impl StoreKind {
+    /// As `storage.coordinator` names it.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Embedded => "embedded",
+            Self::Etcd => "etcd",
+            Self::Pbft => "pbft",
+        }
+    }
+}
+
+impl fmt::Display for StoreKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for StoreKind {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let mut all = [Self::Embedded, Self::Etcd, Self::Pbft].into_iter();
+        all.find(|kind| kind.name() == name)
+            .ok_or_else(|| r#"must be "embedded", "etcd" or "pbft""#.to_owned())
+    }
+}
+
+/// Where the next segment comes from. Whatever an earlier store, or PBFT among earlier members,
+/// has behind the base is no part of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Custody {
+    /// None until the log has moved: each node's configuration says.
+    pub store: Option<StoreKind>,
+    /// The segment that last changed the store or the rules; at first the log's beginning.
+    pub base: Head,
+}
+
+impl LogState {
+    /// Where the next segment comes from.
+    pub fn custody(&self) -> Custody {
+        self.custody
+    }
+
+    /// The members who last wished for this store.
+    pub fn wishing(&self, store: StoreKind) -> impl Iterator<Item = &NodeId> {
+        let wishes = self.wishes.iter();
+        wishes.filter_map(move |(by, (_, wish))| (*wish == store).then_some(by))
+    }
+
+    /// The act by which a member wishes for a store.
+    pub fn wish(&self, by: &NodeId, store: StoreKind, now_ms: u64) -> OperatorActBody {
+        let last = self.wishes.get(by);
+        OperatorActBody {
+            kind: OperatorActKind::Move,
+            subject: format!("{store}:{}", self.custody.base.number),
+            pardoned: Vec::new(),
+            time_ms: now_ms.max(last.map_or(0, |(time_ms, _)| time_ms.saturating_add(1))),
+            nonce: 0,
+        }
+    }
+
+    /// The store that an act wishes for, unless it is a replay.
+    pub(super) fn new_wish(&self, by: &NodeId, act: &OperatorActBody) -> Option<StoreKind> {
+        let store = act.subject.split(':').next()?.parse().ok()?;
+        (*act == self.wish(by, store, act.time_ms) && !self.is_banned(by)).then_some(store)
+    }
+
+    pub(super) fn take_wish(&mut self, act: &SignedStatement, verifier: &dyn Verifier) {
+        if let Ok(act) = open::<OperatorActBody>(act, &self.rules, verifier)
+            && let Some(store) = self.new_wish(&act.node_id, &act.body)
+        {
+            self.wishes.insert(act.node_id, (act.body.time_ms, store));
+            if self.wishing(store).count() >= self.rules.threshold()
+                && self.custody.store != Some(store)
+            {
+                self.hand_over(Some(store));
+            }
+        }
+    }
+
+    pub(super) fn hand_over(&mut self, store: Option<StoreKind>) {
+        self.custody = Custody {
+            store,
+            base: self.head,
+        };
+        self.wishes.clear();
+    }
+}

@@ -1,0 +1,344 @@
+//! The trustees change their rules.
+//!
+//! | step | what it takes | from then on |
+//! |---|---|---|
+//! | proposed | one member | `rules:<epoch>:<try>` takes votes for the document's digest, and abstentions |
+//! | SUBMITTED | t votes, the settle window | no other ballot gets a nonce |
+//! | enacted | the certificate, on Ethereum CONFIRMED; no other ballot is SUBMITTED | the new rules hold, and keys that they lack count for nothing |
+//!
+//! So all that has a nonce is finished by the members who decided it. What has none goes on
+//! under its own rules where that can be, and is superseded where not (row 16).
+
+use std::sync::Arc;
+
+use crate::ballot::{Ballot, is_final};
+use crate::choice::Choice;
+use crate::fsm::Move;
+use crate::ids::{NodeId, TxId};
+use crate::proof::rules_value;
+use crate::rules::{Rules, digest_of};
+use crate::state::step::{Effect, Step, malformed, tx_id, unproven};
+use crate::state::votes::release_unstarted;
+use crate::state::{LogState, MemberState, Refusal};
+use crate::statement::{Body, Header, OperatorAct, open_field};
+use crate::wire::board_event::Event;
+use crate::wire::{
+    BallotState, EnactOp, OperatorActKind, RulesChanged, RulesProposed, SignedProposal,
+    SignedStatement, SupersedeOp,
+};
+
+/// Rules that a member proposes for the next epoch.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Proposal {
+    /// The ballot that decides on them.
+    pub tx_id: TxId,
+    /// The rules.
+    pub rules: Arc<Rules>,
+    /// When it was signed: milliseconds since the Unix epoch.
+    pub time_ms: u64,
+    /// What has concluded it on the chain.
+    pub(super) observations: Vec<SignedStatement>,
+}
+
+impl LogState {
+    /// What is proposed for the next epoch, by whom.
+    pub fn proposals(&self) -> impl Iterator<Item = (&NodeId, &Proposal)> {
+        self.proposals.iter()
+    }
+
+    /// What a ballot decides on, if that is the next rules.
+    pub fn proposal(&self, tx_id: &TxId) -> Option<&Proposal> {
+        self.proposals.values().find(|it| it.tx_id == *tx_id)
+    }
+
+    /// The change of rules that is decided, and neither in force nor failed.
+    pub fn changing(&self) -> Option<&Proposal> {
+        self.proposal(self.changing.as_ref()?)
+    }
+
+    /// The rules under which a statement counts: its ballot's, else those in force. None when
+    /// it names others, or its signer's keys have left the rules since.
+    pub fn rules_for(&self, header: &Header, body: &impl Body) -> Option<&Arc<Rules>> {
+        let ballot = self
+            .rules
+            .previous()
+            .and_then(|_| self.ballot(&body.ballot()?));
+        if ballot.is_some_and(|ballot| self.has_left(ballot, &header.node_id)) {
+            return None;
+        }
+        let rules = ballot.map_or(&self.rules, |ballot| &ballot.rules);
+        (rules.digest() == header.rules_digest).then_some(rules)
+    }
+
+    /// Whether the keys by which a ballot knows a member, if any, count no more.
+    #[inline]
+    pub fn has_left(&self, ballot: &Ballot, node_id: &NodeId) -> bool {
+        ballot.rules != self.rules && !self.rules.keeps(&ballot.rules, node_id)
+    }
+
+    /// Whether a ballot waits for a member no more, nor minds its dissent.
+    pub(super) fn is_out(&self, ballot: &Ballot, node_id: &NodeId) -> bool {
+        self.is_banned(node_id) || self.has_left(ballot, node_id)
+    }
+
+    /// A ballot on rules takes no other value than its proposal: nobody is banned for a digest
+    /// that was copied wrong.
+    ///
+    /// # Errors
+    /// [`Refusal::Malformed`], which says what would be right.
+    pub fn check_proposed(&self, tx_id: &TxId, choice: &Choice) -> Result<(), Refusal> {
+        if !tx_id.is_rules() {
+            return Ok(());
+        }
+        let decided = || {
+            self.ballot(tx_id)
+                .filter(|ballot| ballot.is_decided())?
+                .value
+                .clone()
+        };
+        let proposed = self
+            .proposal(tx_id)
+            .map(|it| rules_value(it.rules.digest()));
+        match proposed.or_else(decided) {
+            None => malformed(format!("no rules are proposed as {tx_id}")),
+            Some(digest) if choice.value().is_none_or(|value| *value == digest) => Ok(()),
+            Some(_) => malformed(format!(
+                "{tx_id} takes the digest of its document, or an abstention"
+            )),
+        }
+    }
+
+    /// Whether a member may replace its proposal by one signed at this time.
+    ///
+    /// # Errors
+    /// [`Refusal`], which says why not.
+    pub fn may_propose(&self, node_id: &NodeId, time_ms: u64) -> Result<(), Refusal> {
+        if self.is_banned(node_id) {
+            return Err(Refusal::Banned(node_id.clone()));
+        }
+        let Some(last) = self.proposals.get(node_id) else {
+            return Ok(());
+        };
+        let has_t_votes = self.ballot(&last.tx_id).is_some_and(|ballot| {
+            matches!(
+                ballot.state,
+                BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed
+            )
+        });
+        if has_t_votes {
+            return unproven(format!("{} has its votes: wait for its end", last.tx_id));
+        }
+        match time_ms > last.time_ms {
+            true => Ok(()),
+            false => unproven("this member has proposed since"),
+        }
+    }
+
+    pub(super) fn propose(
+        &mut self,
+        op: &SignedProposal,
+        step: &mut Step<'_>,
+    ) -> Result<Effect, Refusal> {
+        let act: OperatorAct = open_field(&op.act, &self.rules, step.verifier)?;
+        let digest = digest_of(&op.document);
+        if act.body.kind != OperatorActKind::Propose || act.body.subject != digest.to_string() {
+            return unproven("the act does not propose this document");
+        }
+        self.may_propose(&act.node_id, act.body.time_ms)?;
+        let rules = self.rules.proposed(&op.document, step.verifier);
+        let rules = rules.or_else(|error| malformed(error.to_string()))?;
+        let tries = self
+            .proposals
+            .values()
+            .filter_map(|it| it.tx_id.rules_change());
+        let last = tries.map(|(_, number)| number).max().unwrap_or(0);
+        // Versions without proposals took a liar's votes on any try.
+        let mut names = (last + 1..u64::MAX).map(|number| TxId::rules(rules.epoch(), number));
+        let Some(tx_id) =
+            names.find(|it| self.ballot(it).is_none() && self.collected(it).is_none())
+        else {
+            return unproven("all tries are used up");
+        };
+        let proposed = RulesProposed {
+            node_id: act.node_id.to_string(),
+            digest: digest.0.to_vec(),
+            changes: rules.changes_in_words(),
+        };
+        step.event(Some(&tx_id), Event::RulesProposed(proposed));
+        let proposal = Proposal {
+            tx_id,
+            rules: Arc::new(rules),
+            time_ms: act.body.time_ms,
+            observations: Vec::new(),
+        };
+        self.proposals.insert(act.node_id, proposal);
+        Ok(Effect::Changed)
+    }
+
+    /// Row 10 for a change of rules on the ledger, which takes no nonce.
+    pub(super) fn decide_change(
+        &mut self,
+        tx_id: &TxId,
+        step: &mut Step<'_>,
+    ) -> Result<Effect, Refusal> {
+        let ballot = self.known_ballot(tx_id)?;
+        if self.proposal(tx_id).is_none() || ballot.rules.safe().is_some() {
+            return malformed("the reservation is missing");
+        }
+        if ballot.state != BallotState::ThresholdReached {
+            let (from, to) = (ballot.state, BallotState::Submitted);
+            return Err(Refusal::IllegalMove { from, to });
+        }
+        self.check_settled(ballot, step)?;
+        self.changing = Some(tx_id.clone());
+        self.enter(
+            tx_id,
+            10,
+            BallotState::Submitted,
+            "the new rules are decided",
+            step,
+        );
+        Ok(Effect::Changed)
+    }
+
+    /// The chain has moved a ballot: if it is a change, that is off, on again, or proven.
+    pub(super) fn conclude_change(
+        &mut self,
+        tx_id: &TxId,
+        to: BallotState,
+        observations: &[SignedStatement],
+    ) {
+        let Some(proposal) = self.proposals.values_mut().find(|it| it.tx_id == *tx_id) else {
+            return;
+        };
+        proposal.observations = observations.to_vec();
+        match to {
+            BallotState::Failed => drop(self.changing.take_if(|changing| changing == tx_id)),
+            BallotState::Confirmed => self.changing = Some(tx_id.clone()),
+            _ => self.changing = self.changing.take().or(Some(tx_id.clone())),
+        }
+    }
+
+    /// Whether a ballot whose nonce a stranger took gets the next one. Behind a handover its
+    /// approvals would be by other owners than the account's.
+    pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
+        let hands_over = self.changing.is_some() || ballot.rules != self.rules;
+        !(ballot.given_up || hands_over && ballot.rules.safe().is_some())
+    }
+
+    /// The change that comes into force now, and its ballot.
+    pub(super) fn due_change(&self) -> Option<(&Proposal, &Ballot)> {
+        let proposal = self.changing()?;
+        let ballot = self.ballot(&proposal.tx_id)?;
+        let is_done = match ballot.rules.safe() {
+            Some(_) => ballot.state == BallotState::Confirmed,
+            None => ballot.certificate.is_some(),
+        };
+        let is_under_way =
+            |other: &Ballot| other.state == BallotState::Submitted && other.tx_id != ballot.tx_id;
+        (is_done && !self.ballots().any(is_under_way)).then_some((proposal, ballot))
+    }
+
+    /// Row 17.
+    pub(super) fn enact(&mut self, op: &EnactOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+        let tx_id = tx_id(&op.tx_id)?;
+        let Some((proposal, ballot)) = self.due_change().filter(|(it, _)| it.tx_id == tx_id) else {
+            return unproven("these rules are not due");
+        };
+        let next = Rules::clone(&proposal.rules)
+            .enacted(ballot.certificate.clone(), proposal.observations.clone());
+        if ballot.state == BallotState::Submitted {
+            let reason = format!(
+                "epoch {} has begun: {}",
+                next.epoch(),
+                next.changes_in_words()
+            );
+            self.enter(&tx_id, 17, BallotState::Confirmed, &reason, step);
+        }
+        let mut changed = RulesChanged {
+            epoch: next.epoch(),
+            digest: next.digest().0.to_vec(),
+            changes: next.changes_in_words(),
+            ..RulesChanged::default()
+        };
+        for member in self.rules.members_not_in(&next) {
+            self.members.remove(&member.node_id);
+            self.clocks.heads.remove(&member.node_id);
+            changed.left.push(member.node_id.to_string());
+        }
+        // New keys answer for nothing that the old ones did.
+        for member in next.members_not_in(&self.rules) {
+            self.members
+                .insert(member.node_id.clone(), MemberState::default());
+            changed.joined.push(member.node_id.to_string());
+        }
+        // A ban takes t accusations under one document.
+        for member in self.members.values_mut() {
+            member.accusations.clear();
+            member.further_accusations.clear();
+        }
+        (self.rules, self.changing) = (Arc::new(next), None);
+        self.proposals.clear();
+        step.event(Some(&tx_id), Event::RulesChanged(changed));
+        Ok(Effect::Changed)
+    }
+
+    /// Why a ballot can come to no proof any more, if that is so.
+    pub(super) fn why_superseded(&self, ballot: &Ballot) -> Option<&'static str> {
+        if ballot.is_open() && ballot.tx_id.is_rules() && self.proposal(&ballot.tx_id).is_none() {
+            return Some("these rules are proposed no more");
+        }
+        if ballot.rules == self.rules || ballot.is_proven() {
+            return None;
+        }
+        if ballot.is_open() && ballot.rules.safe().is_some() {
+            return Some(
+                "the rules changed before it had a nonce, and nothing was paid: vote again, under a new tx_id",
+            );
+        }
+        let too_few = ballot.rules.members_not_in(&self.rules).count() >= ballot.rules.starters();
+        (too_few && (ballot.is_open() || is_final(ballot.state)))
+            .then_some("the rules changed, and fewer than t of its trustees are left; nothing was submitted: vote again, under a new tx_id")
+    }
+
+    /// Row 16.
+    pub(super) fn supersede(
+        &mut self,
+        op: &SupersedeOp,
+        step: &mut Step<'_>,
+    ) -> Result<Effect, Refusal> {
+        let tx_id = tx_id(&op.tx_id)?;
+        let ballot = self.known_ballot(&tx_id)?;
+        let Some(why) = self.why_superseded(ballot) else {
+            return unproven("this ballot can go on");
+        };
+        if ballot.is_open() {
+            self.enter(&tx_id, 16, BallotState::Failed, why, step);
+        }
+        if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
+            // Nobody is silent on what could not be decided.
+            (ballot.superseded, ballot.roll_called) = (true, true);
+            ballot.revision = step.revision;
+        }
+        Ok(Effect::Changed)
+    }
+
+    /// Moves a ballot to a state that is not open.
+    fn enter(&mut self, tx_id: &TxId, row: u8, to: BallotState, reason: &str, step: &mut Step<'_>) {
+        if let Some(ballot) = self.ballots.get_mut(tx_id).map(Arc::make_mut) {
+            if ballot.is_unstarted() {
+                release_unstarted(&mut self.members, ballot.votes.keys());
+            }
+            let (value, reason) = (ballot.value.clone(), reason.to_owned());
+            step.enter(
+                ballot,
+                Move {
+                    row,
+                    to,
+                    value,
+                    reason,
+                },
+            );
+        }
+    }
+}

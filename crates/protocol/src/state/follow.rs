@@ -1,0 +1,126 @@
+//! What follows from the state and from time alone: moves of ballots, and bans. Nobody has
+//! to give a reason for them, so whoever sees that one is due may ask for it.
+
+use crate::ballot::Ballot;
+use crate::detector;
+use crate::ids::NodeId;
+use crate::state::{LogState, SILENT_REPUTATION};
+use crate::statement::{PbftVoteBody, parse};
+use crate::wire::ban_proof::Kind;
+use crate::wire::board_op::Op;
+use crate::wire::{
+    Accusations, AdvanceOp, BallotState, BanOp, BanProof, DoubleVote, ExpireOp, MarkSilentOp,
+    Misbehaviour, ReserveOp, Silence, SilencePolicy, SupersedeOp, misbehaviour,
+};
+
+/// What a ballot gives cause for.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Due {
+    /// The operations to try now; each may do away with those behind it.
+    pub ops: Vec<Op>,
+    /// When there may be another: milliseconds since the Unix epoch.
+    pub later_ms: Option<u64>,
+}
+
+impl Due {
+    /// True when the time has come; else it is kept in mind.
+    fn has_come(&mut self, at_ms: u64, now_ms: u64) -> bool {
+        if at_ms > now_ms {
+            self.later_ms = Some(self.later_ms.map_or(at_ms, |other| other.min(at_ms)));
+        }
+        at_ms <= now_ms
+    }
+}
+
+impl LogState {
+    /// What a ballot gives cause for at `now_ms`: rows 2 to 8, 10, 15 and 16, and bans for the
+    /// lies in it.
+    pub fn due(&self, ballot: &Ballot, now_ms: u64) -> Due {
+        let now_ms = now_ms.max(self.time_ms);
+        let tx_id = || ballot.tx_id.as_str().to_owned();
+        let mut due = Due::default();
+        if self.why_superseded(ballot).is_some() {
+            due.ops.push(Op::Supersede(SupersedeOp { tx_id: tx_id() }));
+            return due;
+        }
+        // It comes before any ban that would change it.
+        if let Some(next) = self.move_of(ballot, now_ms) {
+            let (tx_id, to) = (tx_id(), next.to.into());
+            due.ops.push(Op::Advance(AdvanceOp { tx_id, to }));
+            return due;
+        }
+        if ballot.state == BallotState::ThresholdReached
+            && due.has_come(ballot.settled_ms().unwrap_or(ballot.since_ms), now_ms)
+        {
+            due.ops.push(Op::Reserve(ReserveOp {
+                tx_id: tx_id(),
+                reservation: self.next_reservation(ballot),
+                observations: Vec::new(),
+            }));
+        }
+        due.ops.extend(self.bans_for_lies(ballot).map(Op::Ban));
+        if ballot.roll_called {
+            return due;
+        }
+        if let Some(deadline) = ballot.deadline_ms() {
+            // Where the log tells time: not before t clocks have come so far.
+            let certain_ms = self.clocks.certain(&self.rules);
+            if due.has_come(deadline, certain_ms.map_or(now_ms, |at| at.min(now_ms))) {
+                let tx_id = tx_id();
+                due.ops.push(Op::MarkSilent(MarkSilentOp { tx_id }));
+            }
+        } else if ballot.state == BallotState::Collecting
+            && due.has_come(ballot.expires_ms(), now_ms)
+        {
+            due.ops.push(Op::Expire(ExpireOp { tx_id: tx_id() }));
+        }
+        due
+    }
+
+    fn bans_for_lies(&self, ballot: &Ballot) -> impl Iterator<Item = BanOp> {
+        let lies = ballot.violations.iter();
+        // Evidence is large: it is put together only for a ban that is missing.
+        let missing = lies.filter(|lie| {
+            detector::bans(lie.kind, &ballot.rules) && !self.is_out(ballot, &lie.node_id)
+        });
+        missing.filter_map(|lie| {
+            let kind = Kind::Misbehaviour(lie.misbehaviour.clone()?);
+            self.ban_by(&lie.node_id, kind)
+        })
+    }
+
+    /// The ban that t accusations, or too low a reputation, give cause for.
+    pub fn due_ban(&self, node_id: &NodeId) -> Option<BanOp> {
+        let member = self.member(node_id).filter(|member| member.ban.is_none())?;
+        let threshold = self.rules.threshold();
+        let accusations: Vec<_> = member
+            .accusations
+            .iter()
+            .filter(|(by, _)| !self.is_banned(by))
+            .map(|(_, accusation)| accusation.signed.clone())
+            .take(threshold)
+            .collect();
+        if accusations.len() == threshold {
+            return self.ban_by(node_id, Kind::Accusations(Accusations { accusations }));
+        }
+        let silent =
+            self.rules.silence() == SilencePolicy::Ban && member.reputation < SILENT_REPUTATION;
+        silent.then(|| self.ban_by(node_id, Kind::Silence(Silence {})))?
+    }
+
+    /// The ban that two votes of PBFT give cause for, if they hold.
+    pub(super) fn ban_for_equivocation(&self, votes: &DoubleVote) -> Option<BanOp> {
+        let (header, _) = parse::<PbftVoteBody>(&votes.first.as_ref()?.statement).ok()?;
+        let kind = Some(misbehaviour::Kind::DoubleVote(votes.clone()));
+        self.ban_by(&header.node_id, Kind::Misbehaviour(Misbehaviour { kind }))
+    }
+
+    /// None where that was pardoned.
+    fn ban_by(&self, node_id: &NodeId, kind: Kind) -> Option<BanOp> {
+        let proof = BanProof { kind: Some(kind) };
+        (!self.is_pardoned(&proof)).then(|| BanOp {
+            node_id: node_id.to_string(),
+            proof: Some(proof),
+        })
+    }
+}

@@ -1,0 +1,514 @@
+//! What a segment of the log means. It takes the time, then its messages in their order,
+//! each as the operation that it is; then it makes the moves that follow. Nothing stops it:
+//! what is wrong, repeated or too late has no effect, for all readers alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::ballot::{Ballot, abort_reason, is_final};
+use crate::ids::{NodeId, TxId};
+use crate::segment::{Head, Read, Void, read, unpack};
+use crate::state::clocks::Clocks;
+use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
+use crate::statement::{
+    AbortBody, Body, DecisionBody, HeadBody, ObservationBody, OperatorActBody, Signed, VoteBody,
+    open, open_parsed, parse,
+};
+use crate::verifier::Verifier;
+use crate::wire::board_event::Event;
+use crate::wire::board_op::Op;
+use crate::wire::log_message::Said;
+use crate::wire::{
+    AccuseOp, BoardEntry, BoardOp, BootOp, CertifyOp, ChainOutcome, CollectOp, ConcludeOp, EnactOp,
+    GiveUpOp, LeaseOp, LogMessage, ProveAbortOp, RecordVoteOp, ReleaseOp, ReserveOp,
+    SignedStatement, UnbanOp,
+};
+
+/// What became of a segment.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Applied {
+    /// What it has changed, entry by entry.
+    pub entries: Vec<BoardEntry>,
+    /// Who put its last batch together; none when it has no effect.
+    pub taker: Option<NodeId>,
+    /// Why it, or a batch of it, has no effect, if that is so.
+    pub void: Option<Void>,
+    /// What stood in it.
+    pub messages: Vec<LogMessage>,
+}
+
+/// What counts only when t members say it in one segment.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Matter {
+    Decided(TxId),
+    Aborted(TxId),
+    Seen(ObservationBody),
+    GivenUp(TxId),
+    Pardoned(NodeId),
+}
+
+/// One batch under way.
+struct Step<'a> {
+    verifier: &'a dyn Verifier,
+    taker: &'a NodeId,
+    /// The taker's clock.
+    written_ms: u64,
+    submits: bool,
+    said: BTreeMap<Matter, BTreeMap<NodeId, SignedStatement>>,
+    entries: Vec<BoardEntry>,
+    /// Ballots to be looked at.
+    touched: BTreeSet<TxId>,
+    /// Somebody may have to be banned.
+    members: bool,
+}
+
+impl LogState {
+    /// The log's head, as far as this state has come.
+    pub fn head(&self) -> Head {
+        self.head
+    }
+
+    /// The entries that were replayed are the old log's: the segments go on behind them, and
+    /// behind this digest of them.
+    pub fn goes_on_behind(&mut self, entries: &[u8; 32]) {
+        self.head = Head::behind(entries);
+        self.custody.base = self.head;
+    }
+
+    /// Applies the segment that stands behind [`LogState::head`].
+    pub fn apply_segment(&mut self, bytes: &[u8], verifier: &dyn Verifier) -> Applied {
+        if self.head.number == 0 {
+            // Moves of what an earlier version has left open follow from here on.
+            for tx_id in self.ballots.resident.keys() {
+                self.ballots.alarms.set(tx_id, Some(0));
+            }
+        }
+        let mut applied = Applied::default();
+        let batches;
+        (self.head, batches) = unpack(bytes, &self.head).unwrap_or_else(|void| {
+            applied.void = Some(void);
+            (self.head.next(bytes), Vec::new())
+        });
+        for batch in batches {
+            match read(&batch, &self.rules, verifier) {
+                Ok(batch) => self.apply_batch(batch, verifier, &mut applied),
+                Err(void) => applied.void = Some(void),
+            }
+            // The rest was meant for the rules or the store before: it is written again.
+            if self.custody.base == self.head {
+                break;
+            }
+        }
+        applied
+    }
+
+    fn apply_batch(&mut self, batch: Read, verifier: &dyn Verifier, applied: &mut Applied) {
+        let mut step = Step {
+            verifier,
+            taker: &batch.taker.node_id,
+            written_ms: batch.taker.body.time_ms,
+            submits: batch.taker.body.submits,
+            said: BTreeMap::new(),
+            entries: std::mem::take(&mut applied.entries),
+            touched: BTreeSet::new(),
+            members: false,
+        };
+        self.tell_time(&batch, &mut step);
+        for message in &batch.messages {
+            if let Some(said) = &message.said {
+                self.take(said, &mut step);
+            }
+        }
+        self.follow(&mut step);
+        // Last of all, so that each segment stands under one document.
+        if let Some((change, _)) = self.due_change() {
+            let tx_id = change.tx_id.to_string();
+            self.order(Op::Enact(EnactOp { tx_id }), &mut step);
+            self.follow(&mut step);
+            self.hand_over(self.custody.store);
+        }
+        applied.entries = step.entries;
+        applied.taker = Some(batch.taker.node_id);
+        applied.messages.extend(batch.messages);
+    }
+
+    fn tell_time(&mut self, batch: &Read, step: &mut Step<'_>) {
+        let heads: Vec<Signed<HeadBody>> = batch
+            .messages
+            .iter()
+            .filter_map(|message| match &message.said {
+                Some(Said::Head(head)) => open(head, &self.rules, step.verifier).ok(),
+                _ => None,
+            })
+            .collect();
+        let number = self.head.number;
+        let now_ms = self
+            .clocks
+            .tell(number, self.time_ms, step.written_ms, &heads, &self.rules);
+        if now_ms < self.time_ms {
+            self.ballots.recall_until(u64::MAX);
+            self.turn_back(now_ms);
+            step.touched.extend(self.ballots.resident.keys().cloned());
+        }
+        self.time_ms = now_ms;
+        self.ballots.recall_until(now_ms);
+        // Votes that came when the log's time was far behind are held against the next
+        // clock: what is dated behind that was not said then.
+        let latest_ms = now_ms.max(step.written_ms);
+        let others = |_: &TxId, taker: &mut NodeId| taker != step.taker;
+        for (tx_id, _) in self.ahead.extract_if(.., others) {
+            if let Some(ballot) = self.ballots.get_mut(&tx_id) {
+                cap_votes(Arc::make_mut(ballot), latest_ms);
+                step.touched.insert(tx_id);
+            }
+        }
+    }
+
+    /// All clocks were ahead: what they said then counts from now.
+    fn turn_back(&mut self, now_ms: u64) {
+        for member in self.members.values_mut() {
+            if let Some(ban) = &mut member.ban {
+                ban.since_ms = now_ms.min(ban.since_ms);
+            }
+        }
+        for ballot in self.ballots.resident.values_mut().map(Arc::make_mut) {
+            ballot.since_ms = now_ms.min(ballot.since_ms);
+            ballot.opened_ms = now_ms.min(ballot.opened_ms);
+            for passed in &mut ballot.path {
+                passed.at_ms = now_ms.min(passed.at_ms);
+            }
+            cap_votes(ballot, now_ms);
+        }
+    }
+
+    fn take(&mut self, said: &Said, step: &mut Step<'_>) {
+        match said {
+            Said::Vote(vote) => {
+                let only_first = false;
+                let Ok((_, body)) = parse::<VoteBody>(&vote.statement) else {
+                    return;
+                };
+                // Its time may come, and then somebody writes it.
+                if self.is_ahead(body.time_ms, step.written_ms) {
+                    return;
+                }
+                let vote = Some(vote.clone());
+                let op = Op::RecordVote(RecordVoteOp { vote, only_first });
+                if self.order(op, step) && self.is_ahead(body.time_ms, self.time_ms) {
+                    self.ahead.insert(body.tx_id, step.taker.clone());
+                }
+            }
+            Said::Accusation(accusation) => {
+                let accusation = Some(accusation.clone());
+                self.order(Op::Accuse(AccuseOp { accusation }), step);
+            }
+            Said::Boot(boot) => {
+                let boot = Some(boot.clone());
+                self.order(Op::Boot(BootOp { boot }), step);
+            }
+            Said::Decision(signed) => self.take_decision(signed, step),
+            Said::Abort(signed) => self.take_abort(signed, step),
+            Said::Observation(signed) => self.take_observation(signed, step),
+            Said::Act(signed) => self.take_act(signed, step),
+            Said::Proposal(proposal) => {
+                self.order(Op::Propose(proposal.clone()), step);
+            }
+            Said::Equivocation(votes) => {
+                if let Some(ban) = self.ban_for_equivocation(votes) {
+                    self.order(Op::Ban(ban), step);
+                }
+            }
+            Said::Move(act) => self.take_wish(act, step.verifier),
+            // Heads were taken with the time.
+            Said::Head(_) | Said::Note(_) => {}
+        }
+    }
+
+    fn take_decision(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+        let Some((ballot, said)) = self.about::<DecisionBody>(signed, step, |body| &body.tx_id)
+        else {
+            return;
+        };
+        let threshold = ballot.rules.threshold();
+        let takes_lease =
+            step.submits && ballot.rules.safe().is_none() && ballot.reservation.is_some();
+        let tx_id = said.body.tx_id.clone();
+        if !ballot.awaits_decision(&said.body) {
+            return;
+        }
+        let Some(decisions) = step.together(Matter::Decided(tx_id.clone()), said, threshold) else {
+            return;
+        };
+        let certify = CertifyOp {
+            tx_id: tx_id.to_string(),
+            decisions,
+        };
+        if self.order(Op::Certify(certify), step) && takes_lease {
+            let lease = LeaseOp {
+                tx_id: tx_id.to_string(),
+                node_id: step.taker.to_string(),
+                ttl_ms: MAX_LEASE_MS,
+            };
+            self.order(Op::Lease(lease), step);
+        }
+    }
+
+    fn take_abort(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+        let Some((ballot, said)) = self.about::<AbortBody>(signed, step, |body| &body.tx_id) else {
+            return;
+        };
+        let threshold = ballot.rules.threshold();
+        if abort_reason(ballot.state) != Some(said.body.reason) || !ballot.aborts.is_empty() {
+            return;
+        }
+        let tx_id = said.body.tx_id.clone();
+        if let Some(aborts) = step.together(Matter::Aborted(tx_id.clone()), said, threshold) {
+            let tx_id = tx_id.to_string();
+            self.order(Op::ProveAbort(ProveAbortOp { tx_id, aborts }), step);
+        }
+    }
+
+    fn take_observation(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+        let about = self.about::<ObservationBody>(signed, step, |body| &body.tx_id);
+        let Some((ballot, said)) = about else { return };
+        let (seen, threshold) = (said.body.clone(), ballot.rules.threshold());
+        if !ballot.awaits_observation(&seen) {
+            return;
+        }
+        let anew = seen.outcome == ChainOutcome::NonceTaken && self.may_reserve_anew(ballot);
+        let reservation = anew.then(|| self.next_reservation(ballot)).flatten();
+        let tx_id = seen.tx_id.to_string();
+        let Some(observations) = step.together(Matter::Seen(seen), said, threshold) else {
+            return;
+        };
+        let op = match anew {
+            true => Op::Reserve(ReserveOp {
+                tx_id,
+                reservation,
+                observations,
+            }),
+            false => Op::Conclude(ConcludeOp {
+                tx_id,
+                observations,
+            }),
+        };
+        self.order(op, step);
+    }
+
+    fn take_act(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+        let Ok((header, body)) = parse::<OperatorActBody>(&signed.statement) else {
+            return;
+        };
+        let ballot = body.ballot().and_then(|tx_id| self.ballots.get(&tx_id));
+        let Some(rules) = self.rules_for(&header, &body) else {
+            return;
+        };
+        let threshold = rules.threshold();
+        let opened = open_parsed(signed, header, body, rules, step.verifier);
+        let Ok(said) = opened else { return };
+        if let Some(ballot) = ballot {
+            let tx_id = ballot.tx_id.clone();
+            if !ballot.is_given_up_by(&said.body) || self.is_banned(&said.node_id) {
+                return;
+            }
+            if let Some(acts) = step.together(Matter::GivenUp(tx_id.clone()), said, threshold) {
+                let tx_id = tx_id.to_string();
+                self.order(Op::GiveUp(GiveUpOp { tx_id, acts }), step);
+            }
+        } else if self.lifts(&said.body)
+            && let Ok(node_id) = NodeId::new(&said.body.subject)
+            && let Some(acts) = step.together(Matter::Pardoned(node_id.clone()), said, threshold)
+        {
+            let node_id = node_id.to_string();
+            self.order(Op::Unban(UnbanOp { node_id, acts }), step);
+        }
+    }
+
+    /// Opens a statement about a ballot under the ballot's rules.
+    fn about<B: Body>(
+        &self,
+        signed: &SignedStatement,
+        step: &Step<'_>,
+        tx_id: impl Fn(&B) -> &TxId,
+    ) -> Option<(&Ballot, Signed<B>)> {
+        let (header, body) = parse::<B>(&signed.statement).ok()?;
+        let ballot = self.ballot(tx_id(&body))?;
+        let rules = self.rules_for(&header, &body)?;
+        let opened = open_parsed(signed, header, body, rules, step.verifier);
+        Some((ballot, opened.ok()?))
+    }
+
+    /// Carries an operation out, if it changes anything, and keeps in mind what that
+    /// touches.
+    fn order(&mut self, op: Op, step: &mut Step<'_>) -> bool {
+        let op = BoardOp { op: Some(op) };
+        let Ok(Some(events)) = self.change(&op, self.time_ms, step.verifier, true) else {
+            return false;
+        };
+        for event in &events {
+            match &event.event {
+                // Who may still vote, and who dissents, is another question now.
+                Some(Event::Banned(_)) => {
+                    let open = self
+                        .ballots
+                        .resident
+                        .values()
+                        .filter(|ballot| ballot.is_open());
+                    step.touched.extend(open.map(|ballot| ballot.tx_id.clone()));
+                    step.members = true;
+                }
+                // What was not pardoned bans again, wherever it was proven; and new rules may
+                // supersede any ballot.
+                Some(Event::Unbanned(_) | Event::RulesChanged(_)) => {
+                    step.touched.extend(self.ballots.resident.keys().cloned());
+                    step.members = true;
+                }
+                // A proposal replaces another, and a change that fails lets the others go on.
+                Some(Event::RulesProposed(_) | Event::Concluded(_))
+                    if event.tx_id.starts_with("rules:") =>
+                {
+                    step.touched.extend(self.ballots.resident.keys().cloned());
+                }
+                Some(Event::Accused(_) | Event::ReputationChanged(_)) => step.members = true,
+                _ => {}
+            }
+            if let Ok(tx_id) = TxId::new(&event.tx_id) {
+                step.touched.insert(tx_id);
+            }
+        }
+        step.entries.push(self.entry(Some(op), events));
+        true
+    }
+
+    /// Makes the moves that follow: first of the ballots whose time is up, by that time,
+    /// then of those that were touched.
+    fn follow(&mut self, step: &mut Step<'_>) {
+        for tx_id in self.ballots.alarms.rung(self.time_ms) {
+            self.look(&tx_id, step);
+        }
+        loop {
+            while let Some(tx_id) = step.touched.pop_first() {
+                self.look(&tx_id, step);
+            }
+            if !std::mem::take(&mut step.members) {
+                return;
+            }
+            let members: Vec<_> = self.members.keys().cloned().collect();
+            for node_id in members {
+                if let Some(ban) = self.due_ban(&node_id) {
+                    self.order(Op::Ban(ban), step);
+                }
+            }
+        }
+    }
+
+    /// Does all that a ballot gives cause for.
+    fn look(&mut self, tx_id: &TxId, step: &mut Step<'_>) {
+        self.ballots.recall(tx_id);
+        while let Some(ballot) = self.ballots.get(tx_id) {
+            let mut due = self.due(ballot, self.time_ms);
+            if let Some(old_ms) = self.leaves(ballot, &mut due.ops) {
+                due.later_ms = Some(due.later_ms.map_or(old_ms, |other| other.min(old_ms)));
+            }
+            self.ballots.alarms.set(tx_id, due.later_ms);
+            let mut ops = due.ops.into_iter();
+            if !ops.any(|op| self.order(op, step)) {
+                step.touched.remove(tx_id);
+                return;
+            }
+        }
+        self.ballots.alarms.set(tx_id, None);
+    }
+
+    /// What is left to do about a ballot that has ended; gives when it is forgotten.
+    fn leaves(&self, ballot: &Ballot, ops: &mut Vec<Op>) -> Option<u64> {
+        if !is_final(ballot.state) {
+            return None;
+        }
+        let tx_id = || ballot.tx_id.to_string();
+        if let Some(lease) = &ballot.lease {
+            let (tx_id, node_id) = (tx_id(), lease.holder.to_string());
+            ops.push(Op::Release(ReleaseOp { tx_id, node_id }));
+        }
+        if !ballot.is_proven()
+            || self.changing.as_ref() == Some(&ballot.tx_id)
+            || !ballot.roll_called && ballot.deadline_ms().is_some()
+        {
+            return None;
+        }
+        let old_ms = ballot.since_ms.saturating_add(RETENTION_MS);
+        if old_ms > self.time_ms {
+            return Some(old_ms);
+        }
+        ops.push(Op::Collect(CollectOp { tx_id: tx_id() }));
+        None
+    }
+
+    /// Whether a vote that bears this time is from too far ahead, for a writer whose clock
+    /// says `now_ms`.
+    pub fn is_ahead(&self, time_ms: u64, now_ms: u64) -> bool {
+        time_ms > now_ms.saturating_add(self.rules.clock_skew_ms())
+    }
+
+    /// Whether some vote counts by its own time only until another member than this one
+    /// writes.
+    pub fn awaits_another_clock(&self, node_id: &NodeId) -> bool {
+        self.ahead.values().any(|taker| taker != node_id)
+    }
+
+    /// Whether a head says that the log's time stands far ahead.
+    pub fn asks_back(&self, head: &HeadBody) -> bool {
+        let next = self.head.number + 1;
+        self.clocks.asks_back(next, self.time_ms, head, &self.rules)
+    }
+
+    /// Up to when t members' clocks have come, by the heads in the log; none while fewer
+    /// have said so.
+    pub fn certain_ms(&self) -> Option<u64> {
+        self.clocks.certain(&self.rules)
+    }
+
+    /// When the next ballot has its time, after this one: milliseconds since the Unix epoch.
+    pub fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
+        self.ballots.next_alarm_ms(after_ms)
+    }
+
+    /// Whether some ballot would have its time by a next segment with these heads and this
+    /// writer's clock.
+    pub fn would_ring(&self, writer_ms: u64, heads: &[Signed<HeadBody>]) -> bool {
+        let mut clocks = self.clocks.clone();
+        let next = self.head.number + 1;
+        let now_ms = clocks.tell(next, self.time_ms, writer_ms, heads, &self.rules);
+        let certain = |clocks: &Clocks| clocks.certain(&self.rules).unwrap_or(0);
+        let rings = |after: u64, until: u64| {
+            until > after
+                && self
+                    .next_alarm_ms(after)
+                    .is_some_and(|at_ms| at_ms <= until)
+        };
+        rings(self.time_ms, now_ms)
+            || rings(certain(&self.clocks), certain(&clocks).min(now_ms))
+            || now_ms < self.time_ms
+    }
+}
+
+/// No vote of a ballot counts from later than this time on.
+fn cap_votes(ballot: &mut Ballot, now_ms: u64) {
+    for (_, recorded) in ballot.votes.iter_mut() {
+        recorded.time_ms = now_ms.min(recorded.time_ms);
+    }
+}
+
+impl Step<'_> {
+    /// Keeps one of t; gives all, ascending by node_id, when it is the t-th.
+    fn together<B>(
+        &mut self,
+        matter: Matter,
+        said: Signed<B>,
+        threshold: usize,
+    ) -> Option<Vec<SignedStatement>> {
+        let all = self.said.entry(matter).or_default();
+        all.insert(said.node_id, said.signed);
+        (all.len() == threshold).then(|| all.values().cloned().collect())
+    }
+}

@@ -1,0 +1,291 @@
+//! A state and its ballots as bytes, for snapshots: fields in order, numbers and messages as
+//! protobuf writes them, and a digest at the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use litemap::LiteMap;
+use prost::Message as _;
+use prost::encoding::{decode_varint, encode_varint};
+
+use super::ballots::Ballots;
+use super::clocks::Clocks;
+use super::custody::{Custody, StoreKind};
+use super::{Ban, LogState, MemberState, Proposal};
+use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
+use crate::choice::Value;
+use crate::evm::ChainAddress;
+use crate::ids::{NodeId, RulesDigest, TxId};
+use crate::proof::verify_rules;
+use crate::rules::Rules;
+use crate::segment::Head;
+use crate::statement::{Body, ObservationBody, Signed, parse};
+use crate::verifier::{Domain, PublicKey, Verifier};
+use crate::wire;
+
+/// Changes with any list of fields below. No migration is needed: a node that cannot read its
+/// snapshot reads its segments.
+const FORMAT: &[u8] = b"quorate.snapshot.v3\0";
+
+fn digest(bytes: &[u8]) -> [u8; 32] {
+    blake3::Hasher::new()
+        .update(bytes)
+        .update(FORMAT)
+        .finalize()
+        .into()
+}
+
+pub(super) fn seal(value: &impl Stored) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(4_096);
+    value.put(&mut bytes);
+    bytes.extend(digest(&bytes));
+    bytes
+}
+
+pub(super) fn unseal<T: Stored>(sealed: &[u8], rules: &Arc<Rules>) -> Option<T> {
+    let (bytes, found) = sealed.split_last_chunk()?;
+    let rules = rules.clone();
+    (*found == digest(bytes)).then(|| T::take(&mut Input { bytes, rules }))?
+}
+
+pub(super) struct Input<'a> {
+    bytes: &'a [u8],
+    rules: Arc<Rules>,
+}
+
+pub(super) trait Stored: Sized {
+    fn put(&self, out: &mut Vec<u8>);
+    fn take(input: &mut Input<'_>) -> Option<Self>;
+}
+
+impl Stored for u64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        encode_varint(*self, out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        decode_varint(&mut input.bytes).ok()
+    }
+}
+
+impl Stored for Vec<u8> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.len().put(out);
+        out.extend(self);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let len = usize::take(input)?;
+        input.bytes.split_off(..len).map(<[u8]>::to_vec)
+    }
+}
+
+impl<A: Stored, B: Stored> Stored for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        Some((A::take(input)?, B::take(input)?))
+    }
+}
+
+impl<T: Stored> Stored for Option<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_some().put(out);
+        self.iter().for_each(|value| value.put(out));
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        match bool::take(input)? {
+            true => T::take(input).map(Some),
+            false => Some(None),
+        }
+    }
+}
+
+impl Stored for Arc<Ballot> {
+    fn put(&self, out: &mut Vec<u8>) {
+        Ballot::put(self, out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        Ballot::take(input).map(Arc::new)
+    }
+}
+
+impl Stored for Arc<Rules> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.digest().0.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let digest = RulesDigest(Stored::take(input)?);
+        input.rules.find(&digest).cloned()
+    }
+}
+
+/// For what was verified before it was stored.
+struct Verified;
+
+impl Verifier for Verified {
+    fn verify(&self, _: &PublicKey, _: Domain, _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+    fn is_sound_key(&self, _: &PublicKey) -> bool {
+        true
+    }
+    fn approves(&self, _: &ChainAddress, _: &[u8], _: &[u8]) -> bool {
+        true
+    }
+}
+
+/// A state behind its rules documents, which all else names by their digests.
+pub(super) struct WithRules(pub(super) LogState);
+
+impl Stored for WithRules {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.rules.proof().put(out);
+        self.0.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let chain = wire::RulesChain::take(input)?;
+        input.rules = verify_rules(&chain, &input.rules.cluster_id(), &Verified)
+            .ok()?
+            .pop()?;
+        LogState::take(input).map(Self)
+    }
+}
+
+impl Stored for Proposal {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.rules.link().document.put(out);
+        self.tx_id.put(out);
+        self.time_ms.put(out);
+        self.observations.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let document = Vec::<u8>::take(input)?;
+        Some(Self {
+            rules: Arc::new(input.rules.successor(&document, &Verified).ok()?),
+            tx_id: Stored::take(input)?,
+            time_ms: Stored::take(input)?,
+            observations: Stored::take(input)?,
+        })
+    }
+}
+
+/// It was verified before it was stored.
+impl<B: Body> Stored for Signed<B> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.signed.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let signed = wire::SignedStatement::take(input)?;
+        let (header, body) = parse(&signed.statement).ok()?;
+        Some(Self {
+            node_id: header.node_id,
+            body,
+            signed,
+        })
+    }
+}
+
+/// Right after a snapshot: the rest is in the archive.
+impl Stored for Ballots {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.resident.put(out);
+        self.archived.put(out);
+        self.alarms.of.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let mut ballots = Self::default();
+        (ballots.resident, ballots.archived) = Stored::take(input)?;
+        for (tx_id, at_ms) in BTreeMap::<TxId, u64>::take(input)? {
+            ballots.alarms.set(&tx_id, Some(at_ms));
+        }
+        Some(ballots)
+    }
+}
+
+/// Types that are stored as another one: there, and back.
+macro_rules! converted {
+    ($($($type:ty),+ => $other:ty: |$it:ident| $there:expr, $back:expr;)+) => {$($(
+        impl Stored for $type {
+            fn put(&self, out: &mut Vec<u8>) {
+                let $it = self;
+                <$other>::put(&$there, out);
+            }
+            fn take(input: &mut Input<'_>) -> Option<Self> {
+                let $it = <$other>::take(input)?;
+                $back
+            }
+        }
+    )+)+};
+}
+
+converted! {
+    StoreKind => String: |it| it.to_string(), it.parse().ok();
+    bool => u64: |it| u64::from(*it), Some(it != 0);
+    u32, usize => u64: |it| *it as u64, it.try_into().ok();
+    [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
+    String => Vec<u8>: |it| it.clone().into_bytes(), Self::from_utf8(it).ok();
+    NodeId, TxId => String: |it| it.as_str().to_owned(), Self::new(&it).ok();
+    Value => wire::Choice: |it| it.into(), Self::try_from(&it).ok();
+    wire::AccusationKind, wire::BallotState, wire::ChainOutcome, wire::ViolationType
+        => u32: |it| *it as u32, it.cast_signed().try_into().ok();
+    wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour, wire::Reservation,
+    wire::RulesChain, wire::SignedStatement, wire::StatePassed
+        => Vec<u8>: |it| it.encode_to_vec(), Self::decode(&*it).ok();
+}
+
+/// Collections: their length, then the parts of each item.
+macro_rules! collections {
+    ($([$($bounds:tt)+] $type:ty, $of:ty: $item:pat => $($part:ident),+;)+) => {$(
+        impl<$($bounds)+> Stored for $type {
+            fn put(&self, out: &mut Vec<u8>) {
+                self.len().put(out);
+                for $item in self.iter() {
+                    $($part.put(out);)+
+                }
+            }
+            fn take(input: &mut Input<'_>) -> Option<Self> {
+                (0..usize::take(input)?).map(|_| <$of>::take(input)).collect()
+            }
+        }
+    )+};
+}
+
+collections! {
+    [T: Stored] Vec<T>, T: item => item;
+    [T: Stored + Ord] BTreeSet<T>, T: item => item;
+    [K: Stored + Ord, V: Stored] BTreeMap<K, V>, (K, V): (key, value) => key, value;
+    [K: Stored + Ord, V: Stored] LiteMap<K, V>, (K, V): (key, value) => key, value;
+}
+
+/// Structures: the compiler refuses a list that lacks a field.
+macro_rules! structures {
+    ($($type:ident: $($field:ident),+;)+) => {$(
+        impl Stored for $type {
+            fn put(&self, out: &mut Vec<u8>) {
+                $(self.$field.put(out);)+
+            }
+            fn take(input: &mut Input<'_>) -> Option<Self> {
+                Some(Self { $($field: Stored::take(input)?),+ })
+            }
+        }
+    )+};
+}
+
+structures! {
+    LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
+        head, clocks, ahead, proposals, changing, custody, wishes;
+    Custody: store, base;
+    Head: number, digest;
+    Clocks: heads, moved;
+    MemberState: ban, reputation, generation, total_votes, latest_vote_ms, violations, absences,
+        unstarted, accusations, further_accusations, boot;
+    Ban: kind, since_ms, proof;
+    Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
+        struck, value, reservation, certificate, aborts, observed, round, given_up, cancellation,
+        superseded, lease, roll_called, silent, violations;
+    RecordedVote: vote, time_ms, late;
+    Violation: node_id, kind, detected_ms, misbehaviour;
+    Lease: holder, until_ms;
+    ObservationBody: tx_id, account, nonce, outcome, tx_hash, block_number, block_hash, round;
+}

@@ -1,0 +1,123 @@
+//! What is still worth writing into the log.
+
+use crate::ballot::abort_reason;
+use crate::detector::contradict;
+use crate::ids::{NodeId, TxId};
+use crate::state::LogState;
+use crate::statement::{
+    AbortBody, AccusationBody, Body, BootBody, DecisionBody, HeadBody, Header, ObservationBody,
+    OperatorActBody, VoteBody, parse,
+};
+use crate::wire::log_message::Said;
+use crate::wire::{LogMessage, OperatorActKind, SignedStatement};
+
+impl LogState {
+    /// Whether a message would still change something: what a writer leaves out. Nothing is
+    /// verified.
+    pub fn wants(&self, message: &LogMessage) -> bool {
+        match &message.said {
+            Some(Said::Vote(vote)) => {
+                self.counting::<VoteBody>(vote)
+                    .is_some_and(|(header, body)| {
+                        self.check_proposed(&body.tx_id, &body.choice).is_ok()
+                            && self.wants_vote(&header.node_id, &body, self.time_ms)
+                    })
+            }
+            Some(Said::Decision(signed)) => {
+                let said = self.counting::<DecisionBody>(signed);
+                said.is_some_and(|(_, body)| {
+                    let ballot = self.ballot(&body.tx_id);
+                    ballot.is_some_and(|ballot| ballot.awaits_decision(&body))
+                })
+            }
+            Some(Said::Abort(signed)) => {
+                let said = self.counting::<AbortBody>(signed);
+                said.is_some_and(|(_, body)| {
+                    self.ballot(&body.tx_id).is_some_and(|ballot| {
+                        ballot.aborts.is_empty() && abort_reason(ballot.state) == Some(body.reason)
+                    })
+                })
+            }
+            Some(Said::Observation(signed)) => {
+                let said = self.counting::<ObservationBody>(signed);
+                said.is_some_and(|(_, body)| {
+                    let ballot = self.ballot(&body.tx_id);
+                    ballot.is_some_and(|ballot| ballot.awaits_observation(&body))
+                })
+            }
+            Some(Said::Accusation(signed)) => {
+                let said = self.counting::<AccusationBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    self.wants_accusation(&body.accused, &header.node_id, signed)
+                })
+            }
+            Some(Said::Act(signed)) => {
+                let said = self.counting::<OperatorActBody>(signed);
+                said.is_some_and(|(_, body)| match body.kind {
+                    OperatorActKind::GiveUp => {
+                        let ballot = TxId::new(&body.subject).ok();
+                        let ballot = ballot.and_then(|tx_id| self.ballots.get(&tx_id));
+                        ballot.is_some_and(|ballot| ballot.is_given_up_by(&body))
+                    }
+                    _ => self.lifts(&body),
+                })
+            }
+            Some(Said::Boot(signed)) => {
+                let said = self.counting::<BootBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    let member = self.members.get(&header.node_id);
+                    member.is_some_and(|member| member.generation < body.generation)
+                })
+            }
+            Some(Said::Head(signed)) => {
+                let said = self.counting::<HeadBody>(signed);
+                said.is_some_and(|(header, body)| self.wants_head(&header.node_id, &body))
+            }
+            Some(Said::Move(signed)) => {
+                let said = self.counting::<OperatorActBody>(signed);
+                said.is_some_and(|(header, body)| self.new_wish(&header.node_id, &body).is_some())
+            }
+            Some(Said::Proposal(proposal)) => {
+                let said = proposal
+                    .act
+                    .as_ref()
+                    .and_then(|act| self.counting::<OperatorActBody>(act));
+                said.is_some_and(|(header, body)| {
+                    self.may_propose(&header.node_id, body.time_ms).is_ok()
+                })
+            }
+            Some(Said::Note(_) | Said::Equivocation(_)) => true,
+            None => false,
+        }
+    }
+
+    /// The same of a member's head.
+    pub fn wants_head(&self, node_id: &NodeId, head: &HeadBody) -> bool {
+        let last = self.clocks.head_of(node_id);
+        last < Some((head.number, head.time_ms)) || self.asks_back(head)
+    }
+
+    /// The same of a trustee's vote, at a time. A first vote may come before its proposal.
+    pub fn wants_vote(&self, node_id: &NodeId, body: &VoteBody, now_ms: u64) -> bool {
+        if self.is_banned(node_id) || self.collected(&body.tx_id).is_some() {
+            return false;
+        }
+        let ballot = self.ballot(&body.tx_id);
+        let lifetime_ms = ballot.map_or(&self.rules, |b| &b.rules).vote_lifetime_ms();
+        match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(node_id)?))) {
+            None => now_ms <= body.time_ms.saturating_add(lifetime_ms),
+            // A lie is one however late it is shown.
+            Some((ballot, first)) => {
+                !ballot.second_votes.contains_key(node_id)
+                    && self.check_proposed(&body.tx_id, &body.choice).is_ok()
+                    && contradict(&first.vote.body, body, &ballot.rules)
+            }
+        }
+    }
+
+    /// What a statement says, if it stands under rules by which it counts.
+    fn counting<B: Body>(&self, signed: &SignedStatement) -> Option<(Header, B)> {
+        let said = parse::<B>(&signed.statement).ok();
+        said.filter(|(header, body)| self.rules_for(header, body).is_some())
+    }
+}
