@@ -2,7 +2,6 @@
 //! file, `~/.config/quorate/contexts.toml` unless `QUORATE_CONFIG` names another.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -49,13 +48,17 @@ pub(crate) struct Contexts {
     pub(crate) contexts: BTreeMap<String, Context>,
 }
 
+#[cfg(any(feature = "lab", test))]
 impl Context {
     /// Whether it leads to this machine alone, as those of a local cluster do.
     fn is_local(&self) -> bool {
         let is_local = |endpoint: &str| {
             let host = endpoint.trim().rsplit_once(':').map(|(host, _)| host);
             let host = host.unwrap_or_default().trim_matches(['[', ']']);
-            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+            host == "localhost"
+                || host
+                    .parse::<std::net::IpAddr>()
+                    .is_ok_and(|ip| ip.is_loopback())
         };
         self.endpoint.split(',').all(is_local)
     }
@@ -68,6 +71,7 @@ impl Contexts {
     ///
     /// # Errors
     /// When one of the names is that of a context that leads elsewhere.
+    #[cfg(any(feature = "lab", test))]
     pub(crate) fn take_in(&mut self, local: Vec<(String, Context)>) -> Outcome {
         let elsewhere = |name: &String| {
             let known = self.contexts.get(name);

@@ -139,6 +139,32 @@ fn nothing_acknowledged_is_lost_to_a_paused_primary_kills_or_the_end_of_all() {
     });
 }
 
+/// Two segments and a view change, which node0 has missed. The keys follow from the default seed.
+#[test]
+fn files_of_format_1_open() {
+    let network = Network::start();
+    network.run(&["stop"]);
+    let mut tar = std::process::Command::new("tar");
+    tar.args([
+        "-xzf",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pbft-v1.tar.gz"),
+    ]);
+    assert!(
+        tar.current_dir(network.0.path().join("quorate-pbft"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    network.run(&["start"]);
+    network.agree(2);
+    assert_eq!(
+        network.nodes()[0]["status"]["digest"],
+        "8d7eaacda518f0ccb428a3a05dd4134712a1e30ee071fa2b0fa5a408ecfe611e"
+    );
+    network.submit(0, 10, |_| false);
+    network.agree(3);
+}
+
 /// The kernel ends a process that writes beyond its limit: so in each of a segment's writes in turn,
 /// when all that followed from the one before is out.
 #[test]

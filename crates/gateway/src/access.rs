@@ -9,7 +9,7 @@ use axum::Form;
 use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, IntoResponse as _, Redirect, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use blake3::{Hash, hash};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;

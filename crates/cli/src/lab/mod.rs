@@ -8,6 +8,7 @@ mod local;
 mod pbft;
 mod playground;
 mod simulator;
+mod waiting;
 
 use clap::Subcommand;
 

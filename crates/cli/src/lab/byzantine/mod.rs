@@ -24,7 +24,7 @@ use quorate_tls::{ClientPaths, ClientTls};
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::lab::local::NodeLayout;
-use crate::waiting::PATIENCE;
+use crate::lab::waiting::PATIENCE;
 
 pub(crate) use stage::{Honest, Stage};
 pub(crate) use test_type::TestType;

@@ -6,7 +6,7 @@ use quorate_wire::v1::{Ballot, Standing};
 
 use super::Stage;
 use crate::failure::Outcome;
-use crate::waiting::{PATIENCE, is_final, until_ballot};
+use crate::lab::waiting::{PATIENCE, is_final, until_ballot};
 
 /// What the others vote for.
 const HONEST: u64 = 1;

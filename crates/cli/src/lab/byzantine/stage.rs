@@ -6,14 +6,14 @@ use std::sync::Arc;
 use futures_util::future::{join_all, try_join_all};
 use quorate_node::peers::exchange::RawSession;
 use quorate_protocol::{NodeId, Rules, TxId};
-use quorate_wire::v1::{Ballot, SubmitRequest, WaitFor, submit_request::Vote};
-
-use super::Liar;
+use quorate_wire::v1::submit_request::Vote;
+use quorate_wire::v1::{Ballot, SubmitRequest, WaitFor};
 use tonic::Code;
 
+use super::Liar;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::waiting::{PATIENCE, is_banned, is_final, until_ballot};
+use crate::lab::waiting::{PATIENCE, is_banned, is_final, until_ballot};
 
 /// An honest trustee.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use quorate_wire::v1::Ballot;
 
 use super::Stage;
 use crate::failure::{Failure, Outcome};
-use crate::waiting::{is_banned, is_final};
+use crate::lab::waiting::{is_banned, is_final};
 
 /// What all are asked to vote for.
 const HONEST: u64 = 1;

@@ -12,8 +12,8 @@ use super::honest::{four_votes, tx};
 use super::theatre::{Records, Theatre};
 use crate::failure::Outcome;
 use crate::lab::local::{Cluster, Mode};
+use crate::lab::waiting::{PATIENCE, is_final, until_ballot};
 use crate::output::state_word;
-use crate::waiting::{PATIENCE, is_final, until_ballot};
 
 /// Who crashed.
 type Crashed = Arc<Mutex<Option<NodeId>>>;

@@ -21,7 +21,8 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::lab::byzantine::{Honest, Liar, Stage};
 use crate::lab::local::{Cluster, Plan};
-use crate::waiting::{PATIENCE, until_some};
+use crate::lab::waiting::PATIENCE;
+use crate::waiting::until_some;
 
 /// A directory that is removed when the demo is over.
 pub(super) struct Theatre {

@@ -24,9 +24,10 @@ use super::ready::{Ready, ReadyChain, ReadyNode};
 use crate::client::{Client, channel};
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::lab::waiting::START;
 use crate::network_line::line_of;
 use crate::remote::Target;
-use crate::waiting::{START, until_some};
+use crate::waiting::until_some;
 
 /// How long a client of a local cluster waits for an answer.
 const ANSWER: Duration = Duration::from_secs(30);
