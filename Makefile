@@ -131,10 +131,11 @@ release: ## Build target/dist/quorate and quorate-node, the same bytes in any di
 	tools/release
 
 .PHONY: interop
-interop: build ## Drive a dev cluster with the real grpcurl and with a Python client
+interop: build ## Drive a dev cluster with the real grpcurl and with clients in Python and Go
 	@tools/setup interop
 	$(TOOLS)/python/bin/python tools/interop/run.py $(QUORATE) $(TOOLS)
-	PATH=$(TOOLS)/python/bin:$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md
+	PATH=$(TOOLS)/python/bin:$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md \
+		GOMODCACHE="$$(go env GOMODCACHE)" GOCACHE="$$(go env GOCACHE)"
 
 .PHONY: browser
 browser: build ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures

@@ -51,3 +51,13 @@ fn five_changes_of_the_rules_with_pbft() {
         "docs/rules.md",
     ]);
 }
+
+#[test]
+fn audit_backup_and_certificates() {
+    is_true(&["docs/setup.md", "docs/audit.md", "docs/operations.md"]);
+}
+
+#[test]
+fn a_payment_on_ethereum() {
+    is_true(&["docs/ethereum.md"]);
+}
