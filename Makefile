@@ -53,6 +53,7 @@ test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
 	QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces::
+	cargo test --workspace --locked --test cli -- --ignored --nocapture ten_thousand_notes
 
 # How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which
 # seed `make hunt` goes, a fresh one unless this is set.
