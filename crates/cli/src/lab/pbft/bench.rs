@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use quorate_protocol::segment::MAX_BATCH_LEN;
-use quorate_protocol::wire::AddNotesRequest;
+use quorate_protocol::wire::{AddNotesRequest, GetReplicaRequest};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -113,6 +113,13 @@ async fn drive(home: &Home, args: &BenchArgs, out: Out) -> Outcome<Vec<Done>> {
         clients.push(home.client(&home.ids[index])?);
     }
     meet(home).await?;
+    // Handshakes are not what is measured.
+    for client in &mut clients {
+        client
+            .get_replica(GetReplicaRequest {})
+            .await
+            .map_err(Failure::failed)?;
+    }
     let mut doomed =
         (args.fault == Some(Fault::KillPrimary)).then(|| (nodes.remove(0), clients.remove(0)));
     let (rate, size) = (u64::from(args.rate), usize::from(args.size));

@@ -31,8 +31,8 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::signals;
 
-/// So many full batches of a node may wait for their segment. One that is not full counts for half
-/// of them: it gains by staying, as long as others are under way.
+/// So many full batches of a node may wait for their segment. One that is not full counts for most
+/// of them: it gains by staying while another is under way.
 const UNDER_WAY: u32 = 8;
 
 #[derive(Debug, Args)]
@@ -167,7 +167,7 @@ async fn collect(pbft: Arc<Pbft>, mut queue: mpsc::Receiver<Queued>) {
                     .extend(notes.into_iter().map(|it| Note { note: Some(it) }));
                 answers.push(answer);
             }
-            let needs = if left.is_some() { 1 } else { UNDER_WAY / 2 };
+            let needs = if left.is_some() { 1 } else { UNDER_WAY / 2 + 1 };
             tokio::select! {
                 biased;
                 Some(next) = queue.recv(), if left.is_none() => left = Some(next),
