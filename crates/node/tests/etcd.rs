@@ -142,8 +142,24 @@ async fn what_was_overwritten_while_no_node_ran_reaches_who_has_lost_its_disk() 
     let third = cluster.start(2).await;
     soon("it leaves what it has read", third.stopped()).await;
     drop(third);
-    let third = cluster.start(2).await;
-    ballot_in(&third, "tx", &[BallotState::Confirmed]).await;
+    // As a supervisor would: the others may not have put the segment back yet.
+    let has_it = |engine: &quorate_engine::Engine| {
+        engine
+            .state()
+            .ballots()
+            .any(|it| it.state == BallotState::Confirmed)
+            .then_some(())
+    };
+    let third = soon("it takes theirs", async {
+        loop {
+            let third = cluster.start(2).await;
+            if third.until(has_it).await.is_some() {
+                return third;
+            }
+            third.stopped().await;
+        }
+    })
+    .await;
     nodes.push(third);
     vote_at(&cluster, 0..2, "after", 1).await;
     for node in &nodes {
