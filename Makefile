@@ -52,7 +52,7 @@ test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and
 	QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
 	QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
-		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces::
+		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
 	cargo test --workspace --locked --test cli -- --ignored --nocapture ten_thousand_notes
 
 # How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which

@@ -43,7 +43,7 @@ impl Members {
             .filter(|(from, to)| from != to)
         {
             let (mut outbox, other, from) = (
-                all[from].connect(&cluster.node_id(to)),
+                all[from].connect(&cluster.node_id(to), 0),
                 all[to].clone(),
                 cluster.node_id(from),
             );

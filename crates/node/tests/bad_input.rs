@@ -277,7 +277,7 @@ fn unlawful_rules_stop_the_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_segment_that_no_member_has_signed_is_told_and_not_believed() {
-    let mut cluster = Cluster::new(3, 2);
+    let mut cluster = Cluster::new(3, 2).without_pbft();
     let parts = cluster.parts(0);
     let store = parts.store.clone();
     let node = quorate_node::Node::start(parts).await.unwrap();

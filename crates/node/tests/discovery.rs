@@ -61,7 +61,8 @@ async fn one_address_is_enough() {
                 }
             })
             .await;
-        assert!(soon("in service", node.in_service()).await);
+        // PBFT needs a quorum first.
+        assert!(cluster.has_pbft() || soon("in service", node.in_service()).await);
         assert!(began.elapsed() < IN_SERVICE, "{:?}", began.elapsed());
         nodes.push(node);
     }

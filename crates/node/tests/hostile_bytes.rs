@@ -179,7 +179,7 @@ fn check(
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_takes_any_bytes() {
     let mut rng = seeded();
-    let mut cluster = Cluster::new(4, 3);
+    let mut cluster = Cluster::new(4, 3).without_pbft();
     // What is refused for coming too fast is read by no method.
     let plenty = NonZeroU32::new(1_000_000).unwrap();
     let unlimited = |parts: &mut Parts| {

@@ -88,7 +88,7 @@ async fn five_minutes_behind_are_refused_and_hold_up_nobody() {
 /// so, and until when.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_is_ahead_says_until_when() {
-    let mut cluster = Cluster::new(4, 2);
+    let mut cluster = Cluster::new(4, 2).without_pbft();
     let mut early = Vec::new();
     for i in 0..2 {
         early.push(cluster.start_faulty(i, ahead(7_200_000)).await);

@@ -13,7 +13,7 @@ use tonic_types::StatusExt as _;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_at_its_quota_is_told_what_to_do_and_hinders_nobody() {
-    let mut cluster = Cluster::new(4, 3);
+    let mut cluster = Cluster::new(4, 3).without_pbft();
     let greedy = cluster.start_with(0, |parts| {
         parts.limits = Limits {
             unstarted_per_client: NonZeroU32::new(3).unwrap(),

@@ -19,6 +19,9 @@ async fn of_two_machines_with_one_trustees_keys_none_signs_against_the_other() {
     // The same keys and certificates, on a disk of its own.
     let mut parts = cluster.parts_on_any_port(0);
     parts.data_dir = cluster.home(0).join("twin");
+    if cluster.has_pbft() {
+        parts.peers = (1..4).map(|i| cluster.addr(i).parse().unwrap()).collect();
+    }
     let twin = Node::start(parts).await.unwrap();
     let found = nodes[0].until_found(|found| found.has(Cause::SigningStopped));
     let found = soon("the first stops", found).await.unwrap();
@@ -32,6 +35,18 @@ async fn of_two_machines_with_one_trustees_keys_none_signs_against_the_other() {
     let status = cluster.client(0).submit(number("other", 1)).await;
     let status = refused(status, Code::Unavailable, "SIGNING_STOPPED");
     assert!(status.message().contains("stop one of the two"), "{status}");
+
+    if cluster.has_pbft() {
+        let found = nodes[0].until_found(|found| {
+            found
+                .findings
+                .iter()
+                .any(|it| it.detail.contains("PBFT: stopped"))
+        });
+        soon("the first votes no more on the order", found)
+            .await
+            .unwrap();
+    }
 
     // The second knows nothing of what the first signed: until it must, it signs nothing.
     soon("the twin's service", twin.in_service()).await;

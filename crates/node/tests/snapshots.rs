@@ -38,7 +38,7 @@ async fn listed(cluster: &Cluster) -> Vec<Ballot> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_answers_the_same_from_its_snapshot() {
-    let mut cluster = Cluster::new(1, 1);
+    let mut cluster = Cluster::new(1, 1).without_pbft();
     let node = cluster.start_all().await.remove(0);
     let client = &cluster.client(0);
     let vote = async |at| {

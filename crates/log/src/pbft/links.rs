@@ -23,6 +23,7 @@ const OVERHEAD: usize = 1_024;
 type Queued = (PbftFrame, OwnedSemaphorePermit);
 
 struct Queue {
+    process: u64,
     sender: mpsc::UnboundedSender<Queued>,
     room: [Arc<Semaphore>; 2],
 }
@@ -37,7 +38,8 @@ impl Outbox {
     }
 }
 
-/// Two for each member at most, for both ends may dial at once. The later one is used.
+/// The latest first. A process may have two, for both ends may dial at once; and a member two
+/// processes, of which the earlier must still get the segment that tells it to stop.
 #[derive(Default)]
 pub(super) struct Links(Mutex<BTreeMap<NodeId, Vec<Queue>>>);
 
@@ -51,15 +53,16 @@ pub(super) fn frame(base: Head, message: Option<Message>) -> PbftFrame {
 }
 
 impl Links {
-    pub(super) fn add(&self, peer: &NodeId) -> Outbox {
+    pub(super) fn add(&self, peer: &NodeId, process: u64) -> Outbox {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut links = lock(&self.0);
         let queues = links.entry(peer.clone()).or_default();
         queues.retain(|it| !it.sender.is_closed());
-        queues.truncate(1);
+        queues.truncate(3);
         queues.insert(
             0,
             Queue {
+                process,
                 sender,
                 room: ROOM.map(|bytes| Semaphore::new(bytes).into()),
             },
@@ -78,16 +81,21 @@ impl Links {
     pub(super) fn send(&self, peer: &NodeId, base: Head, message: Message) {
         let kind = usize::from(!matches!(message, Message::Batch(_)));
         let (frame, links) = (frame(base, Some(message)), lock(&self.0));
-        if let Some(queue) = links
+        let mut queues = links
             .get(peer)
             .into_iter()
             .flatten()
-            .find(|it| !it.sender.is_closed())
-            && let Ok(room) = queue.room[kind]
-                .clone()
-                .try_acquire_many_owned((frame.encoded_len() + OVERHEAD) as u32)
+            .filter(|it| !it.sender.is_closed());
+        let Some(latest) = queues.next() else { return };
+        let len = (frame.encoded_len() + OVERHEAD) as u32;
+        for queue in queues
+            .find(|it| it.process != latest.process)
+            .into_iter()
+            .chain([latest])
         {
-            let _ = queue.sender.send((frame, room));
+            if let Ok(room) = queue.room[kind].clone().try_acquire_many_owned(len) {
+                let _ = queue.sender.send((frame.clone(), room));
+            }
         }
     }
 }

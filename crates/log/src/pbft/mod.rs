@@ -7,6 +7,7 @@ mod wal;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -58,6 +59,7 @@ pub struct Pbft {
     base: Mutex<Option<Head>>,
     /// The earlier instance that was last asked for.
     earlier: Mutex<Option<Arc<Reader>>>,
+    retired: AtomicBool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -90,6 +92,7 @@ impl Pbft {
             instance: Mutex::default(),
             base: Mutex::default(),
             earlier: Mutex::default(),
+            retired: AtomicBool::default(),
         }
     }
 
@@ -132,6 +135,9 @@ impl Pbft {
         };
         // Held, so that no answer to its first words finds nobody.
         let mut instance = lock(&self.instance);
+        if self.retired.load(Ordering::SeqCst) {
+            return Ok(());
+        }
         *instance = Some(
             Instance::start(&dir, config, held, self.ports.clone())
                 .map_err(|error| failed(&dir, &error))?
@@ -150,9 +156,18 @@ impl Pbft {
         (*lock(&self.base), *lock(&self.earlier)) = (base, None);
     }
 
+    /// Takes part in no instance again. Blocks.
+    pub fn retire(&self) {
+        self.retired.store(true, Ordering::SeqCst);
+        self.leave(None);
+    }
+
     fn instance(&self) -> Result<Arc<Instance>, StoreError> {
         let why = || {
-            StoreError::Unavailable("this node takes no part in PBFT where its log ends".to_owned())
+            StoreError::Unavailable(match self.retired.load(Ordering::SeqCst) {
+                true => "PBFT: stopped, for another process signs for this member".to_owned(),
+                false => "this node takes no part in PBFT where its log ends".to_owned(),
+            })
         };
         lock(&self.instance).clone().ok_or_else(why)
     }
@@ -219,9 +234,9 @@ impl Pbft {
         })
     }
 
-    /// A stream to another node has come up.
-    pub fn connect(&self, peer: &NodeId) -> Outbox {
-        let outbox = self.ports.links.add(peer);
+    /// A stream to a process of another member has come up.
+    pub fn connect(&self, peer: &NodeId, process: u64) -> Outbox {
+        let outbox = self.ports.links.add(peer, process);
         if let Ok(instance) = self.instance()
             && let Some(member) = instance.place(peer)
         {

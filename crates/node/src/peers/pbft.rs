@@ -71,6 +71,7 @@ struct Heartbeat {
 pub struct Streams {
     pbft: Arc<Pbft>,
     node: Arc<Surroundings>,
+    process: u64,
     /// The latest rules that a peer has proven.
     proven: watch::Sender<Arc<Rules>>,
     heard: Arc<Mutex<BTreeMap<NodeId, Heartbeat>>>,
@@ -84,6 +85,7 @@ impl Streams {
             proven,
             pbft,
             node: node.into(),
+            process: rand::random(),
             heard: Arc::default(),
         };
         tokio::spawn(streams.clone().keep());
@@ -227,8 +229,9 @@ impl Streams {
         let (peer, over) = (&info.identity.node_id, self.node.ending.child_token());
         let _over = over.clone().drop_guard();
         let talk = async {
-            let greeted = timeout(GREETING, self.greet(&info, &mut incoming, &say)).await??;
-            let _ = say.send(self.frames_for(peer, &over));
+            let (greeted, process) =
+                timeout(GREETING, self.greet(&info, &mut incoming, &say)).await??;
+            let _ = say.send(self.frames_for(peer, process, &over));
             while let Some(frame) = incoming.message().await?
                 && self.admits(peer)
                 && self
@@ -247,12 +250,17 @@ impl Streams {
         }
     }
 
-    fn frames_for(&self, peer: &NodeId, over: &CancellationToken) -> BoxStream<'static, PbftFrame> {
+    fn frames_for(
+        &self,
+        peer: &NodeId,
+        process: u64,
+        over: &CancellationToken,
+    ) -> BoxStream<'static, PbftFrame> {
         let mut beats = tokio::time::interval(EVERY);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let state = (
             self.clone(),
-            self.pbft.connect(peer),
+            self.pbft.connect(peer, process),
             beats,
             over.clone().drop_guard(),
         );

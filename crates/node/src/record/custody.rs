@@ -105,6 +105,11 @@ impl Switch {
         }
     }
 
+    /// Another process has this member's keys: votes of both would convict it.
+    pub(crate) fn retire(&self) {
+        self.pbft.retire();
+    }
+
     /// The kind of store in charge.
     pub(crate) fn kind(&self) -> StoreKind {
         self.told

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use quorate_chain::{Chain, Ownership};
 use quorate_crypto::{CachedVerifier, SigningKey};
-use quorate_engine::{Answer, Effect, Engine, Event, Now, Reject, RequestId, StreamId};
+use quorate_engine::{Alert, Answer, Effect, Engine, Event, Now, Reject, RequestId, StreamId};
 use quorate_log::LogStore;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::{Goodbye, GoodbyeReason, MessageReceived, SignedStatement};
@@ -502,6 +502,9 @@ impl Driver {
                 self.ports.feed.push(entries);
             }
             Effect::Alert(alert) => {
+                if matches!(alert, Alert::NewerSelf { .. }) {
+                    self.ports.switch.retire();
+                }
                 self.traces.alerted(&alert);
                 self.ports.alerts.engine(&alert);
             }

@@ -161,6 +161,16 @@ impl Cluster {
         }
     }
 
+    pub fn has_pbft(&self) -> bool {
+        self.etcd.as_deref() == Some(PBFT)
+    }
+
+    /// For a test that runs fewer nodes than a quorum, or needs the log outside of them.
+    pub fn without_pbft(mut self) -> Self {
+        self.etcd.take_if(|lines| lines == PBFT);
+        self
+    }
+
     pub fn home(&self, i: usize) -> PathBuf {
         self.dir.path().join(self.ids[i].as_str())
     }

@@ -33,13 +33,13 @@ async fn exchange(
 }
 
 impl Streams {
-    /// Gives the rules under which the peer has shown its key.
+    /// Gives the rules under which the peer has shown its key, and which of its processes it is.
     pub(super) async fn greet(
         &self,
         info: &PeerInfo,
         incoming: &mut Streaming<PbftFrame>,
         say: &Say,
-    ) -> Result<Arc<Rules>, Error> {
+    ) -> Result<(Arc<Rules>, u64), Error> {
         let (peer, options, mut known) =
             (&info.identity.node_id, self.pbft.options(), self.rules());
         let (challenge, cluster) = (rand::random::<[u8; 32]>(), known.cluster_id().0);
@@ -47,6 +47,7 @@ impl Streams {
         let first = PbftHello {
             challenge: challenge.to_vec().into(),
             epoch: known.epoch(),
+            process: self.process,
             ..PbftHello::default()
         };
         let asked = exchange(first, incoming, say).await?;
@@ -87,6 +88,7 @@ impl Streams {
         Ok(self
             .rules_of(peer)
             .filter(|it| self.admits(peer) && has_signed(it))
+            .map(|rules| (rules, asked.process))
             .ok_or("it has not the node key of a member")?)
     }
 }
