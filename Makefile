@@ -53,7 +53,14 @@ test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
 	QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
-	cargo test --workspace --locked --test cli -- --ignored --nocapture ten_thousand_notes
+
+# Where the usual build is optimised, as in CI, no other is made.
+OPTIMISED := $(CARGO_PROFILE_DEV_OPT_LEVEL)
+
+.PHONY: limits
+limits: ## Hold PBFT to 10,000 notes a second, and to 64 MiB for a member that catches up
+	@tools/setup build
+	cargo test --workspace --locked $(if $(OPTIMISED),,--profile measure) --test cli -- --ignored --nocapture --test-threads 1 pbft::
 
 # How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which
 # seed `make hunt` goes, a fresh one unless this is set.
@@ -68,8 +75,8 @@ sim: build ## Hunt for faults with the simulator for 20 seconds, from a fresh se
 .PHONY: hunt
 hunt: ## The same, optimised, on all cores for 2 minutes (HUNT_SECONDS): what CI runs
 	@tools/setup build
-	cargo build --locked --profile hunt -p quorate-sim --example hunt
-	$(TARGET)/hunt/examples/hunt --seconds $(HUNT_SECONDS) --threads $$(nproc) \
+	cargo build --locked $(if $(OPTIMISED),--workspace,--profile hunt -p quorate-sim) --example hunt
+	$(TARGET)/$(if $(OPTIMISED),debug,hunt)/examples/hunt --seconds $(HUNT_SECONDS) --threads $$(nproc) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
 .PHONY: soak

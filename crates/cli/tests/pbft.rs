@@ -224,7 +224,7 @@ fn a_process_that_dies_at_every_write_keeps_its_word() {
 }
 
 #[test]
-#[ignore = "takes six minutes without --release"]
+#[ignore = "needs an optimised build: make limits"]
 fn a_member_comes_back_after_ten_thousand_segments_within_64_mib() {
     let network = Network::start();
     network.run(&["stop", "3"]);
@@ -250,7 +250,7 @@ fn a_member_comes_back_after_ten_thousand_segments_within_64_mib() {
 }
 
 #[test]
-#[ignore = "needs the machine to itself: make test runs it last"]
+#[ignore = "needs an optimised build, and the machine to itself: make limits"]
 fn ten_thousand_notes_a_second_are_ordered_within_half_a_second() {
     let is_in_time = |_| {
         let measured = Home::new()
@@ -271,7 +271,7 @@ fn ten_thousand_notes_a_second_are_ordered_within_half_a_second() {
         measured["failed"] == 0 && measured["p99_ms"].as_u64().unwrap() < 500
     };
     // Neighbours on a shared machine can only make it slower.
-    assert!((0..10).any(is_in_time));
+    assert!((0..3).any(is_in_time));
 }
 
 #[test]
