@@ -361,7 +361,9 @@ impl Writer {
             self.file = begin(&self.reader.dir, replica)?;
             self.dir.sync_all()?;
             let index = Index::whole(&self.reader.dir, replica.head().number)?;
-            *lock(&self.reader.tail) = Some(index);
+            // Readers are still at its end.
+            let mut older = lock(&self.reader.older);
+            *older = lock(&self.reader.tail).replace(index);
         }
         Ok(())
     }
