@@ -46,7 +46,7 @@ where
     }))
 }
 
-/// After [`AuditError::Contradiction`]: what the log says of the transactions of `next`,
+/// After [`crate::AuditError::Contradiction`]: what the log says of the transactions of `next`,
 /// the entries that could not be projected, where the store stands. The log must be the
 /// one that the store is a projection of; `log` as for [`find`]. None when the store has
 /// gone on meanwhile.

@@ -152,7 +152,7 @@ async fn what_was_overwritten_while_no_node_ran_reaches_who_has_lost_its_disk() 
     };
     let third = soon("it takes theirs", async {
         loop {
-            let third = cluster.start(2).await;
+            let third = Box::pin(cluster.start(2)).await;
             if third.until(has_it).await.is_some() {
                 return third;
             }

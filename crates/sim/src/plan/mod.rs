@@ -1,6 +1,6 @@
 //! A schedule as data: who the members are, who of them lies, what clients ask and
 //! what goes wrong, and when. A plan is drawn from a seed ([`draw`]), written and read
-//! as text ([`text`]), and made smaller while it fails alike ([`shrink`]). Running the
+//! as text ([`text`]), and made smaller while it fails alike ([`crate::hunt::shrink`]). Running the
 //! same plan twice gives the same story to the letter.
 
 use std::collections::BTreeMap;
