@@ -28,7 +28,7 @@ pub mod suite;
 mod time;
 pub mod verify;
 
-pub use crate::error::AuditError;
+pub use error::AuditError;
 pub use error::VerifyError;
 pub use lineage::Lineage;
 pub use mark::Mark;

@@ -15,14 +15,14 @@ pub mod serve;
 mod shared;
 pub mod watch;
 
-pub use crate::serve::limits::Limits;
-pub use crate::shared::beats::Loop;
-pub use crate::shared::faults::{Fate, Faults, Freezer, OnEffect};
-pub use crate::shared::network::{Hurt, Network};
 pub use config::{Config, ConfigError};
 pub use run::chains::with_wallet;
 pub use run::driver::Stopped;
 pub use run::lifecycle::{Node, NodeHandle};
 pub use run::parts::{Parts, StartError};
+pub use serve::limits::Limits;
+pub use shared::beats::Loop;
+pub use shared::faults::{Fate, Faults, Freezer, OnEffect};
+pub use shared::network::{Hurt, Network};
 pub use watch::health::{Cause, HealthLimits, Readiness};
 pub use watch::metrics::Counts;

@@ -28,8 +28,6 @@ mod stamps;
 mod trust;
 mod verifier;
 
-pub use crate::own::{ClientPaths, ClientTls};
-pub use crate::registry::PeerInfo;
 pub use client::{
     DialError, DialOptions, Dialled, ExpectedPeer, connect, connect_any, dial, explain,
 };
@@ -40,5 +38,7 @@ pub use listener::{Counters, Listener, ListenerOptions};
 pub use material::{Expiries, TlsMaterial, TlsPaths};
 pub use outward::{OutwardExpiries, OutwardPaths, OutwardTls};
 pub use own::OwnCertificate;
+pub use own::{ClientPaths, ClientTls};
 pub use refused::{Refusal, Refused};
+pub use registry::PeerInfo;
 pub use registry::Registry;

@@ -1,4 +1,4 @@
-//! Logs as a log makes them, in a line each. The events are written by hand, so
+//! Entries as the state machine makes them, in a line each. The events are written by hand, so
 //! that the suite says what it expects of a store and not what a log does.
 
 use prost::Message;
@@ -15,7 +15,7 @@ use quorate_testkit::{Cluster, NOW};
 
 use crate::mark::{self, Mark};
 
-/// The log of a log of five trustees, four of whom decide.
+/// The log of five trustees, four of whom decide.
 pub(crate) struct Script {
     pub(crate) cluster: Cluster,
     pub(crate) entries: Vec<BoardEntry>,

@@ -1,4 +1,4 @@
-//! The log of a real log: what the store shows is what the log knows.
+//! The entries of a real state machine: the store shows what that knows.
 
 use std::sync::Arc;
 

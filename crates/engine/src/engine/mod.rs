@@ -128,7 +128,7 @@ struct Waiting {
     repeated: bool,
 }
 
-/// Whether this engine signs votes and signed outcomes.
+/// Whether this engine signs votes and outcomes.
 #[derive(Clone, Debug, PartialEq)]
 enum Signing {
     Open,
@@ -420,7 +420,7 @@ impl Engine {
         matches!(self.signing, Signing::Stopped(_))
     }
 
-    /// Why the engine signs no votes and signed outcomes at this time, if it does not.
+    /// Why the engine signs no votes and outcomes at this time, if it does not.
     pub fn signing_stopped(&self, now: Now) -> Option<String> {
         match &self.signing {
             Signing::Open => self.not_a_member(),

@@ -65,7 +65,7 @@ impl Local {
 }
 
 impl Engine {
-    /// Signs the one signed outcome that the mirror of the log justifies: a decision from
+    /// Signs the one outcome that the state justifies: a decision from
     /// SUBMITTED on, an abort once aborted, and never both for one transaction.
     pub(super) fn give_outcome(&mut self, now: Now, ballot: &Ballot) {
         let tx_id = &ballot.tx_id;

@@ -163,7 +163,7 @@ impl Engine {
         }
     }
 
-    /// Signs no votes and signed outcomes until two choices of this trustee can no longer
+    /// Signs no votes and outcomes until two choices of this trustee can no longer
     /// prove a lie: a vote's lifetime, and twice the skew by which the times of
     /// votes signed elsewhere may be off, and one more.
     fn quarantine(&mut self, now: Now) {

@@ -77,7 +77,7 @@ impl LogState {
         }
     }
 
-    /// The state of a snapshot's state, and the archive as it was then; none for bytes that
+    /// The state in a snapshot, and the archive as it was then; none for bytes that
     /// are damaged, another version's, or of another cluster.
     pub fn restore(state: &[u8], rules: &Arc<Rules>, archive: Arc<dyn Archive>) -> Option<Self> {
         Some(unseal::<WithRules>(state, rules)?.0.over(archive))

@@ -1,4 +1,4 @@
-//! "The audit store is a projection" of the log's event log (section 6): its rows are
+//! "The audit store is a projection" of the log (section 6): its rows are
 //! the log's reservations, each the latest of its transaction, and signed bytes are kept
 //! for nothing else.
 

@@ -1,4 +1,4 @@
-//! The log as a replicated log: the store keeps segments in order, and what they mean
+//! The replicated log: the store keeps segments in order, and what they mean
 //! every reader finds for itself. What the log is in truth is shown as the store's log;
 //! a store that was put back to an earlier snapshot gets the rest from its readers.
 

@@ -154,7 +154,7 @@ list! {
     ballot_moves: Many<Counter, 1> = ("state")
         "Moves of ballots, by the state that was entered";
     ballots: Many<Gauge, 1> = ("state")
-        "Ballots in the state, by state";
+        "Ballots of the last day and open ones, by state";
     ballots_expired: Counter = ()
         "Ballots removed because they never started";
     votes_wanted: Gauge = ()
@@ -176,7 +176,7 @@ list! {
     submission_age: Gauge [seconds] = ()
         "How long the oldest ballot that is SUBMITTED has been so; 0 when there is none, and while the node reads the log";
     etcd_active_transactions: Gauge = ()
-        "Ballots in the state that are not final, whatever keeps the log";
+        "Ballots that are not final, whatever keeps the log";
     postgres_active_submissions: Gauge = ()
         "Submissions in the audit store that are PENDING, whatever keeps it";
     postgres_archived_submissions: Gauge = ()
@@ -248,7 +248,7 @@ list! {
 
     // Stores.
     etcd_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
-        "How long the keeper of the log took to answer, whichever keeps it";
+        "How long the log's store took to answer, whichever it is";
     audit_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
         "How long the audit store took to answer";
     chain_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")

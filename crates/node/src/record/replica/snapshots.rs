@@ -1,4 +1,4 @@
-//! The latest snapshot of the log in `log.db`, and the archive of ballots that are over. One
+//! The latest snapshot of the state in `log.db`, and the archive of ballots that are over. One
 //! transaction changes both, behind all entries up to there.
 
 use std::cmp::Reverse;
