@@ -3,7 +3,6 @@
 
 use std::time::{Duration, Instant};
 
-
 use crate::failure::{Exit, Failure, Outcome};
 
 /// How often a condition is looked at.
