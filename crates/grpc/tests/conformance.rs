@@ -265,7 +265,7 @@ fn one(field: &FieldDescriptor, chance: &mut Chance) -> Value {
     match field.kind() {
         Kind::Bool => Value::Bool(chance.below(2) == 1),
         Kind::Uint32 => Value::U32(chance.number() as u32),
-        Kind::Uint64 => Value::U64(chance.number()),
+        Kind::Uint64 | Kind::Fixed64 => Value::U64(chance.number()),
         Kind::String => Value::String(chance.text()),
         Kind::Bytes => Value::Bytes(chance.bytes().into()),
         // Numbers that no version knows yet must survive too.
