@@ -87,6 +87,12 @@ impl World {
             return false;
         }
         let state = self.store.views[0].state();
+        // Enough wrong clocks have hurried the log's time: a moment for it to be brought back.
+        if state.time_ms() > self.wall(0) + self.plan.shape.clock_skew_ms
+            && self.now < self.plan.calm_ms + 2_000
+        {
+            return true;
+        }
         let able = |member: &usize| {
             let place = &self.places[*member];
             let now = self.now_of(place);
