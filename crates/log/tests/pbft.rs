@@ -142,3 +142,12 @@ async fn a_busy_primary_that_censors_one_member_is_replaced() {
         "{status:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn equal_messages_of_one_moment_are_each_ordered() {
+    let members = Members::new(|_, _| true);
+    (0..4).for_each(|i| members.enter(i));
+    members.append(0, Vec::new()).await;
+    let order = || members.all[0].order(Vec::new());
+    tokio::try_join!(order(), order(), order(), order()).unwrap();
+}

@@ -151,7 +151,7 @@ struct Host {
 
 impl Host {
     fn run(&mut self, inputs: &mpsc::Receiver<Input>) -> io::Result<()> {
-        let began = Instant::now();
+        let (began, mut sealed_ms) = (Instant::now(), 0);
         loop {
             let wait =
                 Duration::from_millis(self.replica.wake_ms()).saturating_sub(began.elapsed());
@@ -164,7 +164,9 @@ impl Host {
                     }
                     Input::Batch(batch, answer) => self.submit(now_ms, batch, answer),
                     Input::Messages(messages, answer) => {
-                        self.submit(now_ms, self.replica.seal(now_ms, messages), answer)
+                        // Equal messages of one moment would be one batch.
+                        sealed_ms = now_ms.max(sealed_ms + 1);
+                        self.submit(now_ms, self.replica.seal(sealed_ms, messages), answer)
                     }
                     Input::Connected(member) => self.replica.connected(member),
                     Input::Banned(members) => self.replica.set_banned(&members),
