@@ -143,20 +143,18 @@ struct Earlier {
 
 impl Earlier {
     async fn find(client: &Client, rules: &Rules, tx_id: &TxId) -> Outcome<Self> {
-        let (value, is_paid) = match client.status(tx_id.as_str()).await {
-            Ok(ballot) => (leading(&ballot)?, ballot.state() == BallotState::Confirmed),
-            // Ballots leave the state after a day, and their proofs stay.
-            Err(failure) if failure.exit() == Exit::NotFound => {
-                (decided(client, rules, tx_id).await?.ok_or(failure)?, false)
-            }
-            Err(failure) => return Err(failure),
+        let ballot = client.status(tx_id.as_str()).await?;
+        // After a day the state has only how a ballot ended; its certificate says what it was for.
+        let value = match leading(&ballot) {
+            Ok(value) => value,
+            Err(failure) => decided(client, rules, tx_id).await?.ok_or(failure)?,
         };
         let call = Call::read(&value).map_err(|error| Failure::named("NO_PAYLOAD", error))?;
         Ok(Self {
             thing: call.again.clone().unwrap_or_else(|| tx_id.clone()),
             tx_id: tx_id.clone(),
             call,
-            is_paid,
+            is_paid: ballot.state() == BallotState::Confirmed,
         })
     }
 
