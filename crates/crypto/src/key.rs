@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ed25519_dalek::Signer;
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{DecodePrivateKey, EncodePrivateKey, KeypairBytes};
 use quorate_protocol::wire::SignatureScheme;
@@ -35,7 +35,12 @@ pub enum KeyError {
 
 /// A vote key or a node key. Wiped from memory when dropped; its `Debug` shows the
 /// public key only.
-pub struct SigningKey(ed25519_dalek::SigningKey, Option<ml_dsa::Key>);
+pub struct SigningKey {
+    seed: Zeroizing<[u8; 32]>,
+    /// AWS-LC's signs twice as fast as dalek's, which still reads and writes the files.
+    first: Ed25519KeyPair,
+    second: Option<ml_dsa::Key>,
+}
 
 impl SigningKey {
     /// A new key from the operating system's randomness.
@@ -45,15 +50,20 @@ impl SigningKey {
     pub fn generate() -> Result<Self, KeyError> {
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *seed).map_err(KeyError::Randomness)?;
-        Ok(Self(ed25519_dalek::SigningKey::from_bytes(&seed), None))
+        Ok(Self::from_seed(*seed))
     }
 
     /// The key of a seed: for tests and reproducible development clusters. Whoever
     /// knows the seed has the key.
+    #[expect(clippy::expect_used, reason = "any 32 bytes are a seed")]
     pub fn from_seed(mut seed: [u8; 32]) -> Self {
-        let key = ed25519_dalek::SigningKey::from_bytes(&seed);
+        let key = Self {
+            first: Ed25519KeyPair::from_seed_unchecked(&seed).expect("a key"),
+            seed: Zeroizing::new(seed),
+            second: None,
+        };
         seed.zeroize();
-        Self(key, None)
+        key
     }
 
     /// The same with a new ML-DSA-87 key as its second half.
@@ -71,20 +81,21 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::MlDsa`].
     pub fn hybrid_from_seed(self, seed: &[u8; 32]) -> Result<Self, KeyError> {
-        Ok(Self(
-            self.0,
-            Some(ml_dsa::Key::from_seed(seed).ok_or(KeyError::MlDsa)?),
-        ))
+        let second = Some(ml_dsa::Key::from_seed(seed).ok_or(KeyError::MlDsa)?);
+        Ok(Self { second, ..self })
     }
 
     /// Its public key.
     pub fn public_key(&self) -> PublicKey {
-        let first = self.0.verifying_key().to_bytes();
-        match &self.1 {
-            None => PublicKey::ed25519(first),
+        let first = self.first.public_key().as_ref();
+        match &self.second {
+            None => PublicKey {
+                scheme: SignatureScheme::Ed25519,
+                bytes: first.into(),
+            },
             Some(second) => PublicKey {
                 scheme: SignatureScheme::Ed25519MlDsa87,
-                bytes: [&first, second.public_key()].concat().into(),
+                bytes: [first, second.public_key()].concat().into(),
             },
         }
     }
@@ -92,8 +103,8 @@ impl SigningKey {
     /// The signature over `domain.tag() || statement`.
     pub fn sign(&self, domain: Domain, statement: &[u8]) -> Vec<u8> {
         let message = [domain.tag(), statement].concat();
-        let mut signature = self.0.sign(&message).to_vec();
-        if let Some(second) = &self.1 {
+        let mut signature = self.first.sign(&message).as_ref().to_vec();
+        if let Some(second) = &self.second {
             signature.extend(second.sign(&message));
         }
         signature
@@ -120,10 +131,11 @@ impl SigningKey {
                 Some(ml_dsa::Key::from_pem(&text[at..])?),
             ),
         };
-        Some(Self(
-            ed25519_dalek::SigningKey::from_pkcs8_pem(first).ok()?,
+        let first = ed25519_dalek::SigningKey::from_pkcs8_pem(first).ok()?;
+        Some(Self {
             second,
-        ))
+            ..Self::from_seed(first.to_bytes())
+        })
     }
 
     /// Writes a new key file, for its owner only; never over an old one.
@@ -140,12 +152,12 @@ impl SigningKey {
     /// Without the public key in it: version 1 of PKCS#8 is what every tool reads.
     fn pem(&self) -> Option<Zeroizing<String>> {
         let mut pair = KeypairBytes {
-            secret_key: self.0.to_bytes(),
+            secret_key: *self.seed,
             public_key: None,
         };
         let pem = pair.to_pkcs8_pem(LineEnding::LF).ok();
         pair.secret_key.zeroize();
-        match &self.1 {
+        match &self.second {
             None => pem,
             Some(second) => Some([pem?.as_str(), &second.pem()?].concat().into()),
         }
