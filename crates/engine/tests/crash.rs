@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use crate::world::World;
 use quorate_engine::{Alert, Effect, Reject, Wait};
+use quorate_protocol::segment::Head;
 use quorate_protocol::statement::{self, VoteBody};
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::{BallotState, Batch, frame};
 use quorate_protocol::{Choice, Domain, TxId};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
@@ -378,6 +379,30 @@ fn a_start_on_an_older_store_puts_back_what_it_lacks() {
     assert_eq!(world.engine(0).signing_stopped(world.now(0)), None);
     let told = |alert: &Alert| matches!(alert, Alert::StoreRollback { .. });
     assert!(world.nodes[0].alerts.iter().any(told));
+}
+
+#[test]
+fn one_liar_leads_nobody_beyond_the_store() {
+    let mut world = four();
+    let far = |digest| Head {
+        number: 1_000,
+        digest: [digest; 32],
+    };
+    for (peer, head, followed) in [
+        (3, far(1), None),
+        (2, far(2), None),
+        (1, far(1), Some(far(1))),
+    ] {
+        world.kill(peer);
+        let stream = world.tap_as_member(0, peer);
+        let batch = Batch {
+            heads: vec![world.cluster.head(peer, &head, world.wall())],
+            ..Batch::default()
+        };
+        world.say(0, stream, frame::Body::Batch(batch));
+        world.run(20);
+        assert_eq!(world.engine(0).head_of_others(), followed);
+    }
 }
 
 #[test]

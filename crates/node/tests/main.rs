@@ -17,6 +17,7 @@ mod hostile_disk;
 mod hostile_floods;
 mod hostile_quota;
 mod hostile_slow;
+mod hostile_store;
 mod hostile_twins;
 mod killed;
 mod metrics;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use quorate_audit::AuditStore;
 use quorate_crypto::CachedVerifier;
-use quorate_engine::Event;
+use quorate_engine::{Alert, Event};
 use quorate_log::{Derived, LogStore, StoreError};
 use quorate_protocol::segment::Head;
-use quorate_protocol::state::LogState;
+use quorate_protocol::state::{LogState, StoreKind};
 use quorate_protocol::wire::BoardEntry;
 use quorate_tls::ClientTls;
 use tokio::sync::watch;
@@ -28,6 +28,7 @@ use crate::shared::clock::wall_ms;
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::{Arrival, Gone, Mailbox, Message};
 use crate::shared::prewarm::Prewarmer;
+use crate::watch::alerts::Alerts;
 
 /// Entries read and fed together.
 const CHUNK: usize = 256;
@@ -69,6 +70,7 @@ pub(crate) struct Follower {
     pub(crate) journal: SharedJournal,
     pub(crate) kept: Arc<Replica>,
     pub(crate) beats: Arc<Beats>,
+    pub(crate) alerts: Arc<Alerts>,
     pub(crate) faults: Faults,
     pub(crate) peers: Whereabouts,
     pub(crate) tls: Arc<ClientTls>,
@@ -211,6 +213,13 @@ impl Follower {
                 (next, fed) = (self.download(next, base).await?, Instant::now());
                 continue;
             }
+            if read.as_ref().is_ok_and(Vec::is_empty)
+                && fed.elapsed() > PAUSE
+                && let Some(head) = self.withheld(next).await?
+            {
+                next = self.download(next, head).await?;
+                continue;
+            }
             let segments = match read {
                 Ok(segments) => segments,
                 Err(StoreError::Compacted { first }) => {
@@ -245,6 +254,28 @@ impl Follower {
                 }
             }
         }
+    }
+
+    /// The head that peers hold, if the store keeps segment `next` from this node.
+    async fn withheld(&self, next: u64) -> Result<Option<Head>, Ended> {
+        // PBFT's replica may be behind, and catches up by itself.
+        if self.switch.kind() == StoreKind::Pbft {
+            return Ok(None);
+        }
+        let theirs = self.mailbox.look(|engine, _| engine.head_of_others());
+        let Some(head) = theirs.await? else {
+            return Ok(None);
+        };
+        // Read again: an honest store has by now what they have read in it.
+        if !self.store.read(next).await.is_ok_and(|it| it.is_empty()) {
+            return Ok(None);
+        }
+        let detail = format!(
+            "the store does not give segment {next}, and peers hold {}: this node fetches it there",
+            head.number
+        );
+        self.alerts.engine(&Alert::StoreRollback { detail });
+        Ok(Some(head))
     }
 
     /// Feeds segments from a number on; gives the number that the engine wants then.
@@ -282,8 +313,9 @@ impl Follower {
     }
 
     fn tell(&self, first: u64, last: u64, how: &str) {
-        let detail =
-            format!("this node lacks segments {first} to {last}, which have left the store: {how}");
+        let detail = format!(
+            "this node lacks segments {first} to {last}, which the store does not give: {how}"
+        );
         if self.lacks.send_replace(Some(detail.clone())).is_none() {
             tracing::warn!(detail, "log.fetching: /ready says how it goes");
         }

@@ -28,6 +28,20 @@ impl Engine {
         self.writer.held_by(threshold).unwrap_or(0)
     }
 
+    /// The latest head beyond this node's that N − t + 1 others have signed, or all others. Fewer
+    /// must not lead it away from an honest store; so many could block every ballot anyway.
+    pub fn head_of_others(&self) -> Option<Head> {
+        let rules = self.state.rules();
+        let enough = rules.starters().min(rules.total() - 1);
+        let heads = self.writer.heads.values().map(|head| Head {
+            number: head.body.number,
+            digest: head.body.segment_digest,
+        });
+        let ahead = heads.filter(|head| head.number > self.position());
+        let signers = |head: &Head| ahead.clone().filter(|other| other == head).count();
+        ahead.clone().filter(|head| signers(head) >= enough).max()
+    }
+
     /// Whether t members hold the log up to where a ballot was decided.
     pub(in crate::engine) fn is_held(&mut self, tx_id: &TxId, threshold: usize) -> bool {
         let position = self.position();

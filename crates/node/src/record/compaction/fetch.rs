@@ -1,6 +1,7 @@
-//! Fetches from peers what has left the store. The store's first segment names the digest
-//! before it, so pages are fetched from the newest to the oldest, and each is checked as it
-//! comes: a liar can only waste its turn. They wait in a file until the oldest is there.
+//! Fetches from peers what the store does not give. The digest at its end is known, by the
+//! store's first segment or by signed heads. So pages are fetched from the newest to the oldest,
+//! and each is checked as it comes: a liar can only waste its turn. They wait in a file until the
+//! oldest is there.
 
 use std::fs::File;
 use std::io;

@@ -505,6 +505,7 @@ impl Common {
             tls: self.tls.client(),
             data_dir: self.data_dir.clone(),
             lacks: self.lacks.clone(),
+            alerts: self.alerts.clone(),
             kept: self.kept.clone(),
             beats,
             faults,
