@@ -15,7 +15,7 @@ Examples:
   quorate list --state collecting,submitted       what is not over yet
   quorate list --limit 10 --json | jq '.ballots[].tx_id'";
 
-/// List ballots, newest first
+/// List open ballots and those of the last day, newest first
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ListArgs {
@@ -87,7 +87,10 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
         .await?;
     out.json_pretty(&message_json("ListResponse", &page));
     if page.ballots.is_empty() {
-        out.line("no ballots: open one with `quorate vote --tx-id tx_001 --value 42`");
+        out.line(match args.state.is_empty() {
+            true => "no ballots of the last day: open one with `quorate vote tx_001 --value 42`",
+            false => "no ballots of the last day in such a state",
+        });
         return Ok(());
     }
     let now = clock_ms();

@@ -13,6 +13,7 @@ use quorate_node::offline::audit::open_record;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceContext;
+use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{Ballot, BoardEvent, Choice, PayloadEncoding, WatchRequest};
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
@@ -21,7 +22,7 @@ use super::audit::{not_opened, of_store};
 use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Out, Tone, choice_text, clock, encoding_of, event_text, state_word};
+use crate::output::{Out, Tone, choice_text, clock, event_text, is_collected, state_word};
 use crate::remote::{RemoteArgs, Target};
 
 const EXAMPLES: &str = "\
@@ -130,8 +131,8 @@ pub(crate) async fn run(args: TraceArgs, out: Out) -> Outcome {
 async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     let client = Client::connect(target)?;
     let ballot = client.status(tx_id.as_str()).await?;
-    let encoding = encoding_of(&ballot);
     let rules = client.rules().await?;
+    let encoding = rules.summary.unwrap_or_default().encoding();
     let bytes: [u8; 32] =
         rules.cluster_id.as_slice().try_into().map_err(|_| {
             Failure::failed("the node answered with a cluster id of another length")
@@ -142,16 +143,22 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     };
     let mut events = client.watch(request).await?;
     let mut happened = Vec::new();
-    // A collected ballot is but its final state, and has no revision to wait for.
+    let last = match is_collected(&ballot) {
+        true => u64::MAX,
+        false => ballot.revision,
+    };
     let mut seen = 0;
-    while seen < ballot.revision {
+    while seen < last {
         let next = tokio::time::timeout(NEXT, events.next()).await;
         let Ok(Some(answer)) = next else { break };
         let answer =
             answer.map_err(|status| Failure::from_status(&status, &target.context.endpoint))?;
         let Some(event) = answer.event else { continue };
+        if let Some(Event::Collected(_)) = event.event {
+            break;
+        }
         seen = event.revision;
-        if seen <= ballot.revision {
+        if seen <= last {
             happened.push(told(encoding, &event));
         }
     }

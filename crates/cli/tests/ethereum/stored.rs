@@ -53,6 +53,11 @@ fn has_state(home: &Home, tx_id: &str, state: &str) {
     assert_eq!(ballot["state"], state, "{ballot}");
 }
 
+/// What was stored is older than a day.
+fn until_collected(home: &Home, tx_id: &str) {
+    until_status(home, "node1", tx_id, |ballot| ballot["rules"].is_null());
+}
+
 fn holds(home: &Home, dev: &Dev, proof: &str) {
     let cluster_id = dev.ready()["cluster_id"].clone();
     let cluster_id = cluster_id.as_str().expect("an id");
@@ -75,6 +80,14 @@ fn a_cluster_of_the_first_format_goes_on() {
     for proof in ["paid-1.proof", "liar.proof", "timeout.proof"] {
         holds(&home, &dev, proof);
     }
+    until_collected(&home, "paid-1");
+    let status = home.run(&["status", "paid-1"]).expect(0).stdout;
+    assert!(
+        status.contains("CONFIRMED  more than a day ago"),
+        "{status}"
+    );
+    let story = home.run(&["trace", "paid-1"]).expect(0).stdout;
+    assert!(story.contains("SUBMITTED → CONFIRMED"), "{story}");
     let four = ["--node", "node1,node2,node3,node4", "--wait", "confirmed"];
     home.vote(&[&["vote", "new", "--value", "5"][..], &four].concat());
     has_state(&home, "new", "CONFIRMED");
@@ -131,6 +144,7 @@ fn a_cluster_that_paid_on_ethereum_goes_on() {
     holds(&home, &dev, "invoice-1.proof");
 
     // Its marks hold, and it pays on.
+    until_collected(&home, "invoice-1");
     let two = ["--node", "node1,node2", "--wait", "confirmed"];
     let again = ["vote", "--again", "invoice-1", "--yes", "--json"];
     let again = home.run(&[&again[..], &two].concat()).expect(0).json();
