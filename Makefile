@@ -8,8 +8,6 @@ MAKEFLAGS += --no-print-directory
 TOOLS := $(or $(QUORATE_TOOLS_DIR),$(CURDIR)/target/tools)
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 QUORATE := $(TARGET)/debug/quorate
-# What is built to get it: the least, unless the tests are built anyway.
-BUILT ?= -p quorate-cli
 # What `make quick` leaves to `make test`.
 SLOW := gossip_network:: two_hundred_members
 
@@ -20,7 +18,13 @@ help: ## List what there is to make
 .PHONY: build
 build: ## Build the binary target/debug/quorate
 	@tools/setup build
-	cargo build --locked $(BUILT)
+	CARGO_INCREMENTAL=0 cargo build --locked -p quorate-cli
+
+# The same binary as the tests have it: all checks share one build.
+.PHONY: build-tested
+build-tested:
+	@tools/setup build
+	cargo build --locked --profile test --workspace --test cli
 
 .PHONY: demo
 demo: build ## Build, then show seven scenarios on five trustees; ends 0 only if each ends as told
@@ -45,6 +49,9 @@ quick: ## Format, lints, and the pure crates' tests but for the slow ones
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -p quorate-pbft -- $(addprefix --skip ,$(SLOW))
 
+# Tests wait for servers much of their time.
+export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
+
 .PHONY: test
 test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and PBFT too
 	@tools/setup test
@@ -54,13 +61,10 @@ test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and
 	QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
 
-# Where the usual build is optimised, as in CI, no other is made.
-OPTIMISED := $(CARGO_PROFILE_DEV_OPT_LEVEL)
-
 .PHONY: limits
 limits: ## Hold PBFT to 10,000 notes a second, and to 64 MiB for a member that catches up
 	@tools/setup build
-	cargo test --workspace --locked $(if $(OPTIMISED),,--profile measure) --test cli -- --ignored --nocapture --test-threads 1 pbft::
+	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft::
 
 # How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which
 # seed `make hunt` goes, a fresh one unless this is set.
@@ -75,8 +79,8 @@ sim: build ## Hunt for faults with the simulator for 20 seconds, from a fresh se
 .PHONY: hunt
 hunt: ## The same, optimised, on all cores for 2 minutes (HUNT_SECONDS): what CI runs
 	@tools/setup build
-	cargo build --locked $(if $(OPTIMISED),--workspace,--profile hunt -p quorate-sim) --example hunt
-	$(TARGET)/$(if $(OPTIMISED),debug,hunt)/examples/hunt --seconds $(HUNT_SECONDS) --threads $$(nproc) \
+	cargo build --locked --profile test --workspace --example hunt
+	$(TARGET)/debug/examples/hunt --seconds $(HUNT_SECONDS) --threads $$(nproc) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
 .PHONY: soak
@@ -98,7 +102,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	tools/pbft-mutants --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
-	cargo build --locked $(BUILT)
+	$(MAKE) build-tested
 	tools/surface $(QUORATE)
 	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked
 
@@ -115,7 +119,7 @@ mutants: ## Show that the simulator finds every deliberate defect of crates/sim/
 	tools/mutants
 	tools/pbft-mutants
 
-# How long to fuzz each of the five targets, two at a time: seconds.
+# How long to fuzz each of the five targets: seconds of a core.
 FUZZ_SECONDS ?= 60
 
 .PHONY: fuzz
@@ -139,24 +143,24 @@ release: ## Build target/dist/quorate and quorate-node, the same bytes in any di
 	tools/release
 
 .PHONY: interop
-interop: build ## Drive a dev cluster with the real grpcurl and with clients in Python and Go
+interop: build-tested ## Drive a dev cluster with the real grpcurl and with clients in Python and Go
 	@tools/setup interop
 	$(TOOLS)/python/bin/python tools/interop/run.py $(QUORATE) $(TOOLS)
 	PATH=$(TOOLS)/python/bin:$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md \
 		GOMODCACHE="$$(go env GOMODCACHE)" GOCACHE="$$(go env GOCACHE)"
 
 .PHONY: browser
-browser: build ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures
+browser: build-tested ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures
 	@tools/setup browser
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: trace
-trace: build ## Drive four transactions with a real Jaeger beside the nodes, and check their traces
+trace: build-tested ## Drive four transactions with a real Jaeger beside the nodes, and check their traces
 	@tools/setup trace
 	python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
 
 .PHONY: scrape
-scrape: build ## Let a real Prometheus scrape a dev cluster, and ask it what dashboards and alerts ask
+scrape: build-tested ## Let a real Prometheus scrape a dev cluster, and ask it what dashboards and alerts ask
 	@tools/setup scrape
 	python3 tools/scrape/run.py $(QUORATE) $(TOOLS)
 
