@@ -1,10 +1,10 @@
 //! Where members are reached, and which protocol versions run together.
 
-use crate::world::World;
 use quorate_engine::{Alert, PROTOCOL_MIN, PROTOCOL_VERSION, StreamId, Wait};
 use quorate_protocol::statement::AddressBody;
 use quorate_protocol::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
 use quorate_protocol::{Address, Value};
+use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, tx};
 
 fn at(text: &str) -> Address {
@@ -12,10 +12,10 @@ fn at(text: &str) -> Address {
 }
 
 /// Nodes that advertise, started, with no streams yet.
-fn advertising(n: usize) -> World {
-    let mut world = World::silent(Cluster::new(n, n / 2 + 1));
+fn advertising(n: usize) -> ByHand {
+    let mut world = ByHand::silent(Cluster::new(n, n / 2 + 1));
     for i in 0..n {
-        world.nodes[i].advertises = Some(at(&format!("node{i}:9000")));
+        world.advertise(i, at(&format!("node{i}:9000")));
         world.start(i);
     }
     world.until(|w| (0..n).all(|i| w.engine(i).is_in_service()));
@@ -23,14 +23,14 @@ fn advertising(n: usize) -> World {
 }
 
 /// Where node `i` would dial the others, by their place.
-fn reaches(world: &World, i: usize) -> Vec<String> {
-    let reaches = world.nodes[i].reaches.iter();
+fn reaches(world: &ByHand, i: usize) -> Vec<String> {
+    let reaches = world.seen().reaches[i].iter();
     reaches
         .map(|(id, address)| format!("{id} at {address}"))
         .collect()
 }
 
-fn address(world: &World, member: usize, text: &str, generation: u64) -> SignedStatement {
+fn address(world: &ByHand, member: usize, text: &str, generation: u64) -> SignedStatement {
     let body = AddressBody {
         address: at(text),
         generation,
@@ -39,7 +39,7 @@ fn address(world: &World, member: usize, text: &str, generation: u64) -> SignedS
     world.cluster.say(member, &body)
 }
 
-fn say(world: &mut World, i: usize, stream: StreamId, addresses: Vec<SignedStatement>) {
+fn say(world: &mut ByHand, i: usize, stream: StreamId, addresses: Vec<SignedStatement>) {
     world.say(
         i,
         stream,
@@ -49,12 +49,15 @@ fn say(world: &mut World, i: usize, stream: StreamId, addresses: Vec<SignedState
 }
 
 /// The addresses that came out on a tapped stream.
-fn heard(world: &World, stream: StreamId) -> Vec<SignedStatement> {
+fn heard(world: &ByHand, stream: StreamId) -> Vec<SignedStatement> {
     let addresses = |frame: &wire::Frame| match &frame.body {
         Some(frame::Body::Addresses(said)) => said.addresses.clone(),
         _ => Vec::new(),
     };
-    world.tapped[&stream.0].iter().flat_map(addresses).collect()
+    world.seen().tapped[&stream.0]
+        .iter()
+        .flat_map(addresses)
+        .collect()
 }
 
 #[test]
@@ -86,10 +89,10 @@ fn whoever_moves_is_found_where_it_is_now_and_all_is_remembered() {
     world.connect_all();
     world.run(50);
     let id = world.cluster.node_id(3);
-    assert_eq!(world.nodes[0].reaches[&id], at("node3:9000"));
+    assert_eq!(world.seen().reaches[0][&id], at("node3:9000"));
     // It starts elsewhere, and reaches node 1 only.
     world.kill(3);
-    world.nodes[3].advertises = Some(at("elsewhere:9009"));
+    world.advertise(3, at("elsewhere:9009"));
     world.start(3);
     // What it knew before is there with its first effects.
     world.run(1);
@@ -99,7 +102,7 @@ fn whoever_moves_is_found_where_it_is_now_and_all_is_remembered() {
     world.run(50);
     for i in 0..3 {
         assert_eq!(
-            world.nodes[i].reaches[&id],
+            world.seen().reaches[i][&id],
             at("elsewhere:9009"),
             "node {i}"
         );
@@ -108,7 +111,7 @@ fn whoever_moves_is_found_where_it_is_now_and_all_is_remembered() {
     world.kill(0);
     world.start(0);
     world.run(1);
-    assert_eq!(world.nodes[0].reaches[&id], at("elsewhere:9009"));
+    assert_eq!(world.seen().reaches[0][&id], at("elsewhere:9009"));
     assert_eq!(world.engine(0).addresses().count(), 3);
 }
 
@@ -119,7 +122,7 @@ fn only_a_newer_word_of_the_member_itself_counts() {
     let id = world.cluster.node_id(3);
     let newer = address(&world, 3, "new:1", 7);
     say(&mut world, 0, stream, vec![newer.clone()]);
-    assert_eq!(world.nodes[0].reaches[&id], at("new:1"));
+    assert_eq!(world.seen().reaches[0][&id], at("new:1"));
     let (older, same) = (address(&world, 3, "old:1", 6), newer);
     let own = address(&world, 0, "here:1", 99);
     // Not even verified: the signature of what is old is nobody's business.
@@ -138,9 +141,9 @@ fn only_a_newer_word_of_the_member_itself_counts() {
         ..address(&world, 3, "evil:1", 8)
     };
     say(&mut world, 0, stream, vec![forged]);
-    assert_eq!(world.nodes[0].reaches[&id], at("new:1"));
+    assert_eq!(world.seen().reaches[0][&id], at("new:1"));
     assert_eq!(world.goodbye(stream), Some(GoodbyeReason::Protocol));
-    assert!(world.nodes[0].refused.contains(&world.cluster.node_id(1)));
+    assert!(world.refuses(0, &world.cluster.node_id(1)));
 }
 
 #[test]
@@ -176,12 +179,11 @@ fn whoever_moves_all_day_long_does_not_keep_the_others_busy() {
 
 #[test]
 fn this_version_and_a_later_one_that_knows_it_decide_together() {
-    let mut world = World::silent(Cluster::new(4, 3));
+    let mut world = ByHand::silent(Cluster::new(4, 3));
     for i in 0..4 {
-        world.nodes[i].advertises = Some(at(&format!("node{i}:9000")));
+        world.advertise(i, at(&format!("node{i}:9000")));
         // Two of each.
-        let later = (PROTOCOL_MIN, PROTOCOL_VERSION + 1);
-        world.nodes[i].speaks = (i >= 2).then_some(later);
+        world.speak(i, (PROTOCOL_MIN, PROTOCOL_VERSION + u32::from(i >= 2)));
         world.start(i);
     }
     world.until(|w| (0..4).all(|i| w.engine(i).is_in_service()));
@@ -204,14 +206,14 @@ fn this_version_and_a_later_one_that_knows_it_decide_together() {
         world.submit(i, &tx_id, Value::Number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&tx_id) == Some(BallotState::Confirmed));
-    assert!(world.nodes.iter().all(|node| node.alerts.is_empty()));
+    assert!((0..4).all(|i| world.alerts(i).is_empty()));
 }
 
 #[test]
 fn without_a_common_version_there_is_a_reason_and_one_alert() {
-    let mut world = World::silent(Cluster::new(3, 2));
+    let mut world = ByHand::silent(Cluster::new(3, 2));
     let later = (PROTOCOL_VERSION + 1, PROTOCOL_VERSION + 2);
-    world.nodes[2].speaks = Some(later);
+    world.speak(2, later);
     for i in 0..3 {
         world.start(i);
     }
@@ -224,20 +226,17 @@ fn without_a_common_version_there_is_a_reason_and_one_alert() {
     let (first, last) = (world.cluster.node_id(0), world.cluster.node_id(2));
     assert_eq!(world.engine(2).connected().count(), 0);
     for (i, peer) in [(0, &last), (2, &first)] {
-        let told = world.nodes[i]
-            .alerts
-            .iter()
-            .filter_map(|alert| match alert {
-                Alert::NoCommonVersion { node_id, detail } if node_id == peer => Some(detail),
-                _ => None,
-            });
+        let told = world.alerts(i).iter().filter_map(|alert| match alert {
+            Alert::NoCommonVersion { node_id, detail } if node_id == peer => Some(detail),
+            _ => None,
+        });
         let told: Vec<_> = told.collect();
         assert_eq!(told.len(), 1, "node {i}: {told:?}");
         assert!(told[0].contains("upgrade the older"), "{told:?}");
     }
     // Upgraded, it is one of them again.
     world.kill(0);
-    world.nodes[0].speaks = Some((PROTOCOL_VERSION, PROTOCOL_VERSION + 1));
+    world.speak(0, (PROTOCOL_VERSION, PROTOCOL_VERSION + 1));
     world.start(0);
     world.until(|w| w.engine(0).is_in_service());
     world.connect(0, 2);

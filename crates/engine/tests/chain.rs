@@ -4,23 +4,26 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::world::{OnChain, World};
-use quorate_engine::{Alert, AuditAsk, Effect, Wait};
+use crate::{UNDO_ALL, signs};
+use quorate_engine::{Alert, AuditAsk, ChainAsk, Effect, Wait};
 use quorate_protocol::Domain;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::frame::Body;
 use quorate_protocol::wire::{BallotState, Batch, OperatorActKind};
+use quorate_sim::plan::Act;
+use quorate_sim::tx::Tx;
+use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
-fn four() -> World {
-    World::new(Cluster::with(
+fn four() -> ByHand {
+    ByHand::new(Cluster::with(
         4,
         3,
         Options::default().times(60_000, 100, 1_000),
     ))
 }
 
-fn decide(world: &mut World, id: &str) -> quorate_protocol::TxId {
+fn decide(world: &mut ByHand, id: &str) -> quorate_protocol::TxId {
     let id = tx(id);
     for i in 0..3 {
         world.submit(i, &id, number(42), Wait::Recorded);
@@ -28,55 +31,54 @@ fn decide(world: &mut World, id: &str) -> quorate_protocol::TxId {
     id
 }
 
-/// A stranger uses the account's first nonce, which this gives.
-fn take_first_nonce(world: &mut World) -> u64 {
-    let first = world.cluster.rules().chain().first_nonce;
-    world.chain.head = 1;
-    let foreign = OnChain {
-        payload: b"foreign".to_vec(),
-        tx_hash: vec![9; 32],
-        block: 1,
-        succeeded: true,
-    };
-    world.chain.included.insert(first, foreign);
-    first
+/// An unexpected transaction uses the account's first nonce, which this gives.
+fn take_first_nonce(world: &mut ByHand) -> u64 {
+    world.act(Act::Unexpected);
+    world.run(200);
+    world.cluster.rules().chain().first_nonce
 }
 
 #[test]
 fn an_answer_lost_after_sending_costs_no_second_action() {
     let mut world = four();
-    world.chain.lose_answers = 3;
+    world.noise().chain_lost = 1_000;
     let id = decide(&mut world, "tx_001");
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert_eq!(world.chain.included.len(), 1);
+    assert_eq!(world.mined().count(), 1);
 }
 
 #[test]
-fn a_chain_that_is_away_is_waited_for() {
+fn a_chain_that_takes_nothing_is_waited_for() {
     let mut world = four();
-    world.chain.refuse = true;
+    let sends = |effect: &Effect| {
+        matches!(
+            effect,
+            Effect::Chain {
+                ask: ChainAsk::Send { .. },
+                ..
+            }
+        )
+    };
+    world.meddle(move |_, effect| Fate::Fails(1).when(sends(effect)));
     let id = decide(&mut world, "tx_001");
     world.run(40_000);
     assert_eq!(world.state(&id), Some(BallotState::Submitted));
     // Whoever tries says once that it is in vain, and why.
     let told = |alert: &&Alert| matches!(alert, Alert::Submission { detail, .. } if detail.ends_with("away"));
-    let told = world
-        .nodes
-        .iter()
-        .map(|node| node.alerts.iter().filter(told).count());
+    let told = (0..4).map(|i| world.alerts(i).iter().filter(told).count());
     let told: Vec<_> = told.collect();
     assert_eq!(told.iter().max(), Some(&1), "{told:?}");
-    world.chain.refuse = false;
+    world.meddle(|_, _| Fate::Done);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert_eq!(world.chain.included.len(), 1);
+    assert_eq!(world.mined().count(), 1);
 }
 
 #[test]
 fn a_fee_that_is_too_low_is_raised_five_times_and_then_rests() {
     let mut world = four();
-    world.chain.least_attempt = 7;
+    world.act(Act::Fee { attempt: 7 });
     let id = decide(&mut world, "tx_001");
-    let stored = |w: &World| w.variants.get(&id).map_or(0, Vec::len);
+    let stored = |w: &ByHand| w.audit().variants().values().flatten().count();
     world.until(|w| stored(w) > 0);
     world.run(10_000);
     assert_eq!(stored(&world), 5);
@@ -90,14 +92,15 @@ fn a_taken_nonce_is_an_alarm_and_reserved_anew() {
     let first = take_first_nonce(&mut world);
     let id = decide(&mut world, "tx_001");
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    let ballot = world.state.ballot(&id).unwrap();
+    let ballot = world.log().ballot(&id).unwrap();
     assert_eq!(ballot.reservation.as_ref().unwrap().nonce, first + 1);
-    assert!(world.nodes.iter().all(|node| {
-        node.alerts
+    assert!((0..4).all(|i| {
+        world
+            .alerts(i)
             .iter()
             .any(|alert| matches!(alert, Alert::NonceTaken { .. }))
     }));
-    assert_eq!(world.chain.included.len(), 2);
+    assert_eq!(world.mined().count(), 2);
 }
 
 #[test]
@@ -108,9 +111,9 @@ fn what_was_said_of_a_replaced_nonce_pushes_out_nothing() {
     let streams: Vec<_> = (0..3).map(|i| world.tap_as_member(i, 3)).collect();
     take_first_nonce(&mut world);
     let id = decide(&mut world, "tx_001");
-    let anew = |world: &World| {
+    let anew = |world: &ByHand| {
         world
-            .log
+            .entries()
             .iter()
             .find_map(|entry| match &entry.op.as_ref()?.op {
                 Some(Op::Reserve(op)) => {
@@ -146,11 +149,11 @@ fn a_reorganisation_undoes_and_the_same_bytes_go_again() {
     let id = decide(&mut world, "tx_001");
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(1_000);
-    let nonce = *world.chain.included.keys().next().unwrap();
-    let before = world.chain.included.remove(&nonce).unwrap();
+    let before = world.mined().next().unwrap().clone();
+    world.act(UNDO_ALL);
     world.until(|w| w.state(&id) == Some(BallotState::Submitted));
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    let after = &world.chain.included[&nonce];
+    let after = world.mined().next().unwrap();
     assert_eq!(
         (&after.payload, &after.tx_hash),
         (&before.payload, &before.tx_hash)
@@ -163,8 +166,7 @@ fn after_a_reorganisation_it_is_looked_at_often_again() {
     let id = decide(&mut world, "tx_001");
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(1_000);
-    let nonce = *world.chain.included.keys().next().unwrap();
-    world.chain.included.remove(&nonce);
+    world.act(UNDO_ALL);
     world.until(|w| w.state(&id) == Some(BallotState::Submitted));
     let undone = world.wall();
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
@@ -175,18 +177,13 @@ fn after_a_reorganisation_it_is_looked_at_often_again() {
 #[test]
 fn a_reverted_transaction_fails_the_ballot() {
     let mut world = four();
-    let id = decide(&mut world, "tx_001");
-    world.until(|w| !w.chain.included.is_empty());
-    world
-        .chain
-        .included
-        .values_mut()
-        .for_each(|sent| sent.succeeded = false);
+    world.act(Act::Revert { tx: Tx(1) });
+    let id = decide(&mut world, Tx(1).id().as_str());
     world.until(|w| w.state(&id) == Some(BallotState::Failed));
     world.run(10);
     assert!(
-        world.nodes[0]
-            .alerts
+        world
+            .alerts(0)
             .iter()
             .any(|a| matches!(a, Alert::Submission { .. }))
     );
@@ -199,30 +196,30 @@ fn another_submits_at_once_when_the_holder_of_the_lease_dies() {
     let walkers = Rc::new(RefCell::new(Vec::new()));
     let seen = walkers.clone();
     // Who has the lease dies over its first step.
-    world.crash = Some(Box::new(move |node, effect| {
+    world.meddle(move |node, effect| {
         let Effect::Audit {
             ask: AuditAsk::Pending { .. },
             ..
         } = effect
         else {
-            return false;
+            return Fate::Done;
         };
         seen.borrow_mut().push(node);
-        seen.borrow().len() == 1
-    }));
+        Fate::Dies.when(seen.borrow().len() == 1)
+    });
     for i in 0..4 {
         world.submit(i, &id, number(42), Wait::Recorded);
     }
     world.until(|_| !walkers.borrow().is_empty());
     let dead = world.cluster.node_id(walkers.borrow()[0]);
-    let lease = world.state.ballot(&id).unwrap().lease.clone().unwrap();
+    let lease = world.log().ballot(&id).unwrap().lease.clone().unwrap();
     assert_eq!(lease.holder, dead);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     assert!(
         world.wall() + 55_000 < lease.until_ms,
         "somebody has waited"
     );
-    assert_eq!(world.chain.included.len(), 1);
+    assert_eq!(world.mined().count(), 1);
 }
 
 #[test]
@@ -230,28 +227,25 @@ fn nothing_is_sent_without_t_decisions() {
     let mut world = four();
     // Two of four come to the decision and die there: two decisions are less than t.
     let mut killed = Vec::new();
-    world.crash = Some(Box::new(move |node, effect| {
-        let decides = matches!(
-            effect,
-            Effect::Sign {
-                domain: Domain::Decision,
-                ..
-            }
-        );
+    world.meddle(move |node, effect| {
+        let decides = signs(effect, Domain::Decision);
         let dies = decides && killed.len() < 2 && !killed.contains(&node);
         if dies {
             killed.push(node);
         }
-        dies
-    }));
+        Fate::Dies.when(dies)
+    });
     let id = decide(&mut world, "tx_001");
     world.until(|w| w.state(&id) == Some(BallotState::Submitted));
     world.run(200_000);
     assert_eq!(world.state(&id), Some(BallotState::Submitted));
-    assert!(world.chain.included.is_empty());
-    assert!(world.variants.is_empty(), "nothing is even signed");
+    assert!(world.mined().next().is_none());
+    assert!(
+        world.audit().variants().is_empty(),
+        "nothing is even signed"
+    );
     for i in 0..4 {
-        if world.nodes[i].engine.is_none() {
+        if !world.runs(i) {
             world.restart(i);
         }
     }
@@ -261,9 +255,9 @@ fn nothing_is_sent_without_t_decisions() {
 #[test]
 fn a_submission_that_was_given_up_is_sent_by_nobody() {
     let mut world = four();
-    world.chain.refuse = true;
-    let id = decide(&mut world, "tx_001");
-    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.certificate.is_some()));
+    world.chain_away(true);
+    let id = decide(&mut world, Tx(1).id().as_str());
+    world.until(|w| w.log().ballot(&id).is_some_and(|b| b.certificate.is_some()));
     let acts = (0..3)
         .map(|i| {
             let now = world.wall();
@@ -273,25 +267,10 @@ fn a_submission_that_was_given_up_is_sent_by_nobody() {
         })
         .collect();
     world.write(0, &ops::give_up(&id, acts));
-    world.chain.refuse = false;
+    world.chain_away(false);
     world.run(60_000);
-    assert!(world.chain.included.is_empty());
+    assert!(world.mined().next().is_none());
     // The cancellation that an operator sent at the same nonce carries nothing.
-    let nonce = world
-        .state
-        .ballot(&id)
-        .unwrap()
-        .reservation
-        .as_ref()
-        .unwrap()
-        .nonce;
-    world.chain.head += 1;
-    let cancelled = OnChain {
-        payload: Vec::new(),
-        tx_hash: vec![1; 32],
-        block: world.chain.head,
-        succeeded: true,
-    };
-    world.chain.included.insert(nonce, cancelled);
+    world.act(Act::GiveUp { tx: Tx(1) });
     world.until(|w| w.state(&id) == Some(BallotState::Failed));
 }

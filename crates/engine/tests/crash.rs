@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::world::World;
+use crate::signs;
 use quorate_engine::{Alert, Effect, Reject, Wait};
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{BallotState, Batch, frame};
 use quorate_protocol::{Choice, Domain, TxId};
+use quorate_sim::plan::{Act, Disk};
+use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
-fn four() -> World {
-    World::new(Cluster::with(
+fn four() -> ByHand {
+    ByHand::new(Cluster::with(
         4,
         3,
         Options::default().times(20_000, 100, 1_000),
@@ -20,10 +22,10 @@ fn four() -> World {
 }
 
 /// What must hold of everything that was ever signed.
-fn check_signatures(world: &World) {
+fn check_signatures(world: &ByHand) {
     let mut choices: BTreeMap<(usize, TxId), Choice> = BTreeMap::new();
     let mut outcomes: BTreeMap<(usize, String), Domain> = BTreeMap::new();
-    for (node, domain, bytes) in &world.signed {
+    for (node, domain, bytes) in &world.seen().signed {
         match domain {
             Domain::Vote => {
                 let (_, vote) = statement::parse::<VoteBody>(bytes).unwrap();
@@ -62,13 +64,13 @@ fn check_signatures(world: &World) {
 fn run_with_crash(at: Option<u64>) -> u64 {
     let mut world = four();
     let id = tx("tx_001");
-    let before = world.effects;
+    let before = world.seen().effects;
     if let Some(at) = at {
         let mut seen = 0;
-        world.crash = Some(Box::new(move |_, _| {
+        world.meddle(move |_, _| {
             seen += 1;
-            seen == at
-        }));
+            Fate::Dies.when(seen == at)
+        });
     }
     let mut recorded = Vec::new();
     for i in 0..3 {
@@ -76,7 +78,7 @@ fn run_with_crash(at: Option<u64>) -> u64 {
     }
     let mut waited = 0;
     while (0..4).any(|i| {
-        world.nodes[i].engine.as_ref().is_none_or(|engine| {
+        world.places()[i].engine().is_none_or(|engine| {
             engine
                 .state()
                 .ballot(&id)
@@ -91,7 +93,7 @@ fn run_with_crash(at: Option<u64>) -> u64 {
             world.story()
         );
         for i in 0..4 {
-            if world.nodes[i].engine.is_none() {
+            if !world.runs(i) {
                 world.run(500);
                 world.restart(i);
                 // The client lost its connection and hands the same vote in again.
@@ -100,19 +102,19 @@ fn run_with_crash(at: Option<u64>) -> u64 {
             }
         }
     }
-    let effects = world.effects - before;
+    let effects = world.seen().effects - before;
     world.run(2_000);
     check_signatures(&world);
-    assert_eq!(world.chain.included.len(), 1, "crash at {at:?}");
-    assert_eq!(world.rows.len(), 1);
-    let ballot = world.state.ballot(&id).unwrap();
+    assert_eq!(world.mined().count(), 1, "crash at {at:?}");
+    assert_eq!(world.audit().rows().len(), 1);
+    let ballot = world.log().ballot(&id).unwrap();
     assert!(
         ballot.violations.is_empty(),
         "crash at {at:?}: an honest node is blamed"
     );
     for (i, request) in recorded {
         // Acknowledged is durable.
-        if let Some(Ok(_)) = world.answers.get(&request) {
+        if let Some(Ok(_)) = world.seen().answers.get(&request) {
             assert!(ballot.votes.contains_key(&world.cluster.node_id(i)));
         }
     }
@@ -134,20 +136,20 @@ fn after_a_crash_another_value_is_no_second_choice() {
         let mut world = four();
         let id = tx("tx_001");
         let mut seen = 0;
-        world.crash = Some(Box::new(move |node, _| {
+        world.meddle(move |node, _| {
             seen += u32::from(node == 0);
-            seen == at
-        }));
+            Fate::Dies.when(seen == at)
+        });
         world.submit(0, &id, number(42), Wait::Recorded);
         world.run(200);
-        if world.nodes[0].engine.is_none() {
+        if !world.runs(0) {
             world.restart(0);
         }
         world.run(200);
         world.submit(0, &id, number(43), Wait::Recorded);
         world.run(2_000);
         check_signatures(&world);
-        assert!(!world.state.is_banned(&world.cluster.node_id(0)));
+        assert!(!world.log().is_banned(&world.cluster.node_id(0)));
     }
 }
 
@@ -158,14 +160,14 @@ fn kill_submitters_at(step: &'static str, is_step: fn(&Effect) -> bool) {
     let mut killed = Vec::new();
     let crashed = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let log = crashed.clone();
-    world.crash = Some(Box::new(move |node, effect| {
+    world.meddle(move |node, effect| {
         let dies = is_step(effect) && !killed.contains(&node);
         if dies {
             killed.push(node);
             log.borrow_mut().push(node);
         }
-        dies
-    }));
+        Fate::Dies.when(dies)
+    });
     for i in 0..3 {
         world.submit(i, &id, number(42), Wait::Recorded);
     }
@@ -175,13 +177,18 @@ fn kill_submitters_at(step: &'static str, is_step: fn(&Effect) -> bool) {
         waited += 100;
         assert!(waited < 300_000, "{step}: not recovered");
         for i in 0..4 {
-            if world.nodes[i].engine.is_none() {
+            if !world.runs(i) {
                 world.restart(i);
+                // A vote that was not acknowledged may have died with all who held it.
+                world.run(50);
+                if i < 3 {
+                    world.submit(i, &id, number(42), Wait::Recorded);
+                }
             }
         }
     }
     assert!(!crashed.borrow().is_empty(), "{step}: nobody came to it");
-    assert_eq!(world.chain.included.len(), 1, "{step}");
+    assert_eq!(world.mined().count(), 1, "{step}");
     check_signatures(&world);
 }
 
@@ -189,15 +196,7 @@ fn kill_submitters_at(step: &'static str, is_step: fn(&Effect) -> bool) {
 fn submitters_killed_at_each_numbered_step_are_recovered() {
     use quorate_engine::{AuditAsk, ChainAsk};
     kill_submitters_at("write", |e| matches!(e, Effect::Write { .. }));
-    kill_submitters_at("decide", |e| {
-        matches!(
-            e,
-            Effect::Sign {
-                domain: Domain::Decision,
-                ..
-            }
-        )
-    });
+    kill_submitters_at("decide", |e| signs(e, Domain::Decision));
     kill_submitters_at("pending row", |e| {
         matches!(
             e,
@@ -253,13 +252,11 @@ fn a_lost_disk_waits_and_adopts() {
     world.submit(0, &id, number(1), Wait::Recorded);
     world.submit(1, &id, number(1), Wait::Recorded);
     world.run(100);
-    world.restart_without_disk(0);
+    world.crash(0, Disk::Lost);
+    world.restart(0);
     world.run(100);
     assert!(world.engine(0).is_in_service());
-    assert!(matches!(
-        world.nodes[0].alerts.as_slice(),
-        [Alert::Quarantine { .. }]
-    ));
+    assert!(matches!(world.alerts(0), [Alert::Quarantine { .. }]));
     let other = world.submit(0, &id, number(2), Wait::Recorded);
     let fresh = world.submit(0, &tx("tx_002"), number(2), Wait::Recorded);
     world.run(100);
@@ -301,8 +298,8 @@ fn a_newer_process_of_the_same_trustee_silences_this_one() {
     world.write(0, &ops::boot(boot));
     world.run(10);
     assert!(
-        world.nodes[0]
-            .alerts
+        world
+            .alerts(0)
             .contains(&Alert::NewerSelf { generation: 9 })
     );
     let request = world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
@@ -320,7 +317,7 @@ fn a_newer_process_of_the_same_trustee_silences_this_one() {
 fn a_vote_outlives_an_absence_of_the_log() {
     let mut world = four();
     let id = tx("tx_001");
-    world.log_away = true;
+    world.store_away(true);
     let request = world.submit(0, &id, number(1), Wait::Recorded);
     world.run(2_000);
     assert!(matches!(
@@ -328,7 +325,7 @@ fn a_vote_outlives_an_absence_of_the_log() {
         Err(Reject::Unavailable { .. })
     ));
     assert_eq!(world.state(&id), None);
-    world.log_away = false;
+    world.store_away(false);
     world.until(|w| w.state(&id).is_some());
     world.run(10);
     let again = world.submit(0, &id, number(1), Wait::Recorded);
@@ -339,10 +336,15 @@ fn a_vote_outlives_an_absence_of_the_log() {
 #[test]
 fn a_clock_that_jumps_ends_no_quarantine() {
     let mut world = four();
-    world.restart_without_disk(0);
+    world.crash(0, Disk::Lost);
+    world.restart(0);
     world.run(100);
     assert!(world.engine(0).is_in_service());
-    world.nodes[0].clock_off_ms = 60_000;
+    world.act(Act::Clock {
+        node: 0,
+        by_ms: 60_000,
+        for_ms: 100,
+    });
     let request = world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
     world.run(100);
     let answer = world.answer(request);
@@ -353,7 +355,7 @@ fn a_clock_that_jumps_ends_no_quarantine() {
             ..
         })
     ));
-    world.nodes[0].clock_off_ms = 0;
+
     world.run(24_000);
     assert_eq!(world.engine(0).signing_stopped(world.now(0)), None);
 }
@@ -367,18 +369,18 @@ fn a_start_on_an_older_store_puts_back_what_it_lacks() {
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(3_000);
-    let written = world.segments.clone();
+    let written = world.segments().to_vec();
     for i in 0..4 {
         world.kill(i);
     }
     world.put_back_store(2);
     world.start(0);
     world.run(3_000);
-    assert!(world.segments.starts_with(&written));
+    assert!(world.segments().starts_with(&written));
     assert!(world.engine(0).is_in_service());
     assert_eq!(world.engine(0).signing_stopped(world.now(0)), None);
     let told = |alert: &Alert| matches!(alert, Alert::StoreRollback { .. });
-    assert!(world.nodes[0].alerts.iter().any(told));
+    assert!(world.alerts(0).iter().any(told));
 }
 
 #[test]
@@ -412,23 +414,21 @@ fn who_holds_another_log_than_the_others_leaves_it() {
     // The store loses its end while nobody runs but a node that has lost its disk, and that
     // one writes there.
     let id = tx("tx_001");
-    for i in 0..4 {
+    world.crash(0, Disk::Lost);
+    for i in 1..4 {
         world.kill(i);
     }
-    let held = world.nodes[1].journal.segments.len();
+    let held = world.places()[1].journal().segments.len();
     world.put_back_store(held - 2);
-    world.nodes[0].journal = Default::default();
+
     world.start(0);
     world.run(3_000);
-    assert_ne!(world.segments, world.nodes[1].journal.segments);
+    assert_ne!(world.segments(), world.places()[1].journal().segments);
     for i in 1..4 {
         world.start(i);
     }
     world.connect_all();
-    for i in 1..4 {
-        world.submit(i, &id, number(1), Wait::Recorded);
-    }
-    world.run(100);
+    world.until(|w| (1..4).all(|i| w.engine(i).is_in_service()));
     for i in 1..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
@@ -442,17 +442,16 @@ fn who_holds_another_log_than_the_others_leaves_it() {
 #[test]
 fn a_backup_of_the_journal_within_one_start_is_noticed() {
     let mut world = four();
-    let backup = world.nodes[0].journal.clone();
+    world.act(Act::Backup { node: 0 });
     world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
     world.run(100);
-    world.kill(0);
-    world.nodes[0].journal = backup;
+    world.crash(0, Disk::Restored);
     world.restart(0);
     world.run(200);
     assert!(
-        matches!(world.nodes[0].alerts.as_slice(), [Alert::Quarantine { .. }]),
+        matches!(world.alerts(0), [Alert::Quarantine { .. }]),
         "{:?}",
-        world.nodes[0].alerts
+        world.alerts(0)
     );
     let second = world.submit(0, &tx("tx_001"), number(2), Wait::Recorded);
     let fresh = world.submit(0, &tx("tx_002"), number(2), Wait::Recorded);
@@ -478,16 +477,16 @@ fn of_two_machines_that_start_at_once_the_later_goes_on_with_care() {
     let boot = world.cluster.boot(0, 2, world.wall() + 1);
     world.start(0);
     let mut other = Some(ops::boot(boot));
-    let number_of_entries = world.log.len();
+    let number_of_entries = world.entries().len();
     world.until(|w| w.engine(0).generation() == 2);
     world.write(1, &other.take().unwrap());
-    assert_eq!(world.log.len(), number_of_entries + 1);
+    assert_eq!(world.entries().len(), number_of_entries + 1);
     world.until(|w| w.engine(0).is_in_service());
     assert_eq!(world.engine(0).generation(), 3);
     assert!(world.engine(0).signing_stopped(world.now(0)).is_some());
     assert!(
-        !world.nodes[0]
-            .alerts
+        !world
+            .alerts(0)
             .iter()
             .any(|a| matches!(a, Alert::NewerSelf { .. }))
     );

@@ -1,15 +1,16 @@
 //! One ballot, from the first vote to the chain, and the rows of the table that end
 //! it otherwise.
 
-use crate::world::World;
+use crate::signs;
 use quorate_engine::{Alert, Reject, Wait};
 use quorate_protocol::Choice;
 use quorate_protocol::Domain;
 use quorate_protocol::wire::{BallotState, Standing, ViolationType};
+use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
-fn five() -> World {
-    World::new(Cluster::with(
+fn five() -> ByHand {
+    ByHand::new(Cluster::with(
         5,
         4,
         Options::default().times(10_000, 200, 1_000),
@@ -23,12 +24,12 @@ fn four_equal_votes_are_confirmed_and_proven() {
     let requests: Vec<_> = (0..4)
         .map(|i| world.submit(i, &id, number(42), Wait::Confirmed))
         .collect();
-    world.until(|w| requests.iter().all(|r| w.answers.contains_key(r)));
+    world.until(|w| requests.iter().all(|r| w.seen().answers.contains_key(r)));
     for request in requests {
         let answer = world.answer(request).as_ref().expect("accepted");
         assert_eq!(answer.ballot.state(), BallotState::Confirmed);
     }
-    assert_eq!(world.chain.included.len(), 1);
+    assert_eq!(world.mined().count(), 1);
     for i in 0..5 {
         let proof = world.engine(i).proof(&id).expect("certificate");
         let bytes = prost::Message::encode_to_vec(&proof);
@@ -40,11 +41,7 @@ fn four_equal_votes_are_confirmed_and_proven() {
             &quorate_testkit::FakeVerifier,
         );
         checked.expect("the certificate holds");
-        assert!(
-            world.nodes[i].alerts.is_empty(),
-            "{:?}",
-            world.nodes[i].alerts
-        );
+        assert!(world.alerts(i).is_empty(), "{:?}", world.alerts(i));
     }
 }
 
@@ -59,11 +56,11 @@ fn dissent_before_the_threshold_aborts_and_bans() {
     world.run(100);
     assert_eq!(world.state(&id), Some(BallotState::Collecting));
     world.submit(3, &id, number(1), Wait::Recorded);
-    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.log().is_banned(&w.cluster.node_id(4)));
     assert_eq!(world.state(&id), Some(BallotState::AbortedByzantine));
     world.until(|w| w.engine(0).proof(&id).is_some());
     assert_eq!(world.engine(0).evidence(&id).len(), 1);
-    assert!(world.nodes[0].alerts.iter().any(|alert| matches!(
+    assert!(world.alerts(0).iter().any(|alert| matches!(
         alert,
         Alert::Misbehaviour {
             kind: ViolationType::MinorityVote,
@@ -71,7 +68,7 @@ fn dissent_before_the_threshold_aborts_and_bans() {
         }
     )));
     // The banned node's streams are gone, and its next vote is refused.
-    assert!(world.nodes[0].refused.contains(&world.cluster.node_id(4)));
+    assert!(world.refuses(0, &world.cluster.node_id(4)));
     let request = world.submit(4, &tx("tx_002"), number(1), Wait::Recorded);
     world.run(100);
     assert!(matches!(world.answer(request), Err(Reject::Banned { .. })));
@@ -86,7 +83,7 @@ fn a_split_ends_without_a_ban() {
     }
     world.until(|w| w.state(&id) == Some(BallotState::AbortedSplit));
     world.run(1_000);
-    assert!((0..5).all(|i| !world.state.is_banned(&world.cluster.node_id(i))));
+    assert!((0..5).all(|i| !world.log().is_banned(&world.cluster.node_id(i))));
 }
 
 #[test]
@@ -95,16 +92,16 @@ fn a_started_ballot_times_out_and_an_outage_is_nobodys_fault() {
     let id = tx("tx_001");
     let request = world.submit(0, &id, number(1), Wait::Decided);
     world.submit(1, &id, number(1), Wait::Recorded);
-    world.until(|w| w.answers.contains_key(&request));
+    world.until(|w| w.seen().answers.contains_key(&request));
     let answer = world
         .answer(request)
         .as_ref()
         .expect("a state, not an error");
     assert_eq!(answer.ballot.state(), BallotState::AbortedTimeout);
     world.run(3_000);
-    let ballot = world.state.ballot(&id).unwrap();
+    let ballot = world.log().ballot(&id).unwrap();
     assert!(ballot.roll_called && ballot.silent.is_empty());
-    world.until(|w| !w.state.ballot(&id).unwrap().aborts.is_empty());
+    world.until(|w| !w.log().ballot(&id).unwrap().aborts.is_empty());
 }
 
 #[test]
@@ -114,12 +111,12 @@ fn a_silent_trustee_is_marked_at_the_deadline() {
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.roll_called));
+    world.until(|w| w.log().ballot(&id).is_some_and(|b| b.roll_called));
     assert_eq!(world.state(&id), Some(BallotState::Confirmed));
     world.run(10);
     let view = world.engine(2).view(&id).unwrap();
     assert_eq!(view.trustees[4].standing(), Standing::Silent);
-    let silent = world.state.member(&world.cluster.node_id(4)).unwrap();
+    let silent = world.log().member(&world.cluster.node_id(4)).unwrap();
     assert_eq!(silent.reputation, 900);
 }
 
@@ -128,7 +125,7 @@ fn an_unstarted_ballot_expires_and_the_guard_remains() {
     let mut world = five();
     let id = tx("tx_001");
     let request = world.submit(0, &id, number(1), Wait::Decided);
-    world.until(|w| w.answers.contains_key(&request));
+    world.until(|w| w.seen().answers.contains_key(&request));
     assert!(matches!(world.answer(request), Err(Reject::Expired { .. })));
     assert_eq!(world.state(&id), None);
     let second = world.submit(0, &id, number(2), Wait::Recorded);
@@ -150,7 +147,7 @@ fn an_abstention_is_neither_dissent_nor_agreement() {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert!(world.state.ballot(&id).unwrap().violations.is_empty());
+    assert!(world.log().ballot(&id).unwrap().violations.is_empty());
 }
 
 #[test]
@@ -168,7 +165,7 @@ fn repeating_is_idempotent_and_a_second_choice_is_refused() {
         world.answer(other),
         Err(Reject::SecondChoice { .. })
     ));
-    assert_eq!(world.state.ballot(&id).unwrap().votes.len(), 1);
+    assert_eq!(world.log().ballot(&id).unwrap().votes.len(), 1);
     // Before the log has answered, the guard alone holds.
     let id = tx("tx_002");
     let one = world.submit(1, &id, number(1), Wait::Recorded);
@@ -194,19 +191,19 @@ fn many_ballots_at_once_get_their_own_nonces() {
         ids.iter()
             .all(|id| w.state(id) == Some(BallotState::Confirmed))
     });
-    assert_eq!(world.chain.included.len(), ids.len());
+    assert_eq!(world.mined().count(), ids.len());
 }
 
 /// Four votes for 1, and then the fifth trustee's while the settle window runs.
-fn fifth_vote_in_the_settle_window(options: Options, choice: impl Into<Choice>) -> World {
-    let mut world = World::new(Cluster::with(5, 4, options.times(10_000, 2_000, 1_000)));
+fn fifth_vote_in_the_settle_window(options: Options, choice: impl Into<Choice>) -> ByHand {
+    let mut world = ByHand::new(Cluster::with(5, 4, options.times(10_000, 2_000, 1_000)));
     let id = tx("tx_001");
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&id) == Some(BallotState::ThresholdReached));
     world.submit(4, &id, choice, Wait::Recorded);
-    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.votes.len() == 5));
+    world.until(|w| w.log().ballot(&id).is_some_and(|b| b.votes.len() == 5));
     world.run(5_000);
     world
 }
@@ -214,25 +211,25 @@ fn fifth_vote_in_the_settle_window(options: Options, choice: impl Into<Choice>) 
 #[test]
 fn dissent_in_the_settle_window_aborts() {
     let world = fifth_vote_in_the_settle_window(Options::default(), number(2));
-    let ballot = world.state.ballot(&tx("tx_001")).unwrap();
+    let ballot = world.log().ballot(&tx("tx_001")).unwrap();
     assert_eq!(ballot.state, BallotState::AbortedByzantine);
     assert_eq!(ballot.path.last().unwrap().row, 8);
-    assert!(world.state.is_banned(&world.cluster.node_id(4)));
-    assert!(world.chain.included.is_empty());
+    assert!(world.log().is_banned(&world.cluster.node_id(4)));
+    assert!(world.mined().next().is_none());
 }
 
 #[test]
 fn under_outvote_dissent_in_the_settle_window_changes_nothing_but_bans() {
     let world = fifth_vote_in_the_settle_window(Options::default().outvote(), number(2));
     assert_eq!(world.state(&tx("tx_001")), Some(BallotState::Confirmed));
-    assert!(world.state.is_banned(&world.cluster.node_id(4)));
+    assert!(world.log().is_banned(&world.cluster.node_id(4)));
 }
 
 #[test]
 fn agreement_and_abstention_in_the_settle_window_are_recorded() {
     for choice in [Choice::from(number(1)), Choice::Abstention] {
         let world = fifth_vote_in_the_settle_window(Options::default(), choice);
-        let ballot = world.state.ballot(&tx("tx_001")).unwrap();
+        let ballot = world.log().ballot(&tx("tx_001")).unwrap();
         assert_eq!(ballot.state, BallotState::Confirmed);
         assert!(ballot.violations.is_empty() && !ballot.votes.values().any(|v| v.late));
     }
@@ -241,38 +238,38 @@ fn agreement_and_abstention_in_the_settle_window_are_recorded() {
 #[test]
 fn late_dissent_changes_no_state_and_is_found_all_the_same() {
     let mut world = five();
-    world.chain.refuse = true;
+    world.chain_away(true);
     let id = tx("tx_001");
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&id) == Some(BallotState::Submitted));
     world.submit(4, &id, number(2), Wait::Recorded);
-    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.log().is_banned(&w.cluster.node_id(4)));
     assert_eq!(world.state(&id), Some(BallotState::Submitted));
-    world.chain.refuse = false;
+    world.chain_away(false);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert!(world.state.ballot(&id).unwrap().votes[&world.cluster.node_id(4)].late);
+    assert!(world.log().ballot(&id).unwrap().votes[&world.cluster.node_id(4)].late);
 }
 
 #[test]
 fn any_threshold_works() {
     for n in 1..=4 {
         for t in 1..=n {
-            let mut world = World::new(Cluster::with(n, t, Options::default()));
+            let mut world = ByHand::new(Cluster::with(n, t, Options::default()));
             let id = tx("tx_001");
             for i in 0..t {
                 world.submit(i, &id, number(1), Wait::Recorded);
             }
             world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-            assert_eq!(world.chain.included.len(), 1, "{t} of {n}");
+            assert_eq!(world.mined().count(), 1, "{t} of {n}");
         }
     }
 }
 
 #[test]
 fn two_hundred_members_decide() {
-    let mut world = World::silent(Cluster::with(200, 101, Options::default()));
+    let mut world = ByHand::silent(Cluster::with(200, 101, Options::default()));
     for i in 0..101 {
         world.start(i);
     }
@@ -312,16 +309,16 @@ fn a_node_that_is_down_starves_no_ballot_under_load() {
 
 /// Two of five vote while nobody signs an abort: the log times the ballot out and calls
 /// the roll.
-fn aborted_without_a_proof() -> World {
+fn aborted_without_a_proof() -> ByHand {
     let mut world = five();
-    world.unsigned = Some(Domain::Abort);
+    world.meddle(|_, effect| Fate::Fails(1).when(signs(effect, Domain::Abort)));
     let id = tx("tx_001");
     for i in 0..2 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.roll_called));
+    world.until(|w| w.log().ballot(&id).is_some_and(|b| b.roll_called));
     world.run(5_000);
-    let ballot = world.state.ballot(&id).unwrap();
+    let ballot = world.log().ballot(&id).unwrap();
     assert_eq!(ballot.state, BallotState::AbortedTimeout);
     assert!(!ballot.is_proven());
     world
@@ -330,8 +327,8 @@ fn aborted_without_a_proof() -> World {
 #[test]
 fn an_end_is_not_forgotten_before_it_is_proven() {
     let mut world = aborted_without_a_proof();
-    world.unsigned = None;
-    world.until(|w| w.state.ballot(&tx("tx_001")).unwrap().is_proven());
+    world.meddle(|_, _| Fate::Done);
+    world.until(|w| w.log().ballot(&tx("tx_001")).unwrap().is_proven());
 }
 
 #[test]
@@ -340,8 +337,8 @@ fn an_end_that_is_not_proven_is_proven_after_a_restart() {
     for i in 0..5 {
         world.restart(i);
     }
-    world.unsigned = None;
-    world.until(|w| w.state.ballot(&tx("tx_001")).unwrap().is_proven());
+    world.meddle(|_, _| Fate::Done);
+    world.until(|w| w.log().ballot(&tx("tx_001")).unwrap().is_proven());
 }
 
 #[test]
@@ -350,7 +347,7 @@ fn a_vote_that_the_log_had_not_is_no_repetition() {
     let id = tx("tx_001");
     let first = world.submit(0, &id, number(1), Wait::Recorded);
     world.run(100);
-    let repeated = |w: &World, request| w.answer(request).as_ref().unwrap().repeated;
+    let repeated = |w: &ByHand, request| w.answer(request).as_ref().unwrap().repeated;
     assert!(!repeated(&world, first));
     let again = world.submit(0, &id, number(1), Wait::Recorded);
     world.run(100);

@@ -1,7 +1,7 @@
 //! Liars on streams, and blame that goes to the sender, never to the name on a
 //! forged message.
 
-use crate::world::World;
+use crate::slow_keys;
 use prost::Message as _;
 use quorate_engine::{Alert, Event, Handed, Reject, Submit, Wait};
 use quorate_protocol::Domain;
@@ -9,6 +9,8 @@ use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::{
     self, AccusationKind, BallotState, DissentPolicy, GoodbyeReason, ViolationType, frame,
 };
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, Options, number, tx};
 
 fn options() -> Options {
@@ -16,9 +18,10 @@ fn options() -> Options {
 }
 
 /// Five, of whom the last is a liar and runs no engine.
-fn with_liar(options: Options) -> World {
-    let mut world = World::new(Cluster::with(5, 4, options));
+fn with_liar(options: Options) -> ByHand {
+    let mut world = ByHand::new(Cluster::with(5, 4, options));
     world.kill(4);
+    world.lies(4);
     world
 }
 
@@ -35,16 +38,16 @@ fn a_forged_vote_condemns_its_sender() {
         assert_eq!(world.goodbye(stream), Some(GoodbyeReason::Protocol));
     }
     world.run(2_000);
-    assert!(world.state.is_banned(&world.cluster.node_id(4)));
+    assert!(world.log().is_banned(&world.cluster.node_id(4)));
     let ban = world
-        .state
+        .log()
         .member(&world.cluster.node_id(4))
         .unwrap()
         .ban
         .clone()
         .unwrap();
     assert_eq!(ban.kind, ViolationType::InvalidSignature);
-    let victim = world.state.member(&world.cluster.node_id(0)).unwrap();
+    let victim = world.log().member(&world.cluster.node_id(0)).unwrap();
     assert_eq!((victim.reputation, victim.violations), (1_000, 0));
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
@@ -69,7 +72,7 @@ fn three_accusers_of_five_do_not_ban() {
         world.say_votes(i, stream, vec![forged.clone()]);
     }
     world.run(5_000);
-    let accused = world.state.member(&world.cluster.node_id(4)).unwrap();
+    let accused = world.log().member(&world.cluster.node_id(4)).unwrap();
     assert_eq!(accused.accusations.len(), 3);
     assert!(accused.ban.is_none());
 }
@@ -87,9 +90,9 @@ fn two_choices_to_two_peers_are_evidence() {
         let (a, b) = (world.tap_as_member(0, 4), world.tap_as_member(1, 4));
         world.say_votes(0, a, vec![one]);
         world.say_votes(1, b, vec![two]);
-        world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
+        world.until(|w| w.log().is_banned(&w.cluster.node_id(4)));
         let ban = world
-            .state
+            .log()
             .member(&world.cluster.node_id(4))
             .unwrap()
             .ban
@@ -124,7 +127,7 @@ fn a_second_choice_is_a_lie_however_late_it_is_shown() {
     let lifetime_ms = world.cluster.rules().vote_lifetime_ms();
     world.run(lifetime_ms + 1_000);
     world.say_votes(0, stream, vec![two]);
-    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.log().is_banned(&w.cluster.node_id(4)));
 }
 
 #[test]
@@ -135,7 +138,7 @@ fn a_vote_that_its_origin_keeps_from_the_log_is_recorded_by_others() {
     let stream = world.tap_as_member(2, 4);
     world.say_votes(2, stream, vec![vote]);
     world.until(|w| w.state(&id).is_some());
-    assert_eq!(world.state.ballot(&id).unwrap().votes.len(), 1);
+    assert_eq!(world.log().ballot(&id).unwrap().votes.len(), 1);
 }
 
 #[test]
@@ -149,7 +152,7 @@ fn under_outvote_dissent_is_outvoted_and_banned() {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    world.until(|w| w.state.is_banned(&w.cluster.node_id(4)));
+    world.until(|w| w.log().is_banned(&w.cluster.node_id(4)));
 }
 
 #[test]
@@ -169,8 +172,8 @@ fn what_is_only_foreign_or_old_accuses_nobody() {
     world.say_votes(0, stream, vec![epoch2, old, early]);
     world.run(3_000);
     assert_eq!(world.goodbye(stream), None);
-    assert_eq!(world.state.ballots().count(), 0);
-    assert!(world.nodes[0].alerts.is_empty());
+    assert_eq!(world.log().ballots().count(), 0);
+    assert!(world.alerts(0).is_empty());
 }
 
 #[test]
@@ -207,25 +210,24 @@ fn malformed_statements_and_frames_are_accused() {
         );
     }
     let stream = world.tap_as_member(3, 4);
-    let nodes = &mut world.nodes;
-    let now = quorate_engine::Now {
-        wall_ms: quorate_testkit::NOW,
-        mono_ms: 10_000,
-    };
+
     let event = Event::BadFrame {
         stream,
         subject_digest: [7; 32],
         why: "truncated".into(),
     };
-    let effects = nodes[3].engine.as_mut().unwrap().handle(now, event);
-    assert!(effects.iter().any(|effect| matches!(
-        effect,
-        quorate_engine::Effect::Alert(Alert::Misbehaviour {
-            kind: ViolationType::Malformed,
-            ..
-        })
-    )));
-    assert_eq!(world.state.ballots().count(), 0);
+    world.feed(3, event);
+    let told = |alert: &Alert| {
+        matches!(
+            alert,
+            Alert::Misbehaviour {
+                kind: ViolationType::Malformed,
+                ..
+            }
+        )
+    };
+    assert!(world.alerts(3).iter().any(told));
+    assert_eq!(world.log().ballots().count(), 0);
 }
 
 #[test]
@@ -240,11 +242,11 @@ fn only_a_fresh_hello_by_the_members_node_key_opens_a_stream() {
     world.run(10);
     assert_eq!(world.goodbye(silent), Some(GoodbyeReason::Protocol));
     // Another member's signature under this certificate.
-    let stranger = world.tap(0, 4);
-    let hello = world.hello(0, 3, stranger);
-    world.say(0, stranger, frame::Body::Hello(hello));
+    let outsider = world.tap(0, 4);
+    let hello = world.hello(0, 3, outsider);
+    world.say(0, outsider, frame::Body::Hello(hello));
     world.run(10);
-    assert_eq!(world.goodbye(stranger), Some(GoodbyeReason::NotAMember));
+    assert_eq!(world.goodbye(outsider), Some(GoodbyeReason::NotAMember));
     // A good hello, replayed on another connection.
     let first = world.tap(0, 4);
     let hello = world.hello(0, 4, first);
@@ -266,10 +268,10 @@ fn only_a_fresh_hello_by_the_members_node_key_opens_a_stream() {
     world.run(10);
     assert_eq!(world.goodbye(third), Some(GoodbyeReason::NotAMember));
     assert!(
-        world.nodes[0].alerts.is_empty(),
+        world.alerts(0).is_empty(),
         "nobody is accused before a hello"
     );
-    assert_eq!(world.state.ballots().count(), 0);
+    assert_eq!(world.log().ballots().count(), 0);
 }
 
 #[test]
@@ -290,8 +292,8 @@ fn what_no_member_has_written_uses_up_a_number_and_nothing_else() {
     world.append(b"made up".to_vec());
     world.run(10);
     let told = |alert: &Alert| matches!(alert, Alert::StoreTampering { .. });
-    for node in &world.nodes[..4] {
-        assert!(node.alerts.iter().any(told), "{:?}", node.alerts);
+    for alerts in (0..4).map(|i| world.alerts(i)) {
+        assert!(alerts.iter().any(told), "{alerts:?}");
     }
     for i in 1..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
@@ -302,7 +304,11 @@ fn what_no_member_has_written_uses_up_a_number_and_nothing_else() {
 #[test]
 fn a_clock_that_is_behind_keeps_nobody_from_reading() {
     let mut world = with_liar(options());
-    world.nodes[0].clock_off_ms = -5_000;
+    world.act(Act::Clock {
+        node: 0,
+        by_ms: -5_000,
+        for_ms: 60_000,
+    });
     let id = tx("tx_001");
     world.submit(1, &id, number(1), Wait::Recorded);
     world.run(1_000);
@@ -316,14 +322,14 @@ fn statements_signed_elsewhere_are_checked() {
     let mut world = with_liar(options());
     let id = tx("tx_001");
     let now = world.wall();
-    let hand_in = |world: &mut World, signed, tx_id| {
+    let hand_in = |world: &mut ByHand, signed, tx_id| {
         let submit = Submit {
             tx_id,
             handed: Handed::Statement(signed),
             wait: Wait::Recorded,
         };
         let request = world.hand_in(0, submit);
-        world.until(|world| world.answers.contains_key(&request));
+        world.until(|world| world.seen().answers.contains_key(&request));
         world.answer(request).clone()
     };
     let others = world.cluster.vote(1, &id, number(1), now);
@@ -349,7 +355,7 @@ fn statements_signed_elsewhere_are_checked() {
         Err(Reject::Invalid { field: "tx_id", .. })
     ));
     assert_eq!(
-        world.state.ballots().count(),
+        world.log().ballots().count(),
         0,
         "bad input leaves no trace"
     );
@@ -367,7 +373,7 @@ fn statements_signed_elsewhere_are_checked() {
 #[test]
 fn a_first_vote_after_the_end_and_before_the_deadline_is_recorded_late() {
     for aborted in [false, true] {
-        let mut world = World::new(Cluster::with(5, 4, options()));
+        let mut world = ByHand::new(Cluster::with(5, 4, options()));
         let id = tx("tx_001");
         for i in 0..4 {
             let value = if aborted { i as u64 % 2 } else { 1 };
@@ -385,10 +391,10 @@ fn a_first_vote_after_the_end_and_before_the_deadline_is_recorded_late() {
         let answer = world.answer(late).as_ref().expect("taken");
         assert_eq!((answer.ballot.state(), answer.repeated), (end, false));
         let slow = world.cluster.node_id(4);
-        assert!(world.state.ballot(&id).unwrap().votes[&slow].late);
-        world.until(|w| w.state.ballot(&id).unwrap().roll_called);
-        assert!(world.state.ballot(&id).unwrap().silent.is_empty());
-        assert_eq!(world.state.member(&slow).unwrap().violations, 0);
+        assert!(world.log().ballot(&id).unwrap().votes[&slow].late);
+        world.until(|w| w.log().ballot(&id).unwrap().roll_called);
+        assert!(world.log().ballot(&id).unwrap().silent.is_empty());
+        assert_eq!(world.log().member(&slow).unwrap().violations, 0);
     }
 }
 
@@ -396,16 +402,16 @@ fn a_first_vote_after_the_end_and_before_the_deadline_is_recorded_late() {
 fn a_ballot_is_closed_to_first_votes_once_its_deadline_has_passed() {
     // The roll is called; and the store is away, so that it cannot be.
     for away in [false, true] {
-        let mut world = World::new(Cluster::with(5, 4, options()));
+        let mut world = ByHand::new(Cluster::with(5, 4, options()));
         let id = tx("tx_001");
         for i in 0..4 {
             world.submit(i, &id, number(1), Wait::Recorded);
         }
         world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
         world.run(50);
-        world.log_away = away;
+        world.store_away(away);
         world.run(11_000);
-        assert_eq!(world.state.ballot(&id).unwrap().roll_called, !away);
+        assert_eq!(world.log().ballot(&id).unwrap().roll_called, !away);
         let late = world.submit(4, &id, number(1), Wait::Recorded);
         world.run(100);
         assert!(matches!(
@@ -425,13 +431,11 @@ fn a_ballot_is_closed_to_first_votes_once_its_deadline_has_passed() {
 fn a_peer_that_could_not_keep_up_gets_everything_again() {
     let mut world = with_liar(options());
     let stream = world.tap_as_member(0, 4);
-    let now = world.now(0);
-    let engine = world.nodes[0].engine.as_mut().unwrap();
-    engine.handle(now, Event::QueueFull { stream });
+    world.feed(0, Event::QueueFull { stream });
     world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
     world.run(100);
-    let votes = |world: &World| {
-        let frames = world.tapped[&stream.0].iter();
+    let votes = |world: &ByHand| {
+        let frames = world.seen().tapped[&stream.0].iter();
         frames
             .filter_map(|frame| match &frame.body {
                 Some(frame::Body::Batch(batch)) => Some(batch.votes.len()),
@@ -440,20 +444,8 @@ fn a_peer_that_could_not_keep_up_gets_everything_again() {
             .sum::<usize>()
     };
     assert_eq!(votes(&world), 0);
-    let now = world.now(0);
-    let effects = world.nodes[0]
-        .engine
-        .as_mut()
-        .unwrap()
-        .handle(now, Event::Drained { stream });
-    let sent = effects.iter().filter_map(|effect| match effect {
-        quorate_engine::Effect::Send { frame, .. } => match &frame.body {
-            Some(frame::Body::Batch(batch)) => Some(batch.votes.len()),
-            _ => None,
-        },
-        _ => None,
-    });
-    assert_eq!(sent.sum::<usize>(), 1);
+    world.feed(0, Event::Drained { stream });
+    assert_eq!(votes(&world), 1);
 }
 
 #[test]
@@ -471,7 +463,7 @@ fn an_unknown_accuser_or_kind_is_refused() {
     world.say(0, stream, frame::Body::Batch(batch));
     world.run(5_000);
     // A false accusation is the accuser's word and nothing more.
-    let accused = world.state.member(&world.cluster.node_id(1)).unwrap();
+    let accused = world.log().member(&world.cluster.node_id(1)).unwrap();
     assert_eq!(
         (accused.accusations.len(), accused.ban.is_none()),
         (1, true)
@@ -500,7 +492,7 @@ fn a_hello_is_the_first_that_a_peer_hears() {
     // Both frames are there before the engine's own hello is signed.
     world.greet(0, 4, stream);
     world.run(20);
-    let bodies: Vec<_> = world.tapped[&stream.0]
+    let bodies: Vec<_> = world.seen().tapped[&stream.0]
         .iter()
         .map(|frame| frame.body.clone().unwrap())
         .collect();
@@ -518,7 +510,8 @@ fn a_hello_is_the_first_that_a_peer_hears() {
 fn who_waits_for_a_vote_of_a_banned_trustee_is_told_of_the_ban() {
     let mut world = with_liar(options());
     // Node 0's own vote waits for its key while two others by it turn up.
-    world.sign_ms = 10_000;
+    world.unwatch();
+    world.meddle(slow_keys(10_000));
     let waiting = world.submit(0, &tx("tx_002"), number(1), Wait::Recorded);
     let (id, now) = (tx("tx_001"), world.wall());
     let one = world.cluster.vote(0, &id, number(1), now);
@@ -527,7 +520,7 @@ fn who_waits_for_a_vote_of_a_banned_trustee_is_told_of_the_ban() {
     let hello = world.hello(1, 4, stream);
     world.say(1, stream, frame::Body::Hello(hello));
     world.say_votes(1, stream, vec![one, two]);
-    world.until(|w| w.state.is_banned(&w.cluster.node_id(0)));
+    world.until(|w| w.log().is_banned(&w.cluster.node_id(0)));
     world.run(100);
     let told = match world.answer(waiting) {
         Err(reject @ Reject::Banned { .. }) => reject.to_string(),
@@ -543,8 +536,8 @@ fn a_short_question_does_not_get_a_long_answer_each_time() {
     world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
     world.run(1_000);
     let stream = world.tap_as_member(0, 4);
-    let batches = |world: &World| {
-        let frames = world.tapped[&stream.0].iter();
+    let batches = |world: &ByHand| {
+        let frames = world.seen().tapped[&stream.0].iter();
         let is_batch = |f: &&wire::Frame| matches!(f.body, Some(frame::Body::Batch(_)));
         frames.filter(is_batch).count()
     };

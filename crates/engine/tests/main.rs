@@ -13,4 +13,23 @@ mod mesh;
 mod operator;
 mod recorded;
 mod slow;
-mod world;
+
+use quorate_engine::Effect;
+use quorate_protocol::Domain;
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::Fate;
+
+/// The chain loses all that a test has sent.
+const UNDO_ALL: Act = Act::Reorganise {
+    depth: 1_000,
+    drop: true,
+};
+
+fn signs(effect: &Effect, what: Domain) -> bool {
+    matches!(effect, Effect::Sign { domain, .. } if *domain == what)
+}
+
+/// Every signature takes so many milliseconds longer.
+fn slow_keys(ms: u64) -> impl Fn(usize, &Effect) -> Fate {
+    move |_, effect| Fate::Late(ms).when(matches!(effect, Effect::Sign { .. }))
+}

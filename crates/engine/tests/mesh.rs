@@ -1,14 +1,15 @@
 //! Statements in clusters of more than 12 nodes: relayed, announced, requested.
 
-use crate::world::World;
 use quorate_engine::{StreamId, Wait};
 use quorate_protocol::Domain;
 use quorate_protocol::wire::{self, BallotState, GoodbyeReason, SignedStatement, frame};
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, number, tx};
 
 /// All started and in service; each has a stream to the next one only.
-fn line(n: usize, t: usize) -> World {
-    let mut world = World::silent(Cluster::new(n, t));
+fn line(n: usize, t: usize) -> ByHand {
+    let mut world = ByHand::silent(Cluster::new(n, t));
     (0..n).for_each(|i| world.start(i));
     world.until(|w| (0..n).all(|i| w.engine(i).is_in_service()));
     (1..n).for_each(|i| world.connect(i - 1, i));
@@ -16,15 +17,15 @@ fn line(n: usize, t: usize) -> World {
     world
 }
 
-fn all_vote(world: &mut World, tx_id: &str) {
-    for i in 0..world.nodes.len() {
+fn all_vote(world: &mut ByHand, tx_id: &str) {
+    for i in 0..world.cluster.n() {
         world.submit(i, &tx(tx_id), number(1), Wait::Recorded);
     }
 }
 
 /// The votes that came out of a tapped stream.
-fn votes_heard(world: &World, stream: StreamId) -> Vec<SignedStatement> {
-    let frames = world.tapped[&stream.0].iter();
+fn votes_heard(world: &ByHand, stream: StreamId) -> Vec<SignedStatement> {
+    let frames = world.seen().tapped[&stream.0].iter();
     let votes = frames.flat_map(|frame| match &frame.body {
         Some(frame::Body::Batch(batch)) => batch.votes.clone(),
         _ => Vec::new(),
@@ -32,9 +33,9 @@ fn votes_heard(world: &World, stream: StreamId) -> Vec<SignedStatement> {
     votes.filter_map(|traced| traced.vote).collect()
 }
 
-fn ids_said(world: &World, stream: StreamId) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+fn ids_said(world: &ByHand, stream: StreamId) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
     let (mut announced, mut requested) = (Vec::new(), Vec::new());
-    for frame in &world.tapped[&stream.0] {
+    for frame in &world.seen().tapped[&stream.0] {
         match &frame.body {
             Some(frame::Body::Announcement(said)) => announced.extend(said.ids.clone()),
             Some(frame::Body::StatementRequest(said)) => requested.extend(said.ids.clone()),
@@ -54,8 +55,8 @@ fn digest(signed: &SignedStatement) -> Vec<u8> {
 
 /// Thirteen, of whom the last two are the test's own: one that talks, and one that
 /// listens and is in node 0's mesh.
-fn with_two_of_the_tests_own() -> (World, StreamId, StreamId) {
-    let mut world = World::new(Cluster::new(13, 9));
+fn with_two_of_the_tests_own() -> (ByHand, StreamId, StreamId) {
+    let mut world = ByHand::new(Cluster::new(13, 9));
     world.kill(11);
     world.kill(12);
     let listener = world.tap_as_member(0, 11);
@@ -67,7 +68,7 @@ fn with_two_of_the_tests_own() -> (World, StreamId, StreamId) {
 
 #[test]
 fn thirteen_decide_and_each_has_a_mesh() {
-    let mut world = World::new(Cluster::new(13, 9));
+    let mut world = ByHand::new(Cluster::new(13, 9));
     world.run(5_000);
     for i in 0..13 {
         let degree = world.engine(i).load().mesh_peers;
@@ -90,7 +91,7 @@ fn what_one_says_reaches_the_other_end_of_a_line() {
     // Its own vote, decision and observation, and how far it holds the log since it has a
     // stream.
     let heads = |i| {
-        let signed = world.signed.iter();
+        let signed = world.seen().signed.iter();
         signed
             .filter(|it| it.0 == i && it.1 == Domain::Head)
             .count() as u64
@@ -111,7 +112,10 @@ fn a_node_that_lost_its_memory_finds_what_was_said_at_its_neighbours() {
     let mut world = line(13, 13);
     all_vote(&mut world, "tx_001");
     world.run(20);
-    world.nodes[12].frozen = true;
+    world.act(Act::WatchLate {
+        node: 12,
+        for_ms: 261_000,
+    });
     world.run(200_000);
     assert_eq!(world.state(&tx("tx_001")), Some(BallotState::Submitted));
     world.kill(6);
@@ -122,8 +126,7 @@ fn a_node_that_lost_its_memory_finds_what_was_said_at_its_neighbours() {
     // The eleven that decided and are not itself.
     let kept = world.engine(6).load().mesh_kept;
     assert!(kept >= 11, "{kept}");
-    world.nodes[12].frozen = false;
-    world.run(100);
+
     world.until(|w| w.state(&tx("tx_001")) == Some(BallotState::Confirmed));
 }
 
@@ -204,13 +207,13 @@ fn an_id_of_another_length_is_malformed() {
     world.run(20);
     assert_eq!(world.goodbye(talker), Some(GoodbyeReason::Protocol));
     world.run(2_000);
-    let accused = world.state.member(&world.cluster.node_id(12)).unwrap();
+    let accused = world.log().member(&world.cluster.node_id(12)).unwrap();
     assert_eq!(accused.accusations.len(), 1);
 }
 
 #[test]
 fn twelve_need_no_mesh() {
-    let mut world = World::new(Cluster::new(12, 8));
+    let mut world = ByHand::new(Cluster::new(12, 8));
     world.kill(11);
     let talker = world.tap_as_member(0, 11);
     let ids = vec![vec![7; 32], vec![8; 31]];
@@ -222,8 +225,8 @@ fn twelve_need_no_mesh() {
     ] {
         world.say(0, talker, body);
     }
-    let before = world.tapped[&talker.0].len();
+    let before = world.seen().tapped[&talker.0].len();
     world.run(5_000);
-    assert_eq!(world.tapped[&talker.0].len(), before);
+    assert_eq!(world.seen().tapped[&talker.0].len(), before);
     assert_eq!(world.engine(0).load().mesh_peers, 0);
 }

@@ -1,35 +1,36 @@
 //! What operators do: one refuses for its own node, t ban, t lift a ban, and messages
 //! go from node to node.
 
-use crate::world::World;
 use quorate_engine::{MAX_MESSAGE, OperatorAct, Reject, Wait};
 use quorate_protocol::detector::proof_digest;
 use quorate_protocol::statement::OperatorActBody;
 use quorate_protocol::wire::{
     self, AccusationKind, BallotState, GoodbyeReason, OperatorActKind, ViolationType, frame,
 };
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, Options, number, tx};
 
 /// Five, four of whom decide; the first is whom the others have something against.
-fn five() -> World {
-    World::new(Cluster::with(
+fn five() -> ByHand {
+    ByHand::new(Cluster::with(
         5,
         4,
         Options::default().times(10_000, 100, 1_000),
     ))
 }
 
-fn ban(world: &mut World, by: usize, whom: usize) -> u64 {
+fn ban(world: &mut ByHand, by: usize, whom: usize) -> u64 {
     let node_id = world.cluster.node_id(whom);
     world.operate(by, OperatorAct::Ban { node_id })
 }
 
-fn unban(world: &mut World, by: usize, whom: usize) -> u64 {
+fn unban(world: &mut ByHand, by: usize, whom: usize) -> u64 {
     unban_with(world, by, whom, Vec::new(), Vec::new())
 }
 
 fn unban_with(
-    world: &mut World,
+    world: &mut ByHand,
     by: usize,
     whom: usize,
     pardoned: Vec<[u8; 32]>,
@@ -44,12 +45,12 @@ fn unban_with(
     world.operate(by, act)
 }
 
-fn is_banned(world: &World, whom: usize) -> bool {
-    world.state.is_banned(&world.cluster.node_id(whom))
+fn is_banned(world: &ByHand, whom: usize) -> bool {
+    world.log().is_banned(&world.cluster.node_id(whom))
 }
 
 /// The cluster has banned it, and every node has read that.
-fn until_banned(world: &mut World, whom: usize) {
+fn until_banned(world: &mut ByHand, whom: usize) {
     world.until(|w| is_banned(w, whom));
     world.run(50);
 }
@@ -60,8 +61,8 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     let whom = world.cluster.node_id(0);
     let request = ban(&mut world, 1, 0);
     world.run(100);
-    assert_eq!(world.operated[&request], Ok(()));
-    let accused = world.state.member(&whom).unwrap();
+    assert_eq!(world.seen().operated[&request], Ok(()));
+    let accused = world.log().member(&whom).unwrap();
     let by: Vec<_> = accused.accusations.values().collect();
     assert_eq!(by.len(), 1);
     assert_eq!(by[0].body.kind, AccusationKind::Operator);
@@ -78,8 +79,8 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     // Again: the same act.
     let again = ban(&mut world, 1, 0);
     world.run(100);
-    assert_eq!(world.operated[&again], Ok(()));
-    assert_eq!(world.state.member(&whom).unwrap().accusations.len(), 1);
+    assert_eq!(world.seen().operated[&again], Ok(()));
+    assert_eq!(world.log().member(&whom).unwrap().accusations.len(), 1);
 
     ban(&mut world, 2, 0);
     ban(&mut world, 3, 0);
@@ -87,7 +88,7 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     assert!(!is_banned(&world, 0), "three of five do not ban");
     ban(&mut world, 4, 0);
     until_banned(&mut world, 0);
-    let member = world.state.member(&whom).unwrap();
+    let member = world.log().member(&whom).unwrap();
     assert_eq!(member.ban.as_ref().unwrap().kind, ViolationType::Operator);
     // The others decide without it.
     let id = tx("tx_001");
@@ -118,7 +119,7 @@ fn t_operators_lift_a_ban_and_it_stays_lifted() {
     for i in 1..4 {
         let request = unban(&mut world, i, 0);
         world.run(50);
-        assert_eq!(world.operated[&request], Ok(()));
+        assert_eq!(world.seen().operated[&request], Ok(()));
     }
     world.run(5_000);
     assert!(is_banned(&world, 0), "three of five lift nothing");
@@ -130,11 +131,11 @@ fn t_operators_lift_a_ban_and_it_stays_lifted() {
     world.until(|w| !is_banned(w, 0));
     world.run(20_000);
     assert!(!is_banned(&world, 0), "what was pardoned bans again");
-    assert_eq!(world.state.member(&whom).unwrap().reputation, 500);
+    assert_eq!(world.log().member(&whom).unwrap().reputation, 500);
     for i in 1..5 {
         assert!(world.engine(i).unban_acts(&whom).is_empty());
         assert!(!world.engine(i).refuses(&whom));
-        assert!(!world.nodes[i].refused.contains(&whom));
+        assert!(!world.refuses(i, &whom));
     }
     // It takes part again.
     for i in 1..5 {
@@ -190,23 +191,23 @@ fn acts_of_banned_trustees_count_when_they_are_carried_by_hand() {
 #[test]
 fn what_cannot_be_is_refused_with_its_reason() {
     let mut world = five();
-    let stranger = quorate_protocol::NodeId::new("nobody").unwrap();
-    let request = world.operate(1, OperatorAct::Ban { node_id: stranger });
+    let outsider = quorate_protocol::NodeId::new("nobody").unwrap();
+    let request = world.operate(1, OperatorAct::Ban { node_id: outsider });
     let own = ban(&mut world, 1, 1);
     let nothing_to_lift = unban(&mut world, 1, 0);
     world.run(50);
     for (request, words) in [(request, "nobody is no trustee"), (own, "own trustee")] {
-        let reject = world.operated[&request].clone().unwrap_err();
+        let reject = world.seen().operated[&request].clone().unwrap_err();
         assert!(reject.to_string().contains(words), "{reject}");
     }
-    assert_eq!(world.operated[&nothing_to_lift], Ok(()));
+    assert_eq!(world.seen().operated[&nothing_to_lift], Ok(()));
 
     for i in 1..5 {
         ban(&mut world, i, 0);
     }
     until_banned(&mut world, 0);
     let whom = world.cluster.node_id(0);
-    let member = world.state.member(&whom).unwrap();
+    let member = world.log().member(&whom).unwrap();
     let digest = proof_digest(&member.ban.as_ref().unwrap().proof);
     let other = unban_with(&mut world, 1, 0, vec![[7; 32]], Vec::new());
     let both = unban_with(&mut world, 1, 0, vec![[7; 32], digest], Vec::new());
@@ -226,14 +227,14 @@ fn what_cannot_be_is_refused_with_its_reason() {
     let by_banned = ban(&mut world, 0, 1);
     world.run(50);
     for (request, field) in [(other, "pardoned"), (false_act, "acts")] {
-        match &world.operated[&request] {
+        match &world.seen().operated[&request] {
             Err(Reject::Invalid { field: found, .. }) => assert_eq!(*found, field),
             answer => panic!("{answer:?}"),
         }
     }
-    assert_eq!(world.operated[&both], Ok(()));
+    assert_eq!(world.seen().operated[&both], Ok(()));
     assert!(matches!(
-        world.operated[&by_banned],
+        world.seen().operated[&by_banned],
         Err(Reject::Banned { .. })
     ));
     assert_eq!(world.engine(1).unban_acts(&whom).len(), 1);
@@ -257,8 +258,8 @@ fn messages_are_shown_and_acknowledged_and_their_loss_is_told() {
     let largest = vec![7; MAX_MESSAGE];
     let request = world.operate(0, send(largest.clone()));
     world.run(50);
-    assert_eq!(world.operated[&request], Ok(()));
-    assert_eq!(world.messages, [(1, first.clone(), largest)]);
+    assert_eq!(world.seen().operated[&request], Ok(()));
+    assert_eq!(world.seen().messages, [(1, first.clone(), largest)]);
 
     let empty = world.operate(0, send(Vec::new()));
     let large = world.operate(0, send(vec![0; MAX_MESSAGE + 1]));
@@ -266,26 +267,30 @@ fn messages_are_shown_and_acknowledged_and_their_loss_is_told() {
     world.run(50);
     for request in [empty, large, to_itself] {
         assert!(matches!(
-            world.operated[&request],
+            world.seen().operated[&request],
             Err(Reject::Invalid { .. })
         ));
     }
     // The frames are lost: nobody says that it came.
-    world.cut(0, 1);
+    world.act(Act::OneWay {
+        from: 0,
+        to: 1,
+        for_ms: 1_000,
+    });
     let lost = world.operate(0, send(b"lost".to_vec()));
     world.run(50);
-    assert!(!world.operated.contains_key(&lost));
+    assert!(!world.seen().operated.contains_key(&lost));
     world.kill(1);
     world.run(50);
     let away = world.operate(0, send(b"away".to_vec()));
     world.run(50);
     for request in [lost, away] {
-        match &world.operated[&request] {
+        match &world.seen().operated[&request] {
             Err(Reject::Unavailable { reason, .. }) => assert_eq!(*reason, "PEER_AWAY"),
             answer => panic!("{answer:?}"),
         }
     }
-    assert_eq!(world.messages.len(), 1);
+    assert_eq!(world.seen().messages.len(), 1);
 }
 
 #[test]
@@ -301,15 +306,15 @@ fn too_large_a_message_ends_the_stream_and_is_not_shown() {
     };
     world.say(0, stream, message(3));
     world.run(10);
-    assert_eq!(world.messages.len(), 1);
-    let acknowledged = world.tapped[&stream.0].iter().any(|frame| {
+    assert_eq!(world.seen().messages.len(), 1);
+    let acknowledged = world.seen().tapped[&stream.0].iter().any(|frame| {
         matches!(&frame.body, Some(frame::Body::DirectAcknowledgement(known)) if known.token == 9)
     });
     assert!(acknowledged);
     world.say(0, stream, message(MAX_MESSAGE + 1));
     world.run(10);
     assert_eq!(world.goodbye(stream), Some(GoodbyeReason::Protocol));
-    assert_eq!(world.messages.len(), 1);
+    assert_eq!(world.seen().messages.len(), 1);
 }
 
 #[test]
@@ -320,11 +325,11 @@ fn an_act_for_another_ban_or_from_before_it_counts_for_nothing() {
     }
     until_banned(&mut world, 0);
     let whom = world.cluster.node_id(0);
-    let member = world.state.member(&whom).unwrap();
+    let member = world.log().member(&whom).unwrap();
     let in_force = member.ban.as_ref().unwrap().clone();
     let digest = proof_digest(&in_force.proof);
     let skew = world.cluster.rules().clock_skew_ms();
-    let act = |world: &World, by: usize, digest: [u8; 32], time_ms: u64| {
+    let act = |world: &ByHand, by: usize, digest: [u8; 32], time_ms: u64| {
         let body = OperatorActBody {
             kind: OperatorActKind::Unban,
             subject: whom.to_string(),

@@ -1,10 +1,10 @@
 //! What an engine of version 1 said, recorded from it: with today's it has no log in common,
 //! and it must hear so in words that it knows.
 
-use crate::world::World;
 use prost::Message as _;
 use quorate_engine::Alert;
 use quorate_protocol::wire::{Frame, GoodbyeReason};
+use quorate_sim::world::hand::ByHand;
 use quorate_testkit::Cluster;
 
 const PROTOCOL_1: &str = include_str!("recorded/protocol1.txt");
@@ -27,7 +27,7 @@ fn a_node_of_version_1_hears_that_it_is_too_old() {
         }
     }
     // Node 1 itself does not run here; its recorded words stand in for it.
-    let mut world = World::silent(Cluster::new(4, 3));
+    let mut world = ByHand::silent(Cluster::new(4, 3));
     world.start(0);
     world.until(|w| w.engine(0).is_in_service());
     let stream = world.tap_as_recorded(0, 1, challenge.unwrap());
@@ -42,7 +42,7 @@ fn a_node_of_version_1_hears_that_it_is_too_old() {
     }
     assert_eq!(world.goodbye(stream), Some(GoodbyeReason::Version));
     let old = world.cluster.node_id(1);
-    let told = world.nodes[0].alerts.iter();
+    let told = world.alerts(0).iter();
     let told = told
         .filter(|alert| matches!(alert, Alert::NoCommonVersion { node_id, .. } if *node_id == old));
     assert_eq!(told.count(), 1);

@@ -1,21 +1,26 @@
 //! Keys and journals that are slow or away, and what a liar wants kept from the log
 //! or asked of it for ever.
 
-use crate::world::World;
-use quorate_engine::{Alert, Handed, Reject, Submit, Wait};
+use std::cell::Cell;
+use std::rc::Rc;
+
+use crate::{UNDO_ALL, signs, slow_keys};
+use quorate_engine::{Alert, ChainAsk, Effect, Handed, Reject, Submit, Wait};
 use quorate_protocol::Domain;
 use quorate_protocol::statement::{self, AbortBody, ObservationBody};
 use quorate_protocol::wire::{self, AbortReason, AccusationKind, BallotState, ChainOutcome, frame};
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
 
-fn five() -> World {
+fn five() -> ByHand {
     let options = Options::default().times(20_000, 100, 1_000);
-    World::new(Cluster::with(5, 4, options))
+    ByHand::new(Cluster::with(5, 4, options))
 }
 
-fn nobody_is_blamed(world: &World) {
-    for i in 0..world.nodes.len() {
-        let member = world.state.member(&world.cluster.node_id(i)).unwrap();
+fn nobody_is_blamed(world: &ByHand) {
+    for i in 0..world.cluster.n() {
+        let member = world.log().member(&world.cluster.node_id(i)).unwrap();
         assert!(member.ban.is_none(), "node {i} is banned");
         assert!(member.accusations.is_empty(), "node {i} is accused");
     }
@@ -28,27 +33,28 @@ fn a_signature_that_comes_late_is_not_joined_to_later_words() {
     for i in 0..4 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| !w.chain.included.is_empty());
-    world.sign_ms = 400;
+    world.until(|w| w.mined().next().is_some());
+    world.meddle(slow_keys(400));
     world.run(300);
     // Its block is replaced while the first observations are being signed.
-    world.chain.head += 1;
-    let head = world.chain.head;
-    for found in world.chain.included.values_mut() {
-        found.block = head;
-    }
+    let first = world.mined().next().unwrap().block;
+    world.act(Act::Reorganise {
+        depth: 100,
+        drop: false,
+    });
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(5_000);
     nobody_is_blamed(&world);
-    let observed = world.state.ballot(&id).unwrap().observed.clone().unwrap();
-    assert_eq!(observed.block_number, head);
+    let observed = world.log().ballot(&id).unwrap().observed.clone().unwrap();
+    assert_ne!(observed.block_number, first);
+    assert_eq!(observed.block_number, world.mined().next().unwrap().block);
 }
 
 #[test]
 fn another_reason_does_not_keep_an_abort_from_being_proven() {
     // The liar's id comes before all others.
     let options = Options::default().times(20_000, 100, 1_000);
-    let mut world = World::silent(Cluster::with(5, 4, options));
+    let mut world = ByHand::silent(Cluster::with(5, 4, options));
     (1..5).for_each(|i| world.start(i));
     world.until(|w| (1..5).all(|i| w.engine(i).is_in_service()));
     world.connect_all();
@@ -57,7 +63,7 @@ fn another_reason_does_not_keep_an_abort_from_being_proven() {
     for i in 1..5 {
         world.submit(i, &id, number(i as u64 % 2), Wait::Recorded);
     }
-    world.sign_ms = 100;
+    world.meddle(slow_keys(100));
     world.until(|w| w.state(&id) == Some(BallotState::AbortedSplit));
     let body = AbortBody {
         tx_id: id.clone(),
@@ -71,7 +77,7 @@ fn another_reason_does_not_keep_an_abort_from_being_proven() {
         };
         world.say(i, stream, frame::Body::Batch(batch));
     }
-    world.until(|w| !w.state.ballot(&id).unwrap().aborts.is_empty());
+    world.until(|w| !w.log().ballot(&id).unwrap().aborts.is_empty());
 }
 
 #[test]
@@ -82,27 +88,33 @@ fn a_key_that_was_away_signs_the_outcome_later() {
         world.submit(i, &id, number(i as u64 % 2), Wait::Recorded);
     }
     // The votes are signed by now, the abort statements are not.
-    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.votes.len() == 4));
-    world.failing_signatures = 5;
-    world.until(|w| !w.state.ballot(&id).unwrap().aborts.is_empty());
-    assert_eq!(world.failing_signatures, 0);
-    let took = world.wall() - world.state.ballot(&id).unwrap().since_ms;
+    world.until(|w| w.log().ballot(&id).is_some_and(|b| b.votes.len() == 4));
+    let failed = Rc::new(Cell::new(0));
+    let count = failed.clone();
+    world.meddle(move |_, effect| {
+        let fails = signs(effect, Domain::Abort) && count.get() < 5;
+        count.set(count.get() + u32::from(fails));
+        Fate::Fails(1).when(fails)
+    });
+    world.until(|w| !w.log().ballot(&id).unwrap().aborts.is_empty());
+    assert_eq!(failed.get(), 5);
+    let took = world.wall() - world.log().ballot(&id).unwrap().since_ms;
     assert!(took < 5_000, "{took} ms");
 }
 
-fn four() -> World {
+fn four() -> ByHand {
     let options = Options::default().times(20_000, 100, 1_000);
-    World::new(Cluster::with(4, 3, options))
+    ByHand::new(Cluster::with(4, 3, options))
 }
 
 /// A ballot that one vote opened, 200 ms before it expires, and node 0 just started
 /// with a journal that takes half a second to answer.
-fn about_to_expire(world: &mut World) -> quorate_protocol::TxId {
+fn about_to_expire(world: &mut ByHand) -> quorate_protocol::TxId {
     let id = tx("tx_001");
     world.submit(1, &id, number(1), Wait::Recorded);
     world.run(21_800);
     world.restart(0);
-    world.lookup_ms = 500;
+    world.meddle(|_, effect| Fate::Late(500).when(matches!(effect, Effect::Lookup { .. })));
     world.run(100);
     assert!(world.engine(0).is_in_service());
     assert!(world.state(&id).is_some());
@@ -126,7 +138,7 @@ fn an_older_answer_of_the_journal_does_not_forget_the_guard() {
     let id = about_to_expire(&mut world);
     world.until(|w| w.state(&id).is_none());
     world.run(20);
-    world.log_away = true;
+    world.store_away(true);
     world.submit(0, &id, number(42), Wait::Recorded);
     world.run(30_000);
     let other = world.submit(0, &id, number(43), Wait::Recorded);
@@ -146,9 +158,9 @@ fn what_has_no_effect_is_not_written_for_ever() {
     let vote = world.cluster.vote(4, &tx("rules:9:1"), number(1), now);
     world.say_votes(0, stream, vec![vote]);
     world.run(2_000);
-    let written = world.segments.len();
+    let written = world.segments().len();
     world.run(15_000);
-    assert_eq!(world.segments.len(), written);
+    assert_eq!(world.segments().len(), written);
 }
 
 #[test]
@@ -165,24 +177,25 @@ fn an_undone_submission_is_told_to_whoever_was_cut_off() {
         world.restart(i);
     }
     world.run(1_000);
-    for (i, j) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-        world.cut(i, j);
-    }
-    let nonce = *world.chain.included.keys().next().unwrap();
-    let undone = world.chain.included.remove(&nonce).unwrap();
+    world.act(Act::Partition {
+        side: vec![0, 1],
+        for_ms: 15_000,
+    });
+    let undone = world.mined().next().unwrap().clone();
+    world.act(UNDO_ALL);
     world.run(15_000);
     assert_eq!(world.state(&id), Some(BallotState::Confirmed));
-    world.heal();
-    let passed = |w: &World| w.state.ballot(&id).unwrap().path.len();
+
+    let passed = |w: &ByHand| w.log().ballot(&id).unwrap().path.len();
     let before = passed(&world);
     world.until(|w| passed(w) > before);
     world.run(10);
-    for node in &world.nodes {
+    for alerts in (0..4).map(|i| world.alerts(i)) {
         let told = |alert: &Alert| matches!(alert, Alert::Submission { .. });
-        assert!(node.alerts.iter().any(told), "{:?}", node.alerts);
+        assert!(alerts.iter().any(told), "{alerts:?}");
     }
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert_eq!(world.chain.included[&nonce].payload, undone.payload);
+    assert_eq!(world.mined().next().unwrap().payload, undone.payload);
 }
 
 #[test]
@@ -207,31 +220,32 @@ fn an_accusation_by_a_banned_member_is_not_written() {
         accusations: vec![accusation],
         ..wire::Batch::default()
     };
-    let written = world.segments.len();
+    let written = world.segments().len();
     world.say(0, stream, frame::Body::Batch(batch));
     world.run(10_000);
-    assert_eq!(world.segments.len(), written);
-    let accused = world.state.member(&world.cluster.node_id(1)).unwrap();
+    assert_eq!(world.segments().len(), written);
+    let accused = world.log().member(&world.cluster.node_id(1)).unwrap();
     assert!(accused.accusations.is_empty());
 }
 
 #[test]
 fn a_store_that_was_put_back_gets_what_it_has_lost() {
     let mut world = four();
-    world.chain.refuse = true;
+    world.chain_away(true);
     let id = tx("tx_001");
     for i in 0..3 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| w.state.ballot(&id).is_some_and(|b| b.certificate.is_some()));
-    let written = world.segments.clone();
+    world.until(|w| w.log().ballot(&id).is_some_and(|b| b.certificate.is_some()));
+    world.run(10);
+    let written = world.segments().to_vec();
     world.put_back_store(4);
-    world.chain.refuse = false;
+    world.chain_away(false);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert!(world.segments.starts_with(&written));
-    assert_eq!(world.chain.included.len(), 1);
+    assert!(world.segments().starts_with(&written));
+    assert_eq!(world.mined().count(), 1);
     let told = |alert: &Alert| matches!(alert, Alert::StoreRollback { .. });
-    assert!(world.nodes.iter().any(|node| node.alerts.iter().any(told)));
+    assert!((0..4).any(|i| world.alerts(i).iter().any(told)));
 }
 
 #[test]
@@ -247,21 +261,30 @@ fn entries_by_others_between_question_and_answer_are_no_rollback() {
         (0..20).all(|n| w.state(&tx(&format!("tx_{n}"))) == Some(BallotState::Confirmed))
     });
     for i in 0..4 {
-        assert!(
-            world.nodes[i].alerts.is_empty(),
-            "{:?}",
-            world.nodes[i].alerts
-        );
+        assert!(world.alerts(i).is_empty(), "{:?}", world.alerts(i));
     }
 }
 
 /// What was observed so far: outcome and round of each, by whomever.
-fn observed(world: &World) -> Vec<(ChainOutcome, u32)> {
-    let bodies = world.signed.iter().filter_map(|(_, domain, bytes)| {
+fn observed(world: &ByHand) -> Vec<(ChainOutcome, u32)> {
+    let bodies = world.seen().signed.iter().filter_map(|(_, domain, bytes)| {
         let parse = || statement::parse::<ObservationBody>(bytes).unwrap().1;
         (*domain == Domain::Observation).then(parse)
     });
     bodies.map(|body| (body.outcome, body.round)).collect()
+}
+
+/// The chain takes so many milliseconds longer to tell each node what it has.
+fn slow_looks(ms: [u64; 4]) -> impl Fn(usize, &Effect) -> Fate {
+    move |i, effect| {
+        Fate::Late(ms[i]).when(matches!(
+            effect,
+            Effect::Chain {
+                ask: ChainAsk::Look { .. },
+                ..
+            }
+        ))
+    }
 }
 
 #[test]
@@ -272,7 +295,7 @@ fn a_look_from_before_the_end_undoes_nothing() {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     // Node 3 hears that there is nothing when the others have concluded all.
-    world.look_ms[3] = 2_000;
+    world.meddle(slow_looks([0, 0, 0, 2_000]));
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(5_000);
     let undone = |(outcome, _): &(ChainOutcome, u32)| *outcome == ChainOutcome::Undone;
@@ -288,12 +311,12 @@ fn a_look_from_before_a_reorganisation_confirms_nothing_after_it() {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
     // All look while it is there; node 3 hears of it when it is gone again.
-    world.until(|w| !w.chain.included.is_empty());
-    world.look_ms = vec![1_000, 1_000, 1_000, 9_000];
+    world.until(|w| w.mined().next().is_some());
+    world.meddle(slow_looks([1_000, 1_000, 1_000, 9_000]));
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    world.chain.included.clear();
-    world.chain.refuse = true;
-    world.look_ms = vec![1; 4];
+    world.act(UNDO_ALL);
+    world.act(Act::Fee { attempt: 1_000 });
+    world.meddle(slow_looks([0; 4]));
     for i in 0..3 {
         world.restart(i);
     }
@@ -309,30 +332,31 @@ fn a_look_from_before_a_reorganisation_confirms_nothing_after_it() {
 fn an_answer_that_was_given_up_is_not_taken_for_the_one_asked_again() {
     let mut world = four();
     let id = tx("tx_001");
-    world.head_ms = 12_000;
+    let slow_store = |ms| {
+        move |_, effect: &Effect| Fate::Late(ms).when(matches!(effect, Effect::ReadHead { .. }))
+    };
+    world.meddle(slow_store(12_000));
     for i in 0..3 {
         world.submit(i, &id, number(1), Wait::Recorded);
     }
-    world.until(|w| !w.variants.is_empty());
+    world.until(|w| !w.audit().variants().is_empty());
     world.run(5_000);
     // The second question, after 10 s; its answer comes at 15 s.
-    world.head_ms = 5_000;
+    world.meddle(slow_store(5_000));
     world.run(8_000);
-    assert!(world.chain.included.is_empty(), "sent on an old answer");
+    assert!(world.mined().next().is_none(), "sent on an old answer");
     world.run(3_000);
-    assert_eq!(world.chain.included.len(), 1);
+    assert_eq!(world.mined().count(), 1);
 }
 
 #[test]
 fn an_answer_to_an_earlier_try_does_not_turn_a_recorded_vote_away() {
     let mut world = four();
     let id = tx("tx_001");
-    world.log_away = true;
-    world.write_ms = 1_500;
+    world.meddle(|_, effect| Fate::Fails(1_500).when(matches!(effect, Effect::Write { .. })));
     let waiting = world.submit(0, &id, number(1), Wait::Confirmed);
     world.run(100);
-    world.log_away = false;
-    world.write_ms = 1;
+    world.meddle(|_, _| Fate::Done);
     world.run(2_000);
     for i in 1..3 {
         world.submit(i, &id, number(1), Wait::Recorded);
@@ -347,10 +371,11 @@ fn an_answer_to_an_earlier_try_does_not_turn_a_recorded_vote_away() {
 fn who_asked_for_another_choice_than_the_log_has_is_told_so() {
     let mut world = four();
     let id = tx("tx_001");
-    world.sign_ms = 500;
+    world.meddle(slow_keys(500));
     let waiting = world.submit(0, &id, number(1), Wait::Recorded);
     world.run(100);
     // The vote key is used elsewhere meanwhile.
+    world.lies(0);
     let vote = world.cluster.vote(0, &id, number(2), world.wall());
     world.write(0, &ops::record_vote(vote));
     world.run(1_000);
@@ -364,14 +389,14 @@ fn who_asked_for_another_choice_than_the_log_has_is_told_so() {
 #[test]
 fn a_statement_that_has_become_too_old_must_be_signed_again() {
     let options = Options::default().times(20_000, 100, 1_000);
-    let mut world = World::new(Cluster::with(2, 1, options));
+    let mut world = ByHand::new(Cluster::with(2, 1, options));
     let id = tx("tx_001");
     // It ends without having started, so no deadline closes it.
     world.submit(1, &id, number(1), Wait::Recorded);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
     world.run(100);
     let vote = world.cluster.vote(0, &id, number(1), world.wall());
-    let hand_in = |world: &mut World, signed| {
+    let hand_in = |world: &mut ByHand, signed| {
         let submit = Submit {
             tx_id: None,
             handed: Handed::Statement(signed),
@@ -381,14 +406,14 @@ fn a_statement_that_has_become_too_old_must_be_signed_again() {
         world.run(2_000);
         world.answer(request).clone()
     };
-    world.log_away = true;
+    world.store_away(true);
     let first = hand_in(&mut world, vote.clone());
     assert!(
         matches!(first, Err(Reject::Unavailable { .. })),
         "{first:?}"
     );
     world.run(30_000);
-    world.log_away = false;
+    world.store_away(false);
     // The guard holds its choice; but no repetition brings this one into the log.
     let again = hand_in(&mut world, vote);
     assert!(matches!(again, Err(Reject::ClockOff { .. })), "{again:?}");

@@ -1,18 +1,13 @@
-//! Whole engines under bytes from a peer and from the store. The world is the one that
-//! the engine's own tests drive: it fails when a guard is overwritten, when a decision
+//! Whole engines under bytes from a peer and from the store. The simulator's
+//! world fails when a guard is overwritten, when a decision
 //! and an abort are signed for one transaction, or when a request is answered twice.
 
 use prost::Message;
 use quorate_protocol::wire::{BoardOp, ExchangeRequest};
+use quorate_sim::world::hand::ByHand;
 use quorate_testkit::number;
 
 use crate::resign;
-
-#[allow(dead_code, clippy::all, reason = "it belongs to the engine's tests")]
-#[path = "../../engine/tests/world/mod.rs"]
-mod world;
-
-use world::World;
 
 /// The most steps of one script.
 const MOST: usize = 24;
@@ -29,11 +24,13 @@ const MOST: usize = 24;
 /// | 5 | nothing: this node's client votes |
 pub fn frames(mut bytes: &[u8]) {
     let cluster = crate::cluster();
-    let mut world = World::silent(cluster);
+    let mut world = ByHand::silent(cluster);
+    // The bytes are signed with everybody's keys.
+    world.unwatch();
     world.start(0);
     world.until(|world| world.engine(0).is_in_service());
     let mut member = world.tap_as_member(0, 1);
-    let mut stranger = world.tap(0, 2);
+    let mut outsider = world.tap(0, 2);
     for _ in 0..MOST {
         let &[kind, low, high, ref rest @ ..] = bytes else {
             break;
@@ -52,15 +49,15 @@ pub fn frames(mut bytes: &[u8]) {
                 if kind == 1 {
                     resign::frame(&world.cluster, &mut body);
                 }
-                let stream = if kind == 4 { stranger } else { member };
+                let stream = if kind == 4 { outsider } else { member };
                 world.say(0, stream, body);
                 world.run(3);
                 // A stream that was closed is opened again, as a liar would.
                 if world.goodbye(member).is_some() {
                     member = world.tap_as_member(0, 1);
                 }
-                if world.goodbye(stranger).is_some() {
-                    stranger = world.tap(0, 2);
+                if world.goodbye(outsider).is_some() {
+                    outsider = world.tap(0, 2);
                 }
             }
             2 => {

@@ -117,7 +117,7 @@ pub fn rules(bytes: &[u8]) {
 pub fn proofs(bytes: &[u8]) {
     let cluster = cluster_of_seeds();
     let id = cluster.rules().cluster_id();
-    // As a stranger gets them.
+    // As a third party gets them.
     let _ = proof::verify(bytes, &id, Some(2), &FakeVerifier);
     let _ = proof::verify(bytes, &id, None, &FakeVerifier);
     let Ok(mut proof) = wire::Proof::decode(bytes) else {

@@ -51,7 +51,7 @@ fn number(act: &Act) -> usize {
         Act::Reorganise { .. } => 18,
         Act::DropWaiting => 19,
         Act::Fee { .. } => 20,
-        Act::Stranger => 21,
+        Act::Unexpected => 21,
         Act::Revert { .. } => 22,
         Act::GiveUp { .. } => 23,
         Act::Unban { .. } => 24,
@@ -235,7 +235,7 @@ fn examples() -> Vec<(&'static str, Act)> {
         ),
         ("drop waiting", Act::DropWaiting),
         ("fee 2", Act::Fee { attempt: 2 }),
-        ("stranger", Act::Stranger),
+        ("stranger", Act::Unexpected),
         ("revert tx-3", Act::Revert { tx: Tx(3) }),
         ("give up tx-3", Act::GiveUp { tx: Tx(3) }),
         (

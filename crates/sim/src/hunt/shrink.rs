@@ -311,7 +311,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::Reorganise { .. }
         | Act::DropWaiting
         | Act::Fee { .. }
-        | Act::Stranger
+        | Act::Unexpected
         | Act::Revert { .. }
         | Act::GiveUp { .. }
         | Act::Collect { .. }

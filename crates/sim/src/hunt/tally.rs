@@ -178,7 +178,7 @@ fn kind(act: &Act) -> &'static str {
         Act::Reorganise { .. } => "reorganisation",
         Act::DropWaiting => "mempool drop",
         Act::Fee { .. } => "fee too low",
-        Act::Stranger => "nonce used by a stranger",
+        Act::Unexpected => "nonce used unexpectedly",
         Act::Revert { .. } => "chain reverts",
         Act::GiveUp { .. } => "given up",
         Act::Impostor { .. } => "impostor",

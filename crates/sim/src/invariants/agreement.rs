@@ -3,7 +3,7 @@
 //! even a store that shows different logs to different nodes gets one licence at most"
 //! (section 7).
 //!
-//! Judged is not what anybody has put together but what a stranger *could*: from all
+//! Judged is not what anybody has put together but what a third party *could*: from all
 //! decisions and aborts ever signed, by anyone, no two proofs that contradict each
 //! other. That is asked while the store is honest and fewer than t members lie, and of
 //! a lying store while fewer than 2t − N do; beyond that it cannot be had. Beside a lying
@@ -29,7 +29,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 pub(super) struct Agreement {
     decided: BTreeMap<TxId, Vec<(DecisionBody, BTreeSet<NodeId>)>>,
     dead: BTreeMap<TxId, BTreeSet<NodeId>>,
-    /// Reserved once more because a stranger took the nonce.
+    /// Reserved once more because an unexpected transaction took the nonce.
     anew: BTreeSet<TxId>,
 }
 
@@ -97,7 +97,7 @@ impl Agreement {
             },
             _ => return Ok(()),
         };
-        // What does not verify is worth nothing to a stranger.
+        // What does not verify is worth nothing to a third party.
         for signed in decisions {
             if verified::<DecisionBody>(world, signed).is_ok() {
                 self.decision(world, parse(&signed.statement))?;

@@ -1,4 +1,4 @@
-//! **epochs**: rules begin only by a decision that a stranger can check, when nothing of the
+//! **epochs**: rules begin only by a decision that a third party can check, when nothing of the
 //! epoch before is on its way to the chain; and keys that have left them count for nothing.
 
 use std::collections::BTreeSet;

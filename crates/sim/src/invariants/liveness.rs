@@ -195,7 +195,7 @@ fn failed(
         }
         ChainOutcome::Cancelled => used.foreign && used.payload.is_empty(),
         // While the rules change, nothing gets another nonce; and an endpoint without events
-        // cannot tell a payment that has failed from a stranger's.
+        // cannot tell a payment that has failed from an unexpected one.
         ChainOutcome::NonceTaken => (used.foreign || !used.succeeded) && world.rules().epoch() > 1,
         _ => false,
     })

@@ -2,7 +2,7 @@
 //! statements in hand does anyone go on"; "store hash and signed bytes, every variant,
 //! before any is sent"; "after it nobody sends the payload" (section 7).
 //!
-//! Whoever holds the chain key could act alone, and strangers do: what they sent is
+//! Whoever holds the chain key could act alone, and some do: what they sent is
 //! marked foreign, and only what engines sent is judged. Two nonces are judged only
 //! where statements bind (see [`super::is_binding`]).
 //!

@@ -1,4 +1,4 @@
-//! "How sure a stranger can be decides what happens": proven misbehaviour bans with the
+//! "How sure a third party can be decides what happens": proven misbehaviour bans with the
 //! evidence in the ban, accusations when t members accuse, silence below 0.3 where that
 //! is the policy (section 5).
 

@@ -108,7 +108,7 @@ fn invariants_are_shown_what_they_judge() {
 }
 
 #[test]
-fn what_a_stranger_could_put_together_is_judged() {
+fn what_a_third_party_could_put_together_is_judged() {
     let (world, cluster) = world();
     let tx_id = tx("tx-0");
     let reservation = |nonce| Reservation {

@@ -26,7 +26,7 @@ pub enum Family {
     Partitions,
     /// The store is away, loses replies, is late.
     Stores,
-    /// The chain reorganises, forgets, charges more, and serves strangers.
+    /// The chain reorganises, forgets, charges more, and takes unexpected transactions.
     Chains,
     /// Clocks are off and jump.
     Clocks,
@@ -82,7 +82,9 @@ impl Family {
             Self::Crashes => "processes die, with and without their disks",
             Self::Partitions => "the network falls apart: in two, one way, with a bridge",
             Self::Stores => "the store is away, loses replies, is late",
-            Self::Chains => "the chain reorganises, forgets, charges more, serves strangers",
+            Self::Chains => {
+                "the chain reorganises, forgets, charges more, takes unexpected transactions"
+            }
             Self::Clocks => "clocks are off and jump",
             Self::Liars => "as many liars as decisions bear",
             Self::Unsafe => "more liars than decisions bear: only safety is asked",

@@ -387,9 +387,9 @@ pub enum Act {
         /// The least attempt that is taken.
         attempt: u32,
     },
-    /// A stranger with the chain key uses the account's next nonce; of a Safe, t owners do
+    /// Somebody else with the chain key uses the account's next nonce; of a Safe, t owners do
     /// so by hand.
-    Stranger,
+    Unexpected,
     /// The chain will revert this transaction.
     Revert {
         /// Which.

@@ -423,7 +423,7 @@ impl fmt::Display for ActText<'_> {
             Act::Reorganise { depth, drop: true } => write!(f, "reorganise {depth} lost"),
             Act::DropWaiting => f.write_str("drop waiting"),
             Act::Fee { attempt } => write!(f, "fee {attempt}"),
-            Act::Stranger => f.write_str("stranger"),
+            Act::Unexpected => f.write_str("stranger"),
             Act::Revert { tx } => write!(f, "revert {tx}"),
             Act::GiveUp { tx } => write!(f, "give up {tx}"),
             Act::Impostor { liar, name, to } => {

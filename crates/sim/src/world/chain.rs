@@ -1,5 +1,5 @@
 //! A chain with one account: blocks at a steady pace, a waiting room, fees,
-//! reorganisations, strangers. Nonces are used in order, as on Ethereum.
+//! reorganisations, unexpected transactions. Nonces are used in order, as on Ethereum.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub struct Chain {
     first_nonce: u64,
-    /// A stranger's transaction that lies so deep is final: the rules must name a depth
+    /// An unexpected transaction that lies so deep is final: the rules must name a depth
     /// for which that is true, or no reservation could ever be replaced.
     confirmations: u64,
     /// In blocks, by nonce: those before the next nonce, without a gap.

@@ -8,15 +8,15 @@ use super::World;
 pub(super) const REPLY_MS: u64 = 2_000;
 
 impl World {
-    pub(super) fn carry_out(&mut self, place: usize, effect: Effect) {
-        let lag = self.lag(place);
+    pub(super) fn carry_out(&mut self, place: usize, effect: Effect, late_ms: u64) {
+        let lag = self.lag(place) + late_ms;
         match effect {
             Effect::Persist(record) => self.places[place].unsynced.push(record),
             Effect::Lookup { ticket, tx_id } => {
                 let entry = self.places[place].journal.entries.get(&tx_id).cloned();
                 let entry = entry.unwrap_or_default();
                 let wait = self.span(self.plan.noise.answer_ms);
-                self.post(wait, place, Event::Found { ticket, entry });
+                self.post(wait + late_ms, place, Event::Found { ticket, entry });
             }
             Effect::Sign {
                 ticket,
@@ -47,7 +47,7 @@ impl World {
             } => self.log_write(place, ticket, head, &batch, time_ms),
             Effect::PutBack { held } => self.log_put_back(place, held),
             Effect::Leave { after } => self.log_leave(place, after),
-            Effect::ReadHead { ticket } => self.ask_head(place, ticket),
+            Effect::ReadHead { ticket } => self.ask_head(place, ticket, lag),
             Effect::Chain { ticket, ask } => {
                 let answer = self.ask_chain(place, ask);
                 let wait = match answer {
@@ -71,8 +71,7 @@ impl World {
             Effect::Close { stream, goodbye } => self.close(place, stream, goodbye),
             Effect::Admit { node_id, welcome } => self.admit(place, node_id, welcome),
             Effect::Answer { request, result } => self.answered(request, *result),
-            // Nobody operates here, streams are made by the plan, and nobody advertises
-            // an address.
+            // Only a test that drives the world by hand asks for these.
             Effect::Operated { .. }
             | Effect::Message { .. }
             | Effect::Believed { .. }

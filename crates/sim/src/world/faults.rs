@@ -107,6 +107,14 @@ impl Faults {
 }
 
 impl World {
+    /// What the chain must know before the act's time has come.
+    pub(super) fn foresee(&mut self, act: &Act) {
+        if let Act::Revert { tx } = act {
+            self.faults.reverts.insert(tx.id());
+            self.safe_refuses(&tx.id());
+        }
+    }
+
     pub(super) fn act(&mut self, act: &Act) {
         if let Some(mut story) = self.story.take() {
             story.act(self, act);
@@ -211,7 +219,7 @@ impl World {
             Act::Reorganise { depth, drop } => self.reorganise(*depth, *drop),
             Act::DropWaiting => self.drop_waiting(),
             Act::Fee { attempt } => self.set_fee(*attempt),
-            Act::Stranger => self.stranger(),
+            Act::Unexpected => self.unexpected(),
             // Known from the start.
             Act::Revert { .. } => {}
             Act::GiveUp { tx } => self.give_up(*tx),

@@ -189,8 +189,8 @@ impl World {
     }
 
     /// An engine asks where the log ends.
-    pub(super) fn ask_head(&mut self, place: usize, ticket: Ticket) {
-        let wait = 2 * self.span(self.plan.noise.store_ms) + self.lag(place);
+    pub(super) fn ask_head(&mut self, place: usize, ticket: Ticket, lag: u64) {
+        let wait = 2 * self.span(self.plan.noise.store_ms) + lag;
         let result = match self.faults.store_away(self.places[place].member, self.now) {
             true => Err("the store is away".into()),
             false => Ok(self.store.views[self.places[place].view].kept as u64),

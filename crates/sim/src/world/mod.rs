@@ -4,7 +4,7 @@
 //! `process` starts and kills, `effects` carries out what engines want, `faults` makes
 //! things go wrong, `net` carries frames, `clients` ask, `liars` lie; `place`, `store`,
 //! `chain` and `audit` are what there is, and `look` is what may be asked about it.
-//! Whatever is asked of the store goes through `log`.
+//! Whatever is asked of the store goes through `log`. With `hand` a test takes the plan's place.
 
 pub mod audit;
 mod blocks;
@@ -13,6 +13,7 @@ mod clients;
 mod effects;
 mod epochs;
 mod faults;
+pub mod hand;
 pub mod happening;
 mod liars;
 mod log;
@@ -22,12 +23,12 @@ pub(crate) mod panics;
 mod paying;
 mod place;
 mod process;
+mod queue;
 pub mod safe;
 pub mod store;
 pub mod story;
 
-use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -36,14 +37,16 @@ use quorate_protocol::NodeId;
 use quorate_testkit::Cluster;
 
 use crate::liars::Beside;
-use crate::plan::{Act, Plan, Step};
+use crate::plan::{Act, Disk, Plan, Step};
 use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::panics::PANIC;
 use crate::world::story::Story;
 use audit::Audit;
 use chain::Chain;
 use faults::Faults;
+use hand::{Fate, Hand};
 use net::Net;
+use queue::{Due, Queue};
 use safe::SafeChain;
 use store::Store;
 
@@ -62,84 +65,6 @@ const REST_MS: u64 = 250;
 
 /// More than this is due only when messages multiply without end.
 const MOST_DUE: usize = 1_000_000;
-
-/// What is due. Most of it are events, so they are in no box of their own: each lies
-/// where it was put until it is taken out.
-#[derive(Debug)]
-#[allow(clippy::large_enum_variant)]
-enum Due {
-    /// An event for the engine of a place, in one life of its process.
-    Event(usize, u64, Event),
-    /// An engine's timer may ring.
-    Tick(usize, u64),
-    /// A machine reads the store's log on.
-    Feed(usize, u64),
-    /// Something reaches the store.
-    Store {
-        place: usize,
-        life: u64,
-        turn: Box<log::Turn>,
-    },
-    /// The plan's next step.
-    Step(usize),
-    /// A client asks again.
-    Client(usize, u64),
-    /// Two machines try to connect.
-    Dial(usize, usize),
-    /// A stream is found to be broken.
-    Hangup(u64),
-    /// A queue may have room again.
-    Drain(usize),
-    /// A process that stood still goes on.
-    Resume(usize),
-    /// A machine's process starts.
-    Start(usize),
-    /// A liar is woken.
-    Wake(usize, u64),
-    /// A liar's frame-level business.
-    Mail(Box<net::Mail>),
-    /// A clock is put right.
-    ClockRight(usize),
-    /// People have looked at a machine's view of the chain.
-    Reconcile(usize),
-    /// The trustees look how far their change of rules has come.
-    Rules,
-    /// An epoch has begun.
-    Epoch,
-    /// The faults are over.
-    Calm,
-    /// Does the world rest?
-    Rest,
-}
-
-/// Small, for a heap moves what is in it about.
-struct Queued {
-    at: u64,
-    number: u64,
-    /// Where what is due waits.
-    place: usize,
-}
-
-impl PartialEq for Queued {
-    fn eq(&self, other: &Self) -> bool {
-        self.number == other.number
-    }
-}
-
-impl Eq for Queued {}
-
-impl PartialOrd for Queued {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Queued {
-    // The earliest is the greatest, for the heap gives the greatest first.
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
-    }
-}
 
 /// What broke, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -186,11 +111,7 @@ pub struct World {
     cancellations: Vec<u64>,
     requests: u64,
     request_of: BTreeMap<u64, usize>,
-    queue: BinaryHeap<Queued>,
-    /// What is due, each at the place that the queue names; none at those that are free.
-    waiting: Vec<Option<Due>>,
-    free: Vec<usize>,
-    number: u64,
+    queue: Queue,
     pub(super) rng: Rng,
     invariants: Vec<Box<dyn Invariant>>,
     /// Which of them watch each sort of happening, in their order.
@@ -209,6 +130,8 @@ pub struct World {
     /// Who was able to decide the last ballot when it was asked for.
     once_more: Option<Vec<usize>>,
     pub(super) story: Option<Story>,
+    /// Where a test drives it.
+    hand: Option<Box<Hand>>,
 }
 
 impl World {
@@ -239,10 +162,8 @@ impl World {
             cancellations: Vec::new(),
             requests: 0,
             request_of: BTreeMap::new(),
-            queue: BinaryHeap::new(),
-            waiting: Vec::new(),
-            free: Vec::new(),
-            number: 0,
+            queue: Queue::default(),
+            hand: None,
             rng: Rng::with_seed(plan.seed),
             invariants,
             watching,
@@ -275,10 +196,7 @@ impl World {
         let plan = self.plan.clone();
         for (index, step) in plan.steps.iter().enumerate() {
             self.schedule(step.at_ms, Due::Step(index));
-            if let Act::Revert { tx } = step.act {
-                self.faults.reverts.insert(tx.id());
-                self.safe_refuses(&tx.id());
-            }
+            self.foresee(&step.act);
         }
         for place in 0..self.places.len() {
             let member = self.places[place].member;
@@ -321,16 +239,7 @@ impl World {
         let lifetime = shape.vote_timeout_ms + 4 * shape.clock_skew_ms;
         let end = self.plan.calm_ms + 4 * lifetime + 300_000;
         while self.failure.is_none() && !self.split {
-            let Some(next) = self.queue.pop() else { break };
-            if next.at > end {
-                break;
-            }
-            self.now = self.now.max(next.at);
-            self.fingerprint = mix(self.fingerprint ^ next.number, next.at);
-            self.free.push(next.place);
-            let Some(due) = self.waiting[next.place].take() else {
-                continue;
-            };
+            let Some(due) = self.next_due(end) else { break };
             if let (true, Due::Rest) = (self.calm, &due) {
                 self.mend_chain();
                 if self.rests() && !self.vote_once_more() {
@@ -347,6 +256,14 @@ impl World {
         if self.failure.is_none() && !self.split {
             self.end();
         }
+    }
+
+    /// Time goes on to what is due next, unless that is after `end`.
+    fn next_due(&mut self, end: u64) -> Option<Due> {
+        let (at, number, due) = self.queue.take(end)?;
+        self.now = self.now.max(at);
+        self.fingerprint = mix(self.fingerprint ^ number, at);
+        Some(due)
     }
 
     fn end(&mut self) {
@@ -498,21 +415,7 @@ impl World {
     }
 
     fn schedule(&mut self, in_ms: u64, due: Due) {
-        self.schedule_at(self.now + in_ms, due);
-    }
-
-    fn schedule_at(&mut self, at: u64, due: Due) {
-        self.number += 1;
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.waiting.push(None);
-            self.waiting.len() - 1
-        });
-        self.waiting[place] = Some(due);
-        self.queue.push(Queued {
-            at,
-            number: self.number,
-            place,
-        });
+        self.queue.put(self.now + in_ms, due);
     }
 
     fn post(&mut self, in_ms: u64, place: usize, event: Event) {
@@ -599,6 +502,10 @@ impl World {
                     ..doom
                 });
             }
+            let fate = self.hand.as_mut().map(|hand| hand.fate(index, &effect));
+            if fate == Some(Fate::Dies) {
+                return self.kill(index, Disk::Kept);
+            }
             if !matches!(effect, Effect::Persist(_)) {
                 self.sync(index);
             }
@@ -609,7 +516,10 @@ impl World {
             if self.failure.is_some() {
                 return;
             }
-            self.carry_out(index, effect);
+            match fate {
+                Some(fate) => self.meet(index, effect, fate),
+                None => self.carry_out(index, effect, 0),
+            }
         }
         // A process that is doomed dies before the disk has caught up.
         if self.places[index].doom.is_none_or(|doom| doom.effects > 0) {
@@ -632,7 +542,7 @@ impl World {
         let at = at.max(self.now);
         if place.tick_at.is_none_or(|due| due > at) {
             place.tick_at = Some(at);
-            self.schedule_at(at, Due::Tick(index, at));
+            self.queue.put(at, Due::Tick(index, at));
         }
     }
 }

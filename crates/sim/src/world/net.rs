@@ -6,7 +6,7 @@ use quorate_engine::{Event, StreamId};
 use quorate_protocol::wire::{self, Frame, frame};
 use quorate_protocol::{NodeId, Value};
 
-use super::{Due, World};
+use super::{Due, Hand, World};
 use crate::liars::votes;
 use crate::tx::Tx;
 
@@ -17,7 +17,7 @@ const REDIAL_MS: u64 = 700;
 const KEEPALIVE_MS: u64 = 1_500;
 
 /// The digest of the certificates that bear a wrong name.
-const WRONG_CERTIFICATE: [u8; 32] = [0xee; 32];
+pub(super) const WRONG_CERTIFICATE: [u8; 32] = [0xee; 32];
 
 /// How long an impostor keeps its stream.
 const POSE_MS: u64 = 1_000;
@@ -53,11 +53,22 @@ pub(super) struct Net {
     dialling: std::collections::BTreeSet<(usize, usize)>,
 }
 
+impl Net {
+    /// A stream with one end only.
+    pub(super) fn next_stream(&mut self) -> StreamId {
+        self.number += 1;
+        StreamId(self.number)
+    }
+}
+
 impl World {
     /// Two machines try to connect.
     pub(super) fn dial(&mut self, a: usize, b: usize) {
         self.net.dialling.remove(&(a, b));
-        if self.places[a].member == self.places[b].member {
+        let is_unwanted = |hand: &Hand| !hand.links.contains(&(a, b));
+        if self.places[a].member == self.places[b].member
+            || self.hand.as_deref().is_some_and(is_unwanted)
+        {
             return;
         }
         let connected = self.net.ends.values().any(|e| e.place == a && e.other == b);
@@ -300,8 +311,7 @@ impl World {
         if [liar, to].contains(&name) || self.places[place].unwelcome.contains(&peer) {
             return;
         }
-        self.net.number += 1;
-        let stream = StreamId(self.net.number);
+        let stream = self.net.next_stream();
         let challenge = challenge(stream.0);
         let hello = quorate_protocol::statement::HelloBody {
             generation: 1,
@@ -430,11 +440,11 @@ impl World {
     }
 }
 
-fn certificate(place: usize) -> [u8; 32] {
+pub(super) fn certificate(place: usize) -> [u8; 32] {
     [place as u8 + 1; 32]
 }
 
-fn challenge(stream: u64) -> [u8; 32] {
+pub(super) fn challenge(stream: u64) -> [u8; 32] {
     let mut challenge = [0x5a; 32];
     challenge[..8].copy_from_slice(&stream.to_be_bytes());
     challenge

@@ -66,10 +66,10 @@ impl World {
     }
 
     /// Somebody else uses the account's next nonce.
-    pub(super) fn stranger(&mut self) {
+    pub(super) fn unexpected(&mut self) {
         self.advance_chain();
         if self.safe.is_some() {
-            return self.safe_stranger();
+            return self.safe_unexpected();
         }
         let nonce = self.chain.next_nonce();
         let payload = format!("stranger {}", self.now);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::{Alert, Durable, Engine, JournalEntry, Record};
 use quorate_protocol::wire::SignedStatement;
-use quorate_protocol::{Domain, NodeId, TxId};
+use quorate_protocol::{Address, Domain, NodeId, TxId};
 
 use super::Due;
 use crate::liars::Liar;
@@ -59,7 +59,7 @@ impl Journal {
                     && *first != domain
                 {
                     return Err(format!(
-                        "the verdict on {tx_id} goes from {first:?} to {domain:?}"
+                        "the signed outcome of {tx_id} goes from {first:?} to {domain:?}"
                     ));
                 }
                 entry.outcome = Some((domain, statement));
@@ -132,6 +132,10 @@ pub struct Place {
     pub(super) lag_ms: u64,
     /// Nothing that its engine submits gets on its way.
     pub(super) idles: bool,
+    /// Where its engine says that it is reached, and which protocol versions it speaks, if not
+    /// the usual ones.
+    pub(super) advertises: Option<Address>,
+    pub(super) speaks: Option<(u32, u32)>,
     /// Whom the engine does not want to speak with.
     pub(super) unwelcome: std::collections::BTreeSet<NodeId>,
 }

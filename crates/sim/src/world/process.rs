@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_engine::{Config, Engine, Event};
 use quorate_testkit::FakeVerifier;
 
-use super::{Due, Journal, Place, World};
+use super::{Due, Hand, Journal, Place, World};
 use crate::liars::Beside;
 use crate::plan::Disk;
 use crate::world::happening::Happening;
@@ -44,13 +44,16 @@ impl World {
                 _ => 0,
             },
             idles: beside == Beside::Idler,
+            advertises: None,
+            speaks: None,
             unwelcome: Default::default(),
         });
     }
 
     pub(super) fn start(&mut self, index: usize) {
         let place = &mut self.places[index];
-        if place.engine.is_some() {
+        let is_down = |hand: &Hand| hand.down.contains(&index);
+        if place.engine.is_some() || self.hand.as_deref().is_some_and(is_down) {
             return;
         }
         if !place.runs_engine {
@@ -66,7 +69,14 @@ impl World {
         place.life += 1;
         place.unsynced.clear();
         let durable = place.journal.durable;
-        let engine = Engine::restore(config, durable, Arc::new(FakeVerifier));
+        let mut engine = Engine::restore(config, durable, Arc::new(FakeVerifier))
+            .remembering(place.journal.addresses.values().cloned());
+        if let Some(address) = place.advertises.clone() {
+            engine = engine.advertising(address);
+        }
+        if let Some((least, greatest)) = place.speaks {
+            engine = engine.speaking(least, greatest);
+        }
         place.engine = Some(Box::new(engine));
         self.judge(&Happening::Started { place: index });
         let segments = self.places[index].journal.segments.clone();

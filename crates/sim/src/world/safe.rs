@@ -1,6 +1,6 @@
 //! A chain on which trustees own the paying account: anybody may send what t of them have
 //! approved, and somebody does. Each machine's deliverer sends what its engine hands over;
-//! strangers send whatever they can know, when it suits them.
+//! third parties send whatever they can know, when it suits them.
 
 mod account;
 mod follower;
@@ -114,7 +114,7 @@ impl SafeChain {
         self.broken_ms
     }
 
-    /// Makes blocks up to this moment. Strangers send in `anybody` of a thousand.
+    /// Makes blocks up to this moment. Third parties send in `anybody` of a thousand.
     fn advance(&mut self, now: u64, anybody: u32, faults: &Faults, places: &[Place]) -> Vec<Mined> {
         let mut mined = Vec::new();
         let head = now / BLOCK_MS;
@@ -337,7 +337,7 @@ impl World {
     }
 
     /// t owners use the next nonce by hand: for something else, or to reject what has it.
-    pub(super) fn safe_stranger(&mut self) {
+    pub(super) fn safe_unexpected(&mut self) {
         let nonce = self.next_nonce();
         let has_it = self.has(nonce).is_some();
         let Some(safe) = &mut self.safe else { return };
@@ -346,6 +346,12 @@ impl World {
             tx.to = calls::payee(&quorate_testkit::tx("stranger"));
             tx.data = format!("stranger {}", self.now).into();
         }
+        self.safe_send(tx);
+    }
+
+    /// t owners approve this by hand, and send it.
+    pub(super) fn safe_send(&mut self, tx: SafeTx) {
+        let Some(safe) = &mut self.safe else { return };
         let message = safe.account.safe.message(&tx);
         let by = approvals(&self.cluster, 0..self.cluster.n(), &message).take(self.cluster.t());
         let signed: BTreeMap<_, _> = by.collect();
@@ -366,10 +372,10 @@ impl World {
         })
     }
 
-    /// What only people would mend: a nonce that no ballot has any more, because a stranger
+    /// What only people would mend: a nonce that no ballot has any more, because an unexpected transaction
     /// had taken it, is free again since final blocks were undone.
     pub(super) fn safe_mend(&mut self) {
-        // Of a nonce that a stranger had taken, or another payment's mark had made useless,
+        // Of a nonce that an unexpected transaction had taken, or another payment's mark had made useless,
         // nobody notices that it is free again.
         let has_it = self.has(self.next_nonce()).is_some_and(|ballot| {
             let seen = ballot.observed.as_ref();

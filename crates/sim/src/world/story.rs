@@ -508,7 +508,7 @@ fn transaction(world: &World, mined: &Mined) -> String {
         Some(ballot) if mined.payload.is_empty() => {
             format!("the cancellation of {} (nonce {nonce})", ballot.tx_id)
         }
-        _ => format!("a stranger's transaction (nonce {nonce})"),
+        _ => format!("an unexpected transaction (nonce {nonce})"),
     }
 }
 

@@ -195,7 +195,7 @@ impl Draw {
             17 => Act::Fee {
                 attempt: self.rng.u32(0..3),
             },
-            18 => Act::Stranger,
+            18 => Act::Unexpected,
             19 => Act::Revert {
                 tx: Tx(self.rng.u32(0..8)),
             },

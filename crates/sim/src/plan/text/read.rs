@@ -436,7 +436,7 @@ impl Reader {
             "fee" => Act::Fee {
                 attempt: words.parse("a number")?,
             },
-            "stranger" => Act::Stranger,
+            "stranger" => Act::Unexpected,
             "revert" => Act::Revert { tx: words.tx()? },
             "give" => {
                 words.word("up")?;

@@ -100,7 +100,7 @@ impl SafeChain {
     }
 }
 
-/// A stranger took the nonce.
+/// An unexpected transaction took the nonce.
 fn taken() -> Sighting {
     Sighting::Final {
         outcome: ChainOutcome::NonceTaken,

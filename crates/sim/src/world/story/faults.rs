@@ -189,7 +189,10 @@ impl Story {
                 };
                 (said, None)
             }
-            Act::Stranger => ("a stranger uses the account's next nonce".into(), None),
+            Act::Unexpected => (
+                "an unexpected transaction uses the account's next nonce".into(),
+                None,
+            ),
             Act::GiveUp { tx } => {
                 let t = world.cluster().t();
                 (format!("{t} operators give {tx} up"), None)

@@ -113,7 +113,7 @@ pub(super) fn alert(alert: &Alert) -> String {
             format!("the journal was lost or is old: no signature before {until} s")
         }
         Alert::NonceTaken { tx_id, nonce } => {
-            format!("NONCE_TAKEN: a stranger used nonce {nonce} of {tx_id}")
+            format!("NONCE_TAKEN: an unexpected transaction used nonce {nonce} of {tx_id}")
         }
         Alert::Submission { tx_id, detail } => format!("{tx_id}: {detail}"),
         Alert::NoCommonVersion { node_id, detail } => {
