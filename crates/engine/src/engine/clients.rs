@@ -9,7 +9,7 @@ use quorate_protocol::words::violation_word;
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 use super::local::{Journal, Local};
-use super::{Engine, Pending, Signing, Timer, Waiting};
+use super::{Engine, Pending, Signing, Waiting};
 use crate::api::{Answer, Effect, Handed, Now, Record, Reject, RequestId, Submit, Wait};
 
 /// When a client should try again, in milliseconds.
@@ -109,6 +109,12 @@ impl Engine {
             .get(&tx_id)
             .is_some_and(|l| l.signing_vote || l.own_vote.is_some());
         if !repeated && !signing {
+            // What is open still gets its votes: that frees room, and marks nobody silent.
+            if self.state.ballot(&tx_id).is_none()
+                && let Some(why) = self.back_pressure(now)
+            {
+                return Err(unavailable("COORDINATOR_UNAVAILABLE", &why));
+            }
             self.begin_vote(now, &tx_id, choice, vote)?;
         }
         self.requests.insert(request, waiting);
@@ -315,7 +321,7 @@ impl Engine {
         let local = self.local(now, tx_id);
         local.own_vote = Some(signed.clone());
         local.own_vote_mono = now.mono_ms;
-        self.writer.put(now, Said::Vote(signed.clone()));
+        self.writer.backlog.put(now, Said::Vote(signed.clone()));
         let votes = vec![wire::TracedVote {
             vote: Some(signed),
             traceparent: String::new(),
@@ -362,7 +368,7 @@ impl Engine {
             }
             return None;
         }
-        self.writer.put(now, Said::Vote(vote));
+        self.writer.backlog.put(now, Said::Vote(vote));
         Some(again)
     }
 
@@ -569,28 +575,6 @@ impl Engine {
     /// Whether the accused is this node's own trustee.
     pub(super) fn is_own(&self, node_id: &NodeId) -> bool {
         *node_id == self.config.node_id
-    }
-
-    /// Sets when a transaction is evaluated again.
-    pub(super) fn nap(&mut self, now: Now, tx_id: &TxId, at: Option<u64>) {
-        let longest = now.mono_ms + super::LONGEST_NAP_MS;
-        let at = at.map(|at| at.clamp(now.mono_ms + 1, longest));
-        let Some(local) = self.locals.get_mut(tx_id) else {
-            return;
-        };
-        let old = std::mem::replace(&mut local.alarm, at);
-        if old == at {
-            return;
-        }
-        let mut alarm = (0, Timer::Transaction(tx_id.clone()));
-        if let Some(old) = old {
-            alarm.0 = old;
-            self.timers.remove(&alarm);
-        }
-        if let Some(at) = at {
-            alarm.0 = at;
-            self.timers.insert(alarm);
-        }
     }
 }
 

@@ -99,6 +99,7 @@ impl Engine {
     pub(super) fn proposal_signed(&mut self, now: Now, document: Vec<u8>, act: SignedStatement) {
         let act = Some(act);
         self.writer
+            .backlog
             .put(now, Said::Proposal(SignedProposal { document, act }));
     }
 

@@ -140,7 +140,7 @@ impl Engine {
         {
             local.written.push(proof);
             for signed in signed {
-                self.writer.put(now, said(signed));
+                self.writer.backlog.put(now, said(signed));
             }
         }
     }
@@ -214,7 +214,7 @@ impl Engine {
         let heard = self.heard_accusations.values().cloned();
         news.extend(heard.map(Said::Accusation));
         for said in news {
-            self.writer.put(now, said);
+            self.writer.backlog.put(now, said);
         }
         if let Some(at) = unsigned {
             self.wake_at(Timer::Members, at);

@@ -197,7 +197,7 @@ impl Engine {
         let first = ballot.and_then(|ballot| ballot.votes.get(&vote.node_id));
         let first = first.map(|recorded| recorded.vote.signed.clone());
         let share = MOST_HELD / self.state.rules().total();
-        match self.writer.hold(now, &vote, share) {
+        match self.writer.backlog.hold(now, &vote, share) {
             Holds::New => {}
             Holds::Already => return true,
             Holds::NoRoom => return false,

@@ -44,7 +44,7 @@ impl Engine {
         Load {
             transactions: self.locals.len(),
             own_votes: self.locals.values().filter(|l| l.is_voting()).count(),
-            held_votes: self.writer.votes(),
+            held_votes: self.writer.backlog.votes(),
             questions: self.pending.len(),
             requests: self.requests.len(),
             streams: self.streams.len(),

@@ -31,7 +31,9 @@ mod outcomes;
 mod peers;
 mod start;
 mod submission;
+mod timers;
 mod versions;
+mod views;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -52,6 +54,7 @@ pub use load::Load;
 use local::Local;
 use peers::Stream;
 use start::Phase;
+use timers::Timer;
 pub use versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
 
 /// The least stagger between two ranks, in milliseconds.
@@ -140,19 +143,6 @@ enum Signing {
     },
     /// For good, until an operator mends what is named.
     Stopped(String),
-}
-
-/// What wakes the engine.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Timer {
-    Start,
-    Members,
-    Log,
-    Quarantine,
-    Greeting(StreamId),
-    Resync(StreamId),
-    Mesh,
-    Transaction(TxId),
 }
 
 /// One trustee.
@@ -315,11 +305,6 @@ impl Engine {
         std::mem::take(&mut self.out)
     }
 
-    /// When to come back with [`Event::Tick`], on the monotonic clock.
-    pub fn next_wake(&self) -> Option<u64> {
-        self.timers.first().map(|(at, _)| *at)
-    }
-
     /// Whether the log is this node's to write, by habit.
     pub fn writes(&self) -> bool {
         self.turn() == 0
@@ -353,52 +338,6 @@ impl Engine {
     /// When a peer's last frame came: milliseconds since the Unix epoch.
     pub fn last_heard_ms(&self, node_id: &NodeId) -> Option<u64> {
         self.last_heard.get(node_id).copied()
-    }
-
-    /// The vote ledger of one transaction, with this node's own knowledge in it.
-    pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
-        let mut view = self.state.view(tx_id)?;
-        if let (Some(submission), Some(local)) = (&mut view.submission, self.locals.get(tx_id)) {
-            submission.attempts = local.submission.attempts;
-            if submission.tx_hash.is_empty() {
-                submission.tx_hash = local.submission.tx_hash();
-            }
-        }
-        Some(view)
-    }
-
-    /// The certificate or abort proof of a transaction, once there is one.
-    pub fn proof(&self, tx_id: &TxId) -> Option<wire::Proof> {
-        use wire::proof::Kind;
-        let ballot = self.state.ballot(tx_id)?;
-        let rules = Some(ballot.rules.proof());
-        let kind = if let Some(proof) = ballot.certificate.clone() {
-            let proof = Some(proof);
-            Kind::Certificate(wire::Certificate { rules, proof })
-        } else if !ballot.aborts.is_empty() {
-            let aborts = ballot.aborts.clone();
-            Kind::Abort(wire::AbortProof { rules, aborts })
-        } else {
-            return None;
-        };
-        Some(wire::Proof { kind: Some(kind) })
-    }
-
-    /// Evidence of every proven lie in a transaction's ballot.
-    pub fn evidence(&self, tx_id: &TxId) -> Vec<wire::Evidence> {
-        let Some(ballot) = self.state.ballot(tx_id) else {
-            return Vec::new();
-        };
-        let proven = ballot
-            .violations
-            .iter()
-            .filter_map(|v| v.misbehaviour.clone());
-        proven
-            .map(|misbehaviour| wire::Evidence {
-                rules: Some(ballot.rules.proof()),
-                misbehaviour: Some(misbehaviour),
-            })
-            .collect()
     }
 
     /// The log was read up to its head and the boot generation is on it: the node
@@ -435,62 +374,6 @@ impl Engine {
                 })
             }
             Signing::Stopped(why) => Some(why.clone()),
-        }
-    }
-
-    fn tick(&mut self, now: Now) {
-        let rings = |(at, _): &(u64, Timer)| *at <= now.mono_ms;
-        while self.timers.first().is_some_and(rings)
-            && let Some((_, timer)) = self.timers.pop_first()
-        {
-            if !matches!(timer, Timer::Transaction(_)) {
-                self.timer_of.remove(&timer);
-            }
-            match timer {
-                Timer::Start => self.start(now),
-                Timer::Members => self.evaluate_members(now),
-                // After each event the log is written on.
-                Timer::Log => {}
-                Timer::Quarantine => self.end_quarantine(now),
-                Timer::Greeting(stream) => self.end_greeting(stream),
-                Timer::Resync(stream) => self.resync(now, stream),
-                Timer::Mesh => self.tick_mesh(now),
-                Timer::Transaction(tx_id) => {
-                    if let Some(local) = self.locals.get_mut(&tx_id) {
-                        local.alarm = None;
-                    }
-                    self.touched.insert(tx_id);
-                }
-            }
-        }
-    }
-
-    /// Sets the one alarm of a timer, to this monotonic time.
-    fn wake_at(&mut self, timer: Timer, at: u64) {
-        match self.timer_of.get_mut(&timer) {
-            Some(old) if *old == at => {}
-            Some(old) => {
-                let alarm = (std::mem::replace(old, at), timer);
-                self.timers.remove(&alarm);
-                self.timers.insert((at, alarm.1));
-            }
-            None => {
-                self.timer_of.insert(timer.clone(), at);
-                self.timers.insert((at, timer));
-            }
-        }
-    }
-
-    /// Sets a timer unless it already rings earlier.
-    fn wake_by(&mut self, timer: Timer, at: u64) {
-        if self.timer_of.get(&timer).is_none_or(|old| *old > at) {
-            self.wake_at(timer, at);
-        }
-    }
-
-    fn unset(&mut self, timer: Timer) {
-        if let Some(old) = self.timer_of.remove(&timer) {
-            self.timers.remove(&(old, timer));
         }
     }
 

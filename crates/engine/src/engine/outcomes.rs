@@ -111,10 +111,10 @@ impl Engine {
             && *said != statement
             && !(*kind == domain && self.was_replaced(tx_id, said))
         {
-            // In the log that was believed then it was so. This one has another past,
+            // In the log that was believed then it was so. This one is a fork,
             // and a second word would be worth a second certificate.
             self.stop_for_rollback(format!(
-                "this node has signed another verdict on {tx_id} than this log gives"
+                "this node has signed another outcome on {tx_id} than this log gives"
             ));
             return;
         }
@@ -147,7 +147,7 @@ impl Engine {
     }
 
     /// Whether what this node decided once was for a reservation that this log has
-    /// seen too, and replaced because a stranger took its nonce: only then may a
+    /// seen too, and replaced because an unexpected transaction took its nonce: only then may a
     /// decision be signed anew.
     fn was_replaced(&self, tx_id: &TxId, decision: &[u8]) -> bool {
         let Ok((_, body)) = statement::parse::<DecisionBody>(decision) else {
@@ -291,7 +291,7 @@ impl Engine {
             return Worth::Unclear;
         }
         // What counts for the reservation in force must not be pushed out by what somebody
-        // repeats: of an earlier round, of a nonce that was replaced, of a past that the
+        // repeats: of an earlier round, of a nonce that was replaced, of a fork that the
         // log has lost.
         let local = self.locals.get(&tx_id);
         let known = local.and_then(|local| local.observations.get(&observation.node_id));
@@ -481,7 +481,9 @@ impl Engine {
             }
             Pending::SignMove => {
                 if let Ok(act) = result {
-                    self.writer.put(now, wire::log_message::Said::Move(act));
+                    self.writer
+                        .backlog
+                        .put(now, wire::log_message::Said::Move(act));
                 }
             }
             Pending::SignProposal(document) => {

@@ -508,7 +508,7 @@ impl Engine {
                 batches.push(std::mem::take(&mut batch));
             }
         }
-        for vote in self.writer.held_votes() {
+        for vote in self.writer.backlog.held_votes() {
             batch.votes.push(wire::TracedVote {
                 vote: Some(vote.clone()),
                 traceparent: String::new(),

@@ -159,7 +159,7 @@ impl Engine {
     pub(super) fn boot_signed(&mut self, now: Now, boot: wire::SignedStatement) {
         if self.phase == Phase::Booting && !matches!(self.signing, Signing::Stopped(_)) {
             self.boots.push(boot.statement.clone());
-            self.writer.put(now, Said::Boot(boot));
+            self.writer.backlog.put(now, Said::Boot(boot));
         }
     }
 
@@ -234,7 +234,7 @@ impl Engine {
         self.touched.extend(waiting);
     }
 
-    /// This node has signed for another past than the log has: it signs nothing more.
+    /// This node has signed for another fork than the log has: it signs nothing more.
     pub(super) fn stop_for_rollback(&mut self, detail: String) {
         self.signing = Signing::Stopped(format!("STORE_ROLLBACK: {detail}"));
         self.alert(Alert::StoreRollback { detail });

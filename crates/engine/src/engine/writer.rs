@@ -3,23 +3,26 @@
 //! missing for too long. Two that write at once do no harm, for one gets the number and the
 //! other reads on.
 
+mod backlog;
 mod heads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::log::{first, next};
-use quorate_protocol::segment::{Head, MAX_BATCH_LEN, MAX_MESSAGES, Void, pack};
-use quorate_protocol::state::LogState;
-use quorate_protocol::statement::{self, BatchBody, SignedHead, Vote, VoteBody};
+use quorate_protocol::segment::{Head, Void, pack};
+
+use quorate_protocol::statement::{BatchBody, SignedHead};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, BoardEntry, LogBatch, LogMessage, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 use super::evaluate::earlier;
-use super::outcomes::digest_of;
+
 use super::start::Phase;
 use super::{Engine, Pending, Signing, Timer};
 use crate::api::{Alert, Effect, Now, Record, Ticket, Written};
+use backlog::Backlog;
+pub(super) use backlog::{Holds, MOST_HELD};
 
 /// How long an answer of the store is waited for, and what was written to be read back.
 const ANSWER_MS: u64 = 2_000;
@@ -33,24 +36,10 @@ const HEAD_EVERY_MS: u64 = 10_000;
 /// The latest segments whose digests are kept, to hold what others say against them.
 const DIGESTS: usize = 4_096;
 
-/// The most votes that are held for the log. Each trustee has an equal share, so that a liar
-/// fills its own and nobody else's.
-pub(super) const MOST_HELD: usize = 65_536;
-
 /// What the log lacks, and what is known of who holds it.
 #[derive(Default)]
 pub(super) struct Writer {
-    /// Messages that the log lacks, as they came.
-    waiting: BTreeMap<u64, Waiting>,
-    /// Where they are, by their digests.
-    places: BTreeMap<[u8; 32], u64>,
-    /// How many of them are votes of whom on what.
-    votes: BTreeMap<(NodeId, TxId), usize>,
-    /// How many of them are peers' votes, by trustee.
-    shares: BTreeMap<NodeId, usize>,
-    arrived: u64,
-    /// At which head of the log, and up to which of them, it was asked whether they are wanted.
-    sifted: (u64, u64),
+    pub(super) backlog: Backlog,
     /// Counts heads that were news.
     heard: u64,
     rests: Option<Rests>,
@@ -80,18 +69,6 @@ pub(super) struct Writer {
     left: bool,
 }
 
-/// A message that the log lacks.
-struct Waiting {
-    message: LogMessage,
-    digest: [u8; 32],
-    vote: Option<(NodeId, TxId)>,
-    /// The time that a vote bears.
-    dated_ms: u64,
-    /// When it came, on the monotonic clock. Others have it then, too, but for this node's
-    /// own start and proposal.
-    since: u64,
-}
-
 /// There was nothing to write or to say: nor is there before this changes, or that time has
 /// come.
 struct Rests {
@@ -109,40 +86,6 @@ struct Writing {
     until_mono: u64,
 }
 
-/// Whether a vote is held for the log.
-pub(super) enum Holds {
-    New,
-    Already,
-    /// Its trustee has filled its share.
-    NoRoom,
-}
-
-fn signed_in(said: &Said) -> Option<&SignedStatement> {
-    match said {
-        Said::Vote(signed)
-        | Said::Decision(signed)
-        | Said::Abort(signed)
-        | Said::Observation(signed)
-        | Said::Accusation(signed)
-        | Said::Act(signed)
-        | Said::Boot(signed)
-        | Said::Move(signed)
-        | Said::Head(signed) => Some(signed),
-        Said::Proposal(proposal) => proposal.act.as_ref(),
-        Said::Note(_) | Said::Equivocation(_) => None,
-    }
-}
-
-/// Counts one less.
-fn less<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
-    if let Some(count) = counts.get_mut(key) {
-        *count -= 1;
-        if *count == 0 {
-            counts.remove(key);
-        }
-    }
-}
-
 fn message(said: Said) -> LogMessage {
     LogMessage { said: Some(said) }
 }
@@ -151,7 +94,8 @@ impl Writer {
     /// Heads count under the rules that they name; and what counts only together may have lost
     /// a part.
     pub(super) fn enter_epoch(&mut self) {
-        self.keep(0, |message| matches!(message.said, Some(Said::Vote(_))));
+        self.backlog
+            .keep(0, |message| matches!(message.said, Some(Said::Vote(_))));
         self.heads.clear();
         self.apart.clear();
         self.tells = true;
@@ -159,147 +103,7 @@ impl Writer {
 
     /// This node writes no more.
     pub(super) fn retire(&mut self) {
-        self.keep(0, |_| false);
-    }
-
-    /// Keeps a message until the log has it, or needs it no more.
-    pub(super) fn put(&mut self, now: Now, said: Said) {
-        if matches!(said, Said::Boot(_)) {
-            // Of a start that is said again the last word counts.
-            self.keep(0, |other| !matches!(other.said, Some(Said::Boot(_))));
-        }
-        let dated_ms = match &said {
-            Said::Vote(vote) => {
-                statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, body)| body.time_ms)
-            }
-            _ => 0,
-        };
-        self.add(now, said, None, dated_ms);
-    }
-
-    /// Keeps a peer's vote, if its trustee has no more than its share of what is held, and
-    /// no more than two on one transaction: they are all that evidence needs.
-    pub(super) fn hold(&mut self, now: Now, vote: &Vote, share: usize) -> Holds {
-        if self.places.contains_key(&digest_of(&vote.signed)) {
-            return Holds::Already;
-        }
-        let key = (vote.node_id.clone(), vote.body.tx_id.clone());
-        let alike = self.votes.get(&key).copied().unwrap_or(0);
-        let of_trustee = self.shares.get(&vote.node_id).copied().unwrap_or(0);
-        if alike >= 2 || of_trustee >= share {
-            return Holds::NoRoom;
-        }
-        let said = Said::Vote(vote.signed.clone());
-        self.add(now, said, Some(key), vote.body.time_ms);
-        Holds::New
-    }
-
-    fn add(&mut self, now: Now, said: Said, vote: Option<(NodeId, TxId)>, dated_ms: u64) {
-        let Some(digest) = signed_in(&said).map(digest_of) else {
-            return;
-        };
-        if self.places.contains_key(&digest) {
-            return;
-        }
-        let alone = matches!(said, Said::Boot(_) | Said::Proposal(_) | Said::Move(_));
-        self.arrived += 1;
-        self.places.insert(digest, self.arrived);
-        if let Some(vote) = &vote {
-            *self.votes.entry(vote.clone()).or_default() += 1;
-            *self.shares.entry(vote.0.clone()).or_default() += 1;
-        }
-        let waiting = Waiting {
-            message: message(said),
-            digest,
-            vote,
-            dated_ms,
-            since: if alone { 0 } else { now.mono_ms },
-        };
-        self.waiting.insert(self.arrived, waiting);
-    }
-
-    /// Drops what would change nothing. That is asked of each once for each head of the log.
-    fn keep_wanted(&mut self, state: &LogState) {
-        let number = state.head().number;
-        let (at, arrived) = std::mem::replace(&mut self.sifted, (number, self.arrived));
-        let from = if at == number { arrived + 1 } else { 0 };
-        self.keep(from, |message| state.wants(message));
-    }
-
-    fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
-        let gone = self
-            .waiting
-            .extract_if(from.., |_, waiting| !keeps(&waiting.message));
-        for (_, gone) in gone.collect::<Vec<_>>() {
-            self.forget(gone);
-        }
-    }
-
-    fn forget(&mut self, gone: Waiting) {
-        self.places.remove(&gone.digest);
-        if let Some(vote) = gone.vote {
-            less(&mut self.shares, &vote.0);
-            less(&mut self.votes, &vote);
-        }
-    }
-
-    /// What the log has need not be written again, whatever came of it; but for what counts
-    /// only together, of which somebody may have written a part.
-    fn read(&mut self, messages: &[LogMessage]) {
-        if self.waiting.is_empty() {
-            return;
-        }
-        for said in messages.iter().filter_map(|message| message.said.as_ref()) {
-            if let Said::Vote(signed) | Said::Accusation(signed) | Said::Boot(signed) = said
-                && let Some(place) = self.places.get(&digest_of(signed))
-                && let Some(gone) = self.waiting.remove(place)
-            {
-                self.forget(gone);
-            }
-        }
-    }
-
-    /// How many peers' votes wait.
-    pub(super) fn votes(&self) -> usize {
-        self.shares.values().sum()
-    }
-
-    /// The votes that wait.
-    pub(super) fn held_votes(&self) -> impl Iterator<Item = &SignedStatement> {
-        let waiting = self.waiting.values();
-        waiting.filter_map(|waiting| match &waiting.message.said {
-            Some(Said::Vote(vote)) => Some(vote),
-            _ => None,
-        })
-    }
-
-    /// What can go into the log now: what is dated too far ahead waits for its time.
-    fn timely(&self, state: &LogState, now: Now) -> impl Iterator<Item = &Waiting> {
-        let waiting = self.waiting.values();
-        waiting.filter(move |waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms))
-    }
-
-    /// What goes into one batch: what counts only together stays together.
-    fn batch(&self, state: &LogState, now: Now) -> Vec<LogMessage> {
-        let mut len = 0;
-        let fits = |message: &&LogMessage| {
-            let Some(said) = &message.said else {
-                return false;
-            };
-            let together = matches!(
-                said,
-                Said::Decision(_) | Said::Abort(_) | Said::Observation(_) | Said::Act(_)
-            );
-            len += said.encoded_len() + 4;
-            len <= if together {
-                4 * MAX_BATCH_LEN
-            } else {
-                MAX_BATCH_LEN
-            }
-        };
-        let messages = self.timely(state, now).take(MAX_MESSAGES - 256);
-        let messages = messages.map(|waiting| &waiting.message);
-        messages.take_while(fits).cloned().collect()
+        self.backlog.keep(0, |_| false);
     }
 
     /// The members that hold this node's log, as far as they have said so, and up to where.
@@ -420,7 +224,7 @@ impl Engine {
         writer.read_mono = now.mono_ms;
         writer.taker = applied.taker.or(writer.taker.take());
         writer.writing.take_if(|writing| writing.behind < number);
-        writer.read(&applied.messages);
+        writer.backlog.read(&applied.messages);
         writer.digests.insert(number, digest);
         if writer.digests.len() > DIGESTS {
             writer.digests.pop_first();
@@ -459,15 +263,15 @@ impl Engine {
             self.wake_log(now, wake);
             return;
         }
-        writer.keep_wanted(state);
+        writer.backlog.keep_wanted(state);
         let news = writer.heads.values();
         let news = news.filter(|head| state.wants_head(&head.node_id, &head.body));
         let news: Vec<SignedHead> = news.cloned().collect();
         // Who is not the one to write gives it time to do so.
         let rings = state.would_ring(now.wall_ms.saturating_sub(patience), &news);
-        let waiting = writer.timely(state, now).map(|waiting| waiting.since);
-        let due = waiting
-            .min()
+        let due = writer
+            .backlog
+            .oldest(state, now)
             .map(|since| if since > 0 { since + patience } else { 0 });
         // What the last writer may have dated as it liked is held against another's clock.
         let other = state.awaits_another_clock(&self.config.node_id);
@@ -486,7 +290,7 @@ impl Engine {
             let rung = state.next_alarm_ms(certain);
             writer.rests = Some(Rests {
                 position: state.head().number,
-                arrived: writer.arrived,
+                arrived: writer.backlog.arrived,
                 heard: rung
                     .is_some_and(|at_ms| at_ms <= now.wall_ms)
                     .then_some(writer.heard),
@@ -500,7 +304,7 @@ impl Engine {
             let heads = news.into_iter();
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }
-        messages.extend(writer.batch(state, now));
+        messages.extend(writer.backlog.batch(state, now));
         let behind = state.head();
         writer.writing = Some(Writing {
             behind: behind.number,
@@ -518,11 +322,17 @@ impl Engine {
         self.wake_log(now, earlier(wake, Some(now.mono_ms + ANSWER_MS)));
     }
 
+    /// Why this node should open no further ballot, if the log does not keep up with its votes.
+    pub(super) fn back_pressure(&self, now: Now) -> Option<String> {
+        let patience = self.turn() * self.stagger_ms();
+        self.writer.backlog.pressure(&self.state, now, patience)
+    }
+
     fn rests(&self, now: Now) -> bool {
         let writer = &self.writer;
         let rests = writer.rests.as_ref().is_some_and(|rests| {
             now.mono_ms < rests.until_mono
-                && (rests.position, rests.arrived) == (self.position(), writer.arrived)
+                && (rests.position, rests.arrived) == (self.position(), writer.backlog.arrived)
                 && rests.heard.is_none_or(|heard| heard == writer.heard)
         });
         rests && !writer.tells

@@ -85,7 +85,7 @@ impl Engine {
         let (node_id, number) = (head.node_id.clone(), head.body.number);
         writer.heads.insert(node_id.clone(), head);
         writer.heard += 1;
-        writer.arrived += u64::from(asks_back);
+        writer.backlog.arrived += u64::from(asks_back);
         if !other {
             writer.apart.remove(&node_id);
         } else if writer.apart.insert(node_id.clone()) {

@@ -1,0 +1,255 @@
+//! What this node holds and the log lacks, and when that is too much.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::segment::{MAX_BATCH_LEN, MAX_MESSAGES};
+use quorate_protocol::state::LogState;
+use quorate_protocol::statement::{self, Vote, VoteBody};
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{LogMessage, SignedStatement};
+use quorate_protocol::{NodeId, TxId};
+
+use super::message;
+use crate::api::Now;
+use crate::engine::outcomes::digest_of;
+
+/// Back pressure begins when this node's own votes that wait are so many bytes, or one of them
+/// has waited so long. Peers' votes do not count: a liar's would turn honest clients away.
+const MOST_OWN_BYTES: usize = 16 << 20;
+const OVERDUE_MS: u64 = 5_000;
+
+/// The most votes that are held for the log. Each trustee has an equal share, so that a liar
+/// fills its own and nobody else's.
+pub(in crate::engine) const MOST_HELD: usize = 65_536;
+
+/// A message that the log lacks.
+struct Waiting {
+    message: LogMessage,
+    digest: [u8; 32],
+    vote: Option<(NodeId, TxId)>,
+    /// The time that a vote bears.
+    dated_ms: u64,
+    /// When it came, on the monotonic clock. Others have it then, too, but for this node's
+    /// own start and proposal.
+    since: u64,
+}
+
+/// Whether a vote is held for the log.
+pub(in crate::engine) enum Holds {
+    New,
+    Already,
+    /// Its trustee has filled its share.
+    NoRoom,
+}
+
+fn signed_in(said: &Said) -> Option<&SignedStatement> {
+    match said {
+        Said::Vote(signed)
+        | Said::Decision(signed)
+        | Said::Abort(signed)
+        | Said::Observation(signed)
+        | Said::Accusation(signed)
+        | Said::Act(signed)
+        | Said::Boot(signed)
+        | Said::Move(signed)
+        | Said::Head(signed) => Some(signed),
+        Said::Proposal(proposal) => proposal.act.as_ref(),
+        Said::Note(_) | Said::Equivocation(_) => None,
+    }
+}
+
+/// Counts one less.
+fn less<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+    if let Some(count) = counts.get_mut(key) {
+        *count -= 1;
+        if *count == 0 {
+            counts.remove(key);
+        }
+    }
+}
+
+/// Messages that wait for the log.
+#[derive(Default)]
+pub(in crate::engine) struct Backlog {
+    /// Messages that the log lacks, as they came.
+    waiting: BTreeMap<u64, Waiting>,
+    /// Where they are, by their digests.
+    places: BTreeMap<[u8; 32], u64>,
+    /// How many of them are votes of whom on what.
+    votes: BTreeMap<(NodeId, TxId), usize>,
+    /// How many of them are peers' votes, by trustee.
+    shares: BTreeMap<NodeId, usize>,
+    /// Which of them are this node's own votes, each with its length; and the sum of those.
+    own: BTreeMap<u64, usize>,
+    own_bytes: usize,
+    pub(super) arrived: u64,
+    /// At which head of the log, and up to which of them, it was asked whether they are wanted.
+    sifted: (u64, u64),
+}
+
+impl Backlog {
+    /// Keeps a message until the log has it, or needs it no more.
+    pub(in crate::engine) fn put(&mut self, now: Now, said: Said) {
+        if matches!(said, Said::Boot(_)) {
+            // Of a start that is said again the last word counts.
+            self.keep(0, |other| !matches!(other.said, Some(Said::Boot(_))));
+        }
+        let dated_ms = match &said {
+            Said::Vote(vote) => {
+                statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, body)| body.time_ms)
+            }
+            _ => 0,
+        };
+        self.add(now, said, None, dated_ms);
+    }
+
+    /// Keeps a peer's vote, if its trustee has no more than its share of what is held, and
+    /// no more than two on one transaction: they are all that evidence needs.
+    pub(in crate::engine) fn hold(&mut self, now: Now, vote: &Vote, share: usize) -> Holds {
+        if self.places.contains_key(&digest_of(&vote.signed)) {
+            return Holds::Already;
+        }
+        let key = (vote.node_id.clone(), vote.body.tx_id.clone());
+        let alike = self.votes.get(&key).copied().unwrap_or(0);
+        let of_trustee = self.shares.get(&vote.node_id).copied().unwrap_or(0);
+        if alike >= 2 || of_trustee >= share {
+            return Holds::NoRoom;
+        }
+        let said = Said::Vote(vote.signed.clone());
+        self.add(now, said, Some(key), vote.body.time_ms);
+        Holds::New
+    }
+
+    fn add(&mut self, now: Now, said: Said, vote: Option<(NodeId, TxId)>, dated_ms: u64) {
+        let Some(digest) = signed_in(&said).map(digest_of) else {
+            return;
+        };
+        if self.places.contains_key(&digest) {
+            return;
+        }
+        let alone = matches!(said, Said::Boot(_) | Said::Proposal(_) | Said::Move(_));
+        self.arrived += 1;
+        self.places.insert(digest, self.arrived);
+        if let Some(vote) = &vote {
+            *self.votes.entry(vote.clone()).or_default() += 1;
+            *self.shares.entry(vote.0.clone()).or_default() += 1;
+        } else if let Said::Vote(own) = &said {
+            let len = own.statement.len() + own.signature.len();
+            self.own.insert(self.arrived, len);
+            self.own_bytes += len;
+        }
+        let waiting = Waiting {
+            message: message(said),
+            digest,
+            vote,
+            dated_ms,
+            since: if alone { 0 } else { now.mono_ms },
+        };
+        self.waiting.insert(self.arrived, waiting);
+    }
+
+    /// Drops what would change nothing. That is asked of each once for each head of the log.
+    pub(super) fn keep_wanted(&mut self, state: &LogState) {
+        let number = state.head().number;
+        let (at, arrived) = std::mem::replace(&mut self.sifted, (number, self.arrived));
+        let from = if at == number { arrived + 1 } else { 0 };
+        self.keep(from, |message| state.wants(message));
+    }
+
+    pub(super) fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
+        let gone = self
+            .waiting
+            .extract_if(from.., |_, waiting| !keeps(&waiting.message));
+        for (_, gone) in gone.collect::<Vec<_>>() {
+            self.forget(gone);
+        }
+    }
+
+    fn forget(&mut self, gone: Waiting) {
+        let place = self.places.remove(&gone.digest);
+        self.own_bytes -= place.and_then(|place| self.own.remove(&place)).unwrap_or(0);
+        if let Some(vote) = gone.vote {
+            less(&mut self.shares, &vote.0);
+            less(&mut self.votes, &vote);
+        }
+    }
+
+    /// What the log has need not be written again, whatever came of it; but for what counts
+    /// only together, of which somebody may have written a part.
+    pub(super) fn read(&mut self, messages: &[LogMessage]) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        for said in messages.iter().filter_map(|message| message.said.as_ref()) {
+            if let Said::Vote(signed) | Said::Accusation(signed) | Said::Boot(signed) = said
+                && let Some(place) = self.places.get(&digest_of(signed))
+                && let Some(gone) = self.waiting.remove(place)
+            {
+                self.forget(gone);
+            }
+        }
+    }
+
+    /// How many peers' votes wait.
+    pub(in crate::engine) fn votes(&self) -> usize {
+        self.shares.values().sum()
+    }
+
+    /// The votes that wait.
+    pub(in crate::engine) fn held_votes(&self) -> impl Iterator<Item = &SignedStatement> {
+        let waiting = self.waiting.values();
+        waiting.filter_map(|waiting| match &waiting.message.said {
+            Some(Said::Vote(vote)) => Some(vote),
+            _ => None,
+        })
+    }
+
+    /// What can go into the log now: what is dated too far ahead waits for its time.
+    fn timely(&self, state: &LogState, now: Now) -> impl Iterator<Item = &Waiting> {
+        let waiting = self.waiting.values();
+        waiting.filter(move |waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms))
+    }
+
+    /// What goes into one batch: what counts only together stays together.
+    pub(super) fn batch(&self, state: &LogState, now: Now) -> Vec<LogMessage> {
+        let mut len = 0;
+        let fits = |message: &&LogMessage| {
+            let Some(said) = &message.said else {
+                return false;
+            };
+            let together = matches!(
+                said,
+                Said::Decision(_) | Said::Abort(_) | Said::Observation(_) | Said::Act(_)
+            );
+            len += said.encoded_len() + 4;
+            len <= if together {
+                4 * MAX_BATCH_LEN
+            } else {
+                MAX_BATCH_LEN
+            }
+        };
+        let messages = self.timely(state, now).take(MAX_MESSAGES - 256);
+        let messages = messages.map(|waiting| &waiting.message);
+        messages.take_while(fits).cloned().collect()
+    }
+
+    /// Since when the oldest waits that can go into the log now.
+    pub(super) fn oldest(&self, state: &LogState, now: Now) -> Option<u64> {
+        self.timely(state, now).map(|waiting| waiting.since).min()
+    }
+
+    /// Why no further ballot should be opened, if none should. This node writes itself after
+    /// `patience_ms`.
+    pub(super) fn pressure(&self, state: &LogState, now: Now, patience_ms: u64) -> Option<String> {
+        let mut own = self.own.keys().filter_map(|place| self.waiting.get(place));
+        let oldest = own.find(|waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms));
+        let waited_ms = oldest.map_or(0, |oldest| now.mono_ms.saturating_sub(oldest.since));
+        (self.own_bytes >= MOST_OWN_BYTES || waited_ms >= OVERDUE_MS + patience_ms).then(|| {
+            format!(
+                "{} votes of this node wait for the log, the oldest for {} s: it opens no further ballot until the store takes them",
+                self.own.len(),
+                waited_ms / 1_000
+            )
+        })
+    }
+}
