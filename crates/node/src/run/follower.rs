@@ -39,6 +39,9 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// How long to wait after an error.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// How often people hear that the store still withholds the log.
+const ALERT_AGAIN: Duration = Duration::from_secs(60);
+
 /// Entries that the engine may be ahead of `log.db`: what that lacks stays in memory.
 const AHEAD: u64 = RECENT as u64;
 
@@ -189,7 +192,7 @@ impl Follower {
     /// The log, as it goes on.
     async fn follow(&self) -> Result<(), Ended> {
         let mut next = self.mailbox.look(|engine, _| engine.position()).await? + 1;
-        let (mut away, mut fed) = (false, Instant::now());
+        let (mut away, mut fed, mut alerted) = (false, Instant::now(), None);
         loop {
             self.faults.pass(Loop::Follower).await;
             self.beats.moves(Loop::Follower);
@@ -204,20 +207,11 @@ impl Follower {
             if read.as_ref().is_ok_and(|segments| !segments.is_empty()) {
                 fed = Instant::now();
             } else if fed.elapsed() > PAUSE
-                && let Some(base) = self
-                    .switch
-                    .vouched(&self.streams.bases(), &self.streams.rules())
-                && base.number >= next
+                && let Some(head) = self
+                    .beyond_the_store(next, read.is_ok(), &mut alerted)
+                    .await?
             {
-                // The others have gone on, and the store of this node's time does not lead there.
-                (next, fed) = (self.download(next, base).await?, Instant::now());
-                continue;
-            }
-            if read.as_ref().is_ok_and(Vec::is_empty)
-                && fed.elapsed() > PAUSE
-                && let Some(head) = self.withheld(next).await?
-            {
-                next = self.download(next, head).await?;
+                (next, fed) = (self.download(next, head).await?, Instant::now());
                 continue;
             }
             let segments = match read {
@@ -256,10 +250,22 @@ impl Follower {
         }
     }
 
-    /// The head that peers hold, if the store keeps segment `next` from this node.
-    async fn withheld(&self, next: u64) -> Result<Option<Head>, Ended> {
+    /// A head that peers hold and to which the store, which gave nothing from `next` on, does
+    /// not lead: the log has moved elsewhere, or the store `answers` and withholds it.
+    async fn beyond_the_store(
+        &self,
+        next: u64,
+        answers: bool,
+        alerted: &mut Option<Instant>,
+    ) -> Result<Option<Head>, Ended> {
+        let moved = self
+            .switch
+            .vouched(&self.streams.bases(), &self.streams.rules());
+        if let Some(base) = moved.filter(|base| base.number >= next) {
+            return Ok(Some(base));
+        }
         // PBFT's replica may be behind, and catches up by itself.
-        if self.switch.kind() == StoreKind::Pbft {
+        if !answers || self.switch.kind() == StoreKind::Pbft {
             return Ok(None);
         }
         let theirs = self.mailbox.look(|engine, _| engine.head_of_others());
@@ -270,11 +276,14 @@ impl Follower {
         if !self.store.read(next).await.is_ok_and(|it| it.is_empty()) {
             return Ok(None);
         }
-        let detail = format!(
-            "the store does not give segment {next}, and peers hold {}: this node fetches it there",
-            head.number
-        );
-        self.alerts.engine(&Alert::StoreRollback { detail });
+        if alerted.is_none_or(|at| at.elapsed() > ALERT_AGAIN) {
+            *alerted = Some(Instant::now());
+            let detail = format!(
+                "the store does not give segment {next}, and peers hold {}: this node fetches it there",
+                head.number
+            );
+            self.alerts.engine(&Alert::StoreRollback { detail });
+        }
         Ok(Some(head))
     }
 

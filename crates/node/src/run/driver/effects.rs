@@ -1,0 +1,234 @@
+//! Carrying out what the engine wants.
+
+use quorate_chain::Ownership;
+use quorate_engine::{Alert, Effect, Event, StreamId};
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::{MessageReceived, SignedStatement};
+use quorate_protocol::words::goodbye_word;
+use tracing::{Instrument as _, Span};
+
+use super::{Driver, Stopped, asked, log};
+use crate::shared::queue::Enqueued;
+use crate::watch::events::tell;
+
+impl Driver {
+    /// Carries effects out: first all that must be durable, in one commit, then the
+    /// rest in order.
+    pub(super) async fn carry_out(&mut self, effects: Vec<(Effect, Span)>) -> Result<(), Stopped> {
+        if let Some(error) = self.ports.kept.failure() {
+            return Err(Stopped::Failed(error.to_string()));
+        }
+        let mut records = Vec::new();
+        let mut rest = Vec::new();
+        let mut crashed = false;
+        for (effect, span) in effects {
+            match effect {
+                Effect::Persist(_) if crashed => {}
+                Effect::Persist(record) => {
+                    let effect = Effect::Persist(record);
+                    crashed = self.ports.faults.crashes(&effect);
+                    if let (false, Effect::Persist(record)) = (crashed, effect) {
+                        records.push(record);
+                    }
+                }
+                other => rest.push((other, span)),
+            }
+        }
+        self.commit(records).await?;
+        if crashed {
+            return Err(Stopped::Crash);
+        }
+        self.follow_rules();
+        for (effect, span) in rest {
+            if self.ports.faults.crashes(&effect) {
+                return Err(Stopped::Crash);
+            }
+            self.effect(effect, span)?;
+        }
+        self.ask_questions()
+    }
+
+    fn effect(&mut self, effect: Effect, span: Span) -> Result<(), Stopped> {
+        match effect {
+            // Committed before anything else.
+            Effect::Persist(_) => {}
+            Effect::Lookup { ticket, tx_id } => self.questions.journal.push((ticket, tx_id, span)),
+            Effect::Sign {
+                ticket,
+                key,
+                domain,
+                statement,
+                approves,
+            } => {
+                if key == KeyRole::Vote {
+                    self.traces.guarded(&statement);
+                }
+                let key = match key {
+                    KeyRole::Vote => self.ports.vote_key.as_ref(),
+                    KeyRole::Node => Some(&self.ports.node_key),
+                };
+                let signed = key.map(|key| SignedStatement {
+                    signature: self.ports.verifier.sign(key, domain, &statement),
+                    statement,
+                    approval: Vec::new(),
+                });
+                let result =
+                    signed.ok_or_else(|| "this node does not hold the vote key".to_owned());
+                match (approves, result) {
+                    // The chain key may lie elsewhere, and the account is looked at first.
+                    (Some(message), Ok(signed)) => {
+                        let (chain, payments) =
+                            (self.ports.chain.clone(), self.ports.payments.clone());
+                        self.ask(span, async move {
+                            let result = asked::approved(chain.as_ref(), &message, signed).await;
+                            payments.approved(&result);
+                            let result = result.map_err(|error| error.to_string());
+                            Event::Signed { ticket, result }
+                        });
+                    }
+                    (_, result) => self.own.push_back((Event::Signed { ticket, result }, span)),
+                }
+            }
+            Effect::Write {
+                ticket,
+                head,
+                batch,
+                time_ms,
+            } => {
+                self.traces.writes(ticket, &batch);
+                let store = self.ports.store.clone();
+                self.ask(span, log::write(store, ticket, head, batch, time_ms));
+            }
+            Effect::PutBack { held } => {
+                let store = self.ports.store.clone();
+                self.putting_back.begin(store, self.journal.clone(), held);
+            }
+            Effect::Leave { after } => return self.leave(after),
+            Effect::ReadHead { ticket } => self.questions.head.push(ticket),
+            Effect::Chain { ticket, ask } => {
+                self.traces.asks_chain(ticket, &ask, self.engine.state());
+                self.questions.chain.push((ticket, ask));
+            }
+            Effect::Audit { ticket, ask } => {
+                self.traces.asks_audit(ticket, &ask);
+                self.questions.audit.push((ticket, ask));
+            }
+            Effect::Send { stream, frame } => self.send(stream, frame, span),
+            Effect::Close { stream, goodbye } => {
+                self.traces.closes(stream, &goodbye);
+                if let Some(queue) = self.streams.remove(&stream) {
+                    let reason = goodbye_word(goodbye.reason());
+                    tracing::info!(stream = stream.0, reason, detail = %goodbye.detail, "stream.closed");
+                    queue.close(goodbye);
+                }
+            }
+            Effect::Reach { node_id, address } => self.ports.roster.learn(node_id, address),
+            Effect::Admit { node_id, welcome } => self.ports.admission.set(&node_id, welcome),
+            Effect::Answer { request, result } => {
+                // Who is told no more was told before, and counted.
+                if let Some(client) = self.clients.remove(&request) {
+                    self.traces
+                        .answered(request, result.as_ref().as_ref().err());
+                    self.ports.meter.answered(&result);
+                    // The client may have gone; its vote is where it is.
+                    let _ = client.send(*result);
+                }
+            }
+            Effect::Operated { request, result } => {
+                if let Some(operator) = self.operators.remove(&request) {
+                    // The operator may have gone; its act is where it is.
+                    let _ = operator.send(result);
+                }
+            }
+            Effect::Message { from, data } => {
+                let bytes = data.len();
+                // A peer that floods must not fill the log, too.
+                tracing::debug!(node_id = %from, bytes, "message.received");
+                // Whoever watches sees it; nobody need.
+                let _ = self.ports.messages.send(MessageReceived {
+                    node_id: from.to_string(),
+                    data,
+                    time_ms: self.clock.wall_ms(),
+                });
+            }
+            Effect::Believed { entries } => {
+                self.ports
+                    .meter
+                    .believed(&entries, self.engine.state().rules());
+                self.ports.alerts.believed(&entries);
+                self.ports.quota.believed(&self.engine, &entries);
+                let (rules, values) = (self.engine.state().rules(), self.ports.shows_values);
+                entries.iter().for_each(|entry| tell(rules, values, entry));
+                let (state, now) = (self.engine.state(), self.clock.now());
+                let in_service = self.engine.is_in_service();
+                self.traces.believed(&entries, state, now, in_service);
+                self.ports.feed.push(entries);
+            }
+            Effect::Alert(alert) => {
+                if matches!(alert, Alert::NewerSelf { .. }) {
+                    self.ports.switch.retire();
+                }
+                self.traces.alerted(&alert);
+                self.ports.alerts.engine(&alert);
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells the other parts of new rules, before they hear of anything that stands under them.
+    fn follow_rules(&mut self) {
+        let state = self.engine.state();
+        self.ports.rules.learn(state.rules());
+        self.ports.switch.follow(&self.engine);
+        let next = state.changing().map(|change| change.rules.clone());
+        let owners = Ownership {
+            rules: self.ports.rules.get(),
+            next,
+        };
+        if self.owners.as_ref() != Some(&owners) {
+            self.ports.audit.store().lineage().learn(&owners.rules);
+            self.traces.rules = owners.rules.clone();
+            self.ports.chain.expect_owners(owners.clone());
+            self.owners = Some(owners);
+        }
+    }
+
+    /// t others hold another log: this node's ends where theirs parts from it.
+    fn leave(&self, after: u64) -> Result<(), Stopped> {
+        let left = self.journal.lock().forget_after(after);
+        let after = left.map_err(|error| Stopped::Failed(error.to_string()))?;
+        Err(Stopped::Failed(format!(
+            "t others hold another log than this node does after segment {after}: it has left its own, and takes theirs when it is started again"
+        )))
+    }
+
+    /// Asks somebody in a task of its own; the answer comes back as an event.
+    pub(super) fn ask(&self, span: Span, question: impl Future<Output = Event> + Send + 'static) {
+        let mailbox = self.mailbox.clone();
+        let ask = async move {
+            let event = question.await;
+            // A driver that is gone needs no answers.
+            let _ = mailbox.event(event).await;
+        };
+        tokio::spawn(ask.instrument(span));
+    }
+
+    fn send(&mut self, stream: StreamId, frame: quorate_protocol::wire::Frame, span: Span) {
+        let Some(queue) = self.streams.get(&stream) else {
+            return;
+        };
+        match queue.offer(frame) {
+            Enqueued::Yes => {}
+            Enqueued::Dropped => {
+                self.ports.meter.gossip_messages_dropped.inc();
+            }
+            Enqueued::NowFull => {
+                self.ports.meter.gossip_messages_dropped.inc();
+                tracing::warn!(stream = stream.0, "stream.queue_full");
+                self.own.push_back((Event::QueueFull { stream }, span));
+            }
+            // The session says StreamDown by itself.
+            Enqueued::Gone => {}
+        }
+    }
+}
