@@ -6,3 +6,10 @@
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/quorate.v1.rs"));
 }
+
+impl v1::Ballot {
+    /// A day after its end, only how it ended is left of a ballot.
+    pub fn is_collected(&self) -> bool {
+        self.trustees.is_empty()
+    }
+}

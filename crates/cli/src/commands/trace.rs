@@ -22,7 +22,7 @@ use super::audit::{not_opened, of_store};
 use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Out, Tone, choice_text, clock, event_text, is_collected, state_word};
+use crate::output::{Out, Tone, choice_text, clock, event_text, state_word};
 use crate::remote::{RemoteArgs, Target};
 
 const EXAMPLES: &str = "\
@@ -143,7 +143,7 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     };
     let mut events = client.watch(request).await?;
     let mut happened = Vec::new();
-    let last = match is_collected(&ballot) {
+    let last = match ballot.is_collected() {
         true => u64::MAX,
         false => ballot.revision,
     };

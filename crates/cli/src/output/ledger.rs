@@ -7,17 +7,12 @@ use super::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
 };
 
-/// A day after its end, only how it ended is left of a ballot.
-pub(crate) fn is_collected(ballot: &Ballot) -> bool {
-    ballot.trustees.is_empty()
-}
-
 /// Prints the whole ledger.
 pub(crate) fn print_ballot(out: Out, ballot: &Ballot) {
     let now = clock_ms();
     let (state, tone) = state_word(ballot.state());
     let (tx_id, state) = (&ballot.tx_id, out.paint(tone, state));
-    if is_collected(ballot) {
+    if ballot.is_collected() {
         out.line(format!("{}  {state}  more than a day ago", out.bold(tx_id)));
         out.line(format!(
             "  `quorate trace {tx_id}` tells its story, `quorate certificate {tx_id}` gives its proof"

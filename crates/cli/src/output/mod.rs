@@ -16,7 +16,7 @@ pub(crate) use events::{event_line, event_text, message_line};
 pub(crate) use json::{message_json, message_json_as};
 #[cfg(feature = "lab")]
 pub(crate) use ledger::path_text;
-pub(crate) use ledger::{is_collected, print_ballot};
+pub(crate) use ledger::print_ballot;
 pub(crate) use words::{
     ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
     stream_word,

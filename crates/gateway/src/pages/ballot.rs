@@ -92,8 +92,7 @@ pub(super) async fn page(
                 h2 { "Violations" }
                 (violations(&ballot, &proofs.evidence, encoding, &file))
             }
-            // Of a ballot that was collected only its end is known.
-            @if !ballot.trustees.is_empty() {
+            @if !ballot.is_collected() {
                 h2 { "Votes" }
                 (table(["Trustee", "Standing", "Choice", "Signed"], ballot.trustees.iter().map(|it| vote(it, encoding))))
                 h2 { "Time line" }
