@@ -3,21 +3,21 @@
 //! it.
 
 mod change;
+mod read;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
 
 use crate::choice::Value;
-use crate::evm::{ChainAddress, Creation, Safe, Template};
+use crate::evm::{ChainAddress, Creation, Safe};
 use crate::ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
 use crate::verifier::{Domain, PublicKey, Verifier};
-use crate::wire::{
-    self, ChainKind, DissentPolicy, PayloadEncoding, RulesDocument, SignatureScheme, SilencePolicy,
-};
+use crate::wire::{self, ChainKind, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
 
 pub use change::{Change, MAX_CHANGES};
+use read::{read_chain, read_members, read_owners, read_safe};
 
 /// The most members that a cluster may have.
 pub const MAX_MEMBERS: usize = 200;
@@ -274,7 +274,7 @@ impl Rules {
         &self.link
     }
 
-    /// The way from the genesis to these rules, for a stranger to check.
+    /// The way from the genesis to these rules, for a third party to check.
     pub fn proof(&self) -> wire::RulesChain {
         let all = std::iter::successors(Some(self), |rules| rules.previous.as_deref());
         let mut links: Vec<_> = all.map(|rules| rules.link.clone()).collect();
@@ -504,110 +504,4 @@ pub fn name_account(document: &mut RulesDocument) {
     {
         chain.account = account;
     }
-}
-
-fn read_members(
-    wire: &RulesDocument,
-    verifier: &dyn Verifier,
-) -> Result<BTreeMap<NodeId, Member>, RulesError> {
-    within("members", wire.members.len() as u64, 1, MAX_MEMBERS as u64)?;
-    let mut members = BTreeMap::new();
-    let mut keys = BTreeSet::new();
-    let mut last: Option<NodeId> = None;
-    for signed in &wire.members {
-        let member = open_member(signed, &wire.cluster_name, verifier)?;
-        let node_id = member.node_id.clone();
-        if last.as_ref().is_some_and(|last| *last >= node_id) {
-            return wrong("members", "must ascend by node_id without repetition");
-        }
-        for key in [&member.vote_key, &member.node_key] {
-            if !keys.insert(key.clone()) {
-                return wrong("members", format!("a key of {node_id} occurs twice"));
-            }
-        }
-        last = Some(node_id.clone());
-        members.insert(node_id, member);
-    }
-    Ok(members)
-}
-
-/// Where the trustees own the paying account, each has a chain key of its own; elsewhere
-/// none has.
-fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), RulesError> {
-    let mut owners = BTreeSet::new();
-    for (node_id, member) in members {
-        let why = match member.chain_address {
-            Some(_) if !own => {
-                "has a chain key, and this chain needs none: make its record without"
-            }
-            None if own => "has no chain key: make its record with `--chain ethereum`",
-            Some(owner) if !owners.insert(owner) => "has the chain key of another member",
-            _ => continue,
-        };
-        return wrong("members", format!("{node_id} {why}"));
-    }
-    Ok(())
-}
-
-fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
-    let chain_id = chain.chain_id.parse::<u64>().ok();
-    let chain_id = chain_id.filter(|id| id.to_string() == chain.chain_id && *id != 0);
-    let Some(chain_id) = chain_id else {
-        return wrong(
-            "chain.chain_id",
-            "must be a decimal number, such as 11155111",
-        );
-    };
-    let account = chain.account.parse::<ChainAddress>().ok();
-    let Some(account) = account.filter(|account| account.to_lower() == chain.account) else {
-        return wrong("chain.account", "must be an address in lower case");
-    };
-    within("chain.first_nonce", chain.first_nonce, 0, 0)?;
-    within("chain.confirmations", chain.confirmations.into(), 0, 0)?;
-    let template = match chain.encoding() {
-        PayloadEncoding::EvmCall if chain.destination.is_empty() && chain.function.is_empty() => {
-            None
-        }
-        PayloadEncoding::EvmCall => {
-            return wrong("chain.destination", "each value names its own payee");
-        }
-        PayloadEncoding::EvmTemplate => {
-            let template = Template::new(&chain.destination, &chain.function);
-            Some(template.or_else(|why| wrong("chain", why))?)
-        }
-        _ => return wrong("chain.encoding", "is not for this chain"),
-    };
-    Ok(Safe {
-        chain_id,
-        account,
-        call_gas: within("chain.call_gas", chain.call_gas, 100_000, 10_000_000)?,
-        template,
-    })
-}
-
-fn read_chain(chain: Option<&wire::ChainTarget>) -> Result<wire::ChainTarget, RulesError> {
-    let Some(chain) = chain else {
-        return wrong("chain", "is missing");
-    };
-    if chain.kind() == ChainKind::Unspecified {
-        return wrong("chain.kind", "unknown or unspecified");
-    }
-    if chain.kind() == ChainKind::Ethereum {
-        return Ok(chain.clone());
-    }
-    if chain.encoding() != PayloadEncoding::QuorateV1
-        && chain.encoding() != PayloadEncoding::Unspecified
-    {
-        return wrong("chain.encoding", "is not for this chain");
-    }
-    within("chain.call_gas", chain.call_gas, 0, 0)?;
-    within("chain.function", chain.function.len() as u64, 0, 0)?;
-    if chain.encoding() == PayloadEncoding::Unspecified {
-        return wrong("chain.encoding", "unknown or unspecified");
-    }
-    within("chain.chain_id", chain.chain_id.len() as u64, 1, 64)?;
-    within("chain.account", chain.account.len() as u64, 1, 128)?;
-    within("chain.destination", chain.destination.len() as u64, 0, 128)?;
-    within("chain.confirmations", chain.confirmations.into(), 1, 1000)?;
-    Ok(chain.clone())
 }
