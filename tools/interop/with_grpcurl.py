@@ -109,7 +109,7 @@ def main(cluster, root, tools):
     first = clients[0]
     reflection_and_health(first)
     threshold = rules(first, cluster)
-    strangers_are_refused(first, clients[1])
+    outsiders_are_refused(first, clients[1])
     to_confirmed(clients, threshold)
     ledger(clients[1], threshold)
     by_descriptor_set(clients[2], root, tools, cluster.directory)
@@ -145,7 +145,7 @@ def rules(grpcurl, cluster):
     return answer["summary"]["threshold"]
 
 
-def strangers_are_refused(grpcurl, other):
+def outsiders_are_refused(grpcurl, other):
     vote = {"tx_id": TX_ID, "number": VALUE}
     without = grpcurl.refused("Submit", vote, identity=["-cacert", grpcurl.node.cacert])
     check("TLS" in without or "tls" in without or "certificate" in without, without)

@@ -1,4 +1,4 @@
-//! Evidence as JSON: readable where it lies, and with the bytes that a stranger can
+//! Evidence as JSON: readable where it lies, and with the bytes that a third party can
 //! check.
 
 use prost::Message;

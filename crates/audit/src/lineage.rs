@@ -1,4 +1,4 @@
-//! The rules that a store needs to know: whose keys are whose, and what a stranger
+//! The rules that a store needs to know: whose keys are whose, and what a third party
 //! needs to check a proof.
 
 use std::sync::{Arc, PoisonError, RwLock};

@@ -113,7 +113,7 @@ pub struct SubmissionCounts {
     pub archived: u64,
 }
 
-/// How sure a stranger can be of a violation.
+/// How sure a third party can be of a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProofKind {
     /// Signed statements of the liar itself prove it.
@@ -160,7 +160,7 @@ pub struct ViolationRow {
     pub violation_type: ViolationType,
     /// How sure.
     pub proof_kind: ProofKind,
-    /// The evidence. Where a stranger can check it, `proof` is the hexadecimal form of
+    /// The evidence. Where a third party can check it, `proof` is the hexadecimal form of
     /// a `quorate.v1.Proof`, which `quorate verify` reads.
     pub evidence: serde_json::Value,
     /// When the log saw it: milliseconds since the Unix epoch.

@@ -538,7 +538,7 @@ fn is_in(gaps: &[Gap], id: u64) -> bool {
 }
 
 /// Whether a violation is as the log says: what happened, whose key it was, and a proof
-/// of it that a stranger can check. The store may have known fewer rules documents when
+/// of it that a third party can check. The store may have known fewer rules documents when
 /// it wrote the row, and no others.
 fn says_the_same(found: &ViolationRow, expected: &ViolationRow, lineage: &Lineage) -> bool {
     said(found) == said(expected)

@@ -78,7 +78,7 @@ pub async fn run_all(builder: &dyn Builder) {
         .await;
     Test::new(builder)
         .await
-        .a_strangers_transaction_shows()
+        .an_unexpected_transaction_shows()
         .await;
     Test::new(builder)
         .await
@@ -313,7 +313,7 @@ impl Test {
             raw: vec![0xff; 4096],
         };
         for nonsense in [forged, short, long, empty, noise] {
-            // A signature by an unknown key may be taken for a poor stranger's.
+            // A signature by an unknown key may be taken for a poor account's.
             let ask = ChainAsk::Send { raw: nonsense.raw };
             let answer = self.chain.ask(ask).await;
             assert_ne!(answer, ChainAnswer::Sent(SendOutcome::Accepted));
@@ -377,7 +377,7 @@ impl Test {
         assert!(endpoint.recent_blocks(1).await.is_ok());
     }
 
-    async fn a_strangers_transaction_shows(self) {
+    async fn an_unexpected_transaction_shows(self) {
         let nonce = self.nonce(0);
         let (account, faults) = (self.place.account(), self.place.faults());
         let ours = self.prepare(nonce, b"ours", 0).await;

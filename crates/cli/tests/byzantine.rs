@@ -42,7 +42,7 @@ fn every_lie_is_caught() {
             charge => assert_eq!(charges, [charge], "{lie}"),
         }
     }
-    // Evidence is there for what a stranger can check, and convinces one.
+    // Evidence is there for what a third party can check, and convinces one.
     let listed = home
         .run(&["list", "--state", "aborted-byzantine", "--json"])
         .expect(0)

@@ -389,8 +389,8 @@ fn one_node_from_its_configuration_and_nothing_else() {
         lost.contains("cannot read lost") && lost.contains("try:"),
         "{lost}"
     );
-    let stranger = ["run", "--config", "node.toml", "--set", "node.node_id=bob"];
-    home.run(&stranger).expect(2);
+    let outsider = ["run", "--config", "node.toml", "--set", "node.node_id=bob"];
+    home.run(&outsider).expect(2);
     let mut node = home
         .command()
         .args(["run", "--config", "node.toml"])

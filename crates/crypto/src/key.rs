@@ -37,7 +37,7 @@ pub enum KeyError {
 /// public key only.
 pub struct SigningKey {
     seed: Zeroizing<[u8; 32]>,
-    /// AWS-LC's signs twice as fast as dalek's, which still reads and writes the files.
+    /// AWS-LC's signs faster than dalek's, which still reads and writes the files.
     first: Ed25519KeyPair,
     second: Option<ml_dsa::Key>,
 }

@@ -186,19 +186,19 @@ async fn a_member_that_only_learns_is_named_and_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_stranger_changes_ends_the_log_there_until_it_is_put_back() {
+async fn what_an_outsider_changes_ends_the_log_there_until_it_is_put_back() {
     let servers = start(EtcdOptions::default()).await;
     let log = open(&Cluster::new(5, 3), options(servers.endpoints())).await;
     write(&log, 1..=9).await;
     hears(&log, 9).await;
-    let mut stranger = Client::connect(servers.endpoints(), None)
+    let mut outsider = Client::connect(servers.endpoints(), None)
         .await
         .expect("a client");
     let key = |number: u64| format!("{PREFIX}segments/{number:020}");
-    stranger.delete(key(4), None).await.expect("etcd lets him");
+    outsider.delete(key(4), None).await.expect("etcd lets him");
     assert_eq!(log.last().await, Ok(3));
     log.put_back(4, vec![text(4)]).await.expect("it is taken");
-    stranger
+    outsider
         .put(key(7), "7", None)
         .await
         .expect("etcd lets him");

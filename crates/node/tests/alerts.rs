@@ -257,7 +257,9 @@ async fn a_transaction_that_no_reservation_explains_is_told() {
     let options = LedgerOptions::for_target(target, Some(key));
     let ledger = Ledger::open(cluster.shared().join("ledger.db"), options).unwrap();
     send_past(&cluster, &ledger, target.first_nonce + 1).await;
-    let alert = soon("the stranger is found", arrived.recv()).await.unwrap();
+    let alert = soon("the unexpected transaction is found", arrived.recv())
+        .await
+        .unwrap();
     assert_eq!(alert["labels"]["alertname"], "QuorateOrphanSubmission");
     let said = alert["annotations"]["summary"].as_str().unwrap();
     assert!(said.contains("no reservation explains"), "{said}");

@@ -59,7 +59,7 @@ async fn four_equal_votes_are_confirmed_once_and_proven() {
         assert_eq!(ballot.tally[0].count, 4);
     }
 
-    // A stranger can check it, knowing the cluster id alone.
+    // A third party can check it, knowing the cluster id alone.
     let request = GetCertificateRequest {
         tx_id: "tx_001".into(),
     };

@@ -85,10 +85,10 @@ async fn only_this_nodes_operators_may() {
         refused(other.drain(DrainRequest {}).await, wrong.0, wrong.1);
     }
     // An operator of another node does not even get a connection.
-    let stranger = cluster.person(1, "operator");
-    let mut stranger = OperatorServiceClient::new(cluster.channel(0, &stranger));
+    let outsider = cluster.person(1, "operator");
+    let mut outsider = OperatorServiceClient::new(cluster.channel(0, &outsider));
     assert_ne!(
-        stranger.info(InfoRequest {}).await.unwrap_err().code(),
+        outsider.info(InfoRequest {}).await.unwrap_err().code(),
         Code::Ok
     );
     assert!(nodes[0].is_in_service());
@@ -153,7 +153,7 @@ async fn an_operator_sees_its_node_and_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn violations_come_with_what_a_stranger_can_check() {
+async fn violations_come_with_what_a_third_party_can_check() {
     let mut cluster = Cluster::new(4, 3);
     let nodes = cluster.start_all().await;
     vote_at(&cluster, 0..2, "bad", 7).await;

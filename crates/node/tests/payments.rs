@@ -234,7 +234,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     soon("ready again", ready).await.unwrap();
     // An owner's transaction past the cluster uses the next nonce.
     world.lock().unwrap().report.next_nonce = 2;
-    soon("the stranger is told", async {
+    soon("the unexpected transaction is told", async {
         let raised = "alerts_total{alert=\"orphan_submission\"}";
         while Samples::of(&nodes[0]).await.value(raised) < 1.0 {}
     })

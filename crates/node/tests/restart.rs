@@ -146,8 +146,8 @@ async fn parts_that_do_not_belong_together_do_not_start() {
     let other = cluster.parts_on_any_port(1).tls;
     let identity = start(&|parts| parts.tls = other.clone()).await;
     assert!(identity.contains("use its own certificate"), "{identity}");
-    let stranger = quorate_protocol::NodeId::new("node9").unwrap();
-    let unknown = start(&|parts| parts.node_id = stranger.clone()).await;
+    let outsider = quorate_protocol::NodeId::new("node9").unwrap();
+    let unknown = start(&|parts| parts.node_id = outsider.clone()).await;
     assert!(unknown.contains("not a member"), "{unknown}");
 }
 

@@ -164,7 +164,7 @@ impl Committee {
         self.point(certificate) == lock && certificate.is_none_or(|it| self.is_certificate(it))
     }
 
-    /// A vote as a stranger can check it.
+    /// A vote as a third party can check it.
     pub(crate) fn spelled_out(&self, vote: &PbftVotes) -> Option<SignedStatement> {
         Some(SignedStatement {
             statement: self.statement(self.members.get(voter(vote)?)?, vote),

@@ -1,4 +1,4 @@
-//! What a stranger can check offline, knowing nothing but the cluster id.
+//! What a third party can check offline, knowing nothing but the cluster id.
 //!
 //! A proof is accepted only in the one form that its content has: canonical bytes,
 //! exactly t statements of each kind, ascending by node_id, every one of them

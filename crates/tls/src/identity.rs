@@ -252,7 +252,7 @@ impl fmt::Display for Serial {
     }
 }
 
-/// Enough of a text to recognise it: what a stranger wrote goes into the log.
+/// Enough of a text to recognise it: what a third party wrote goes into the log.
 fn shortened(text: &str) -> String {
     match text.char_indices().nth(SHOWN) {
         None => text.to_owned(),

@@ -389,7 +389,7 @@ async fn a_reservation_that_both_forks_have_stays(place: &dyn Place) {
     };
     assert_eq!(variants.len(), 1);
     assert_eq!(ask_again(&*store, &is, &a, 8).await, AuditAnswer::Done);
-    // When t saw a stranger's there, it is reserved anew as ever.
+    // When t saw an unexpected one there, it is reserved anew as ever.
     let anew = is.reservation(&a, &value, 10);
     is.reserved(&a, &value, &anew, true);
     project(&*store, &is).await;

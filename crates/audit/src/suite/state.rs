@@ -134,7 +134,7 @@ impl Log {
         }
     }
 
-    /// A stranger took the nonce, another one was reserved; then it was given up.
+    /// An unexpected transaction took the nonce, another one was reserved; then it was given up.
     fn failed(&mut self) {
         let b = tx("failed");
         let first = self.reserved(&b, 2);

@@ -13,7 +13,7 @@ use crate::rows::{Filter, ProofKind};
 use crate::store::AuditStore;
 
 pub(super) async fn run_all(builder: &dyn Builder) {
-    proven_violations_can_be_checked_by_a_stranger(&*builder.place().await).await;
+    proven_violations_can_be_checked_by_a_third_party(&*builder.place().await).await;
     accusations_and_the_ban_they_make(&*builder.place().await).await;
     silence_is_counted(&*builder.place().await).await;
     violations_are_insert_only(&*builder.place().await).await;
@@ -25,7 +25,7 @@ async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
     place.open(rules).await.expect("the store opens")
 }
 
-async fn proven_violations_can_be_checked_by_a_stranger(place: &dyn Place) {
+async fn proven_violations_can_be_checked_by_a_third_party(place: &dyn Place) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (a, kind) = (tx("a"), ViolationType::DoubleVoting);

@@ -445,7 +445,7 @@ impl Worker {
         }
         let is_empty = held.is_some_and(|(trouble, _)| trouble.kind == TroubleKind::WalletLow);
         troubles.extend(self.wallet.as_ref().filter(|_| !is_empty).and_then(low));
-        if let Some(nonce) = self.books.stranger(head) {
+        if let Some(nonce) = self.books.unexpected(head) {
             let kind = TroubleKind::WalletShared;
             let detail = format!(
                 "something else sends from the wallet {}: its transaction {nonce} is none of \

@@ -7,7 +7,7 @@
 //! | another payment for the same thing, and its block | REVERTED, without a hash |
 //! | nothing; the account has an `ExecutionFailure` with our hash | REVERTED |
 //! | nothing; an `ExecutionSuccess` with that of the cancellation | CANCELLED |
-//! | nothing, and neither event: a stranger took the nonce | NONCE_TAKEN |
+//! | nothing, and neither event: an unexpected transaction took the nonce | NONCE_TAKEN |
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

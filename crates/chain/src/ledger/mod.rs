@@ -458,7 +458,7 @@ impl Faults for Ledger {
             nonce,
             payload: payload.to_vec(),
         };
-        // A stranger pays whatever it takes.
+        // A third party pays whatever it takes.
         let raw = match self.prepare(&reservation, u32::MAX) {
             ChainAnswer::Prepared(prepared) => prepared.raw,
             other => return Err(ChainError::Unavailable(format!("{other:?}"))),

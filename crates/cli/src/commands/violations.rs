@@ -39,7 +39,7 @@ pub(crate) struct ViolationsArgs {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
 
-    /// Write what a stranger can check into this directory, for `quorate verify`
+    /// Write what a third party can check into this directory, for `quorate verify`
     #[arg(long, value_name = "DIR")]
     save: Option<PathBuf>,
 
@@ -73,7 +73,7 @@ fn print(found: &ViolationsResponse, out: Out) {
             "trustee",
             "violation",
             "transaction",
-            "a stranger can check",
+            "a third party can check",
         ];
         let mut table = out.table(&headings);
         for violation in &found.violations {
@@ -139,7 +139,7 @@ fn save(dir: &Path, found: &ViolationsResponse, out: Out) -> Outcome {
         out.note(format!("wrote {}", path.display()));
     }
     if proofs.is_empty() {
-        out.note("nothing of it can be checked by a stranger, so nothing was written");
+        out.note("nothing of it can be checked by a third party, so nothing was written");
     }
     Ok(())
 }

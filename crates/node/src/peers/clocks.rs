@@ -331,10 +331,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_own_clock_and_a_strangers_say_nothing() {
+    async fn an_own_clock_and_an_outsiders_say_nothing() {
         let clocks = clocks(1, &[]);
-        for stranger in ["self", "node2"] {
-            clocks.note(id(stranger), 0, String::new()).unwrap_err();
+        for outsider in ["self", "node2"] {
+            clocks.note(id(outsider), 0, String::new()).unwrap_err();
         }
         clocks.note(id("node1"), 300_000, String::new()).unwrap();
         assert!(clocks.off().is_some(), "two agree with this clock");

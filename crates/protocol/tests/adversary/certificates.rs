@@ -277,17 +277,17 @@ fn a_signature_of_another_member() {
 }
 
 #[test]
-fn a_stranger_and_a_self_made_member() {
-    let stranger = Cluster::new(5, 3);
+fn an_outsider_and_a_self_made_member() {
+    let outsider = Cluster::new(5, 3);
     // Same name and keys, but other rules and so another digest.
-    broken(|_, p| p.votes[2] = stranger.vote(4, &tx("a"), number(42), NOW));
+    broken(|_, p| p.votes[2] = outsider.vote(4, &tx("a"), number(42), NOW));
     let why = broken(|c, p| {
         let body = quorate_protocol::statement::VoteBody {
             tx_id: tx("a"),
             choice: number(42).into(),
             time_ms: NOW,
         };
-        p.votes[2] = say_as(c.rules(), &stranger.node_id(4), "mallory", &body);
+        p.votes[2] = say_as(c.rules(), &outsider.node_id(4), "mallory", &body);
     });
     assert!(why.contains("node5 is not a member"), "{why}");
     let why = broken(|c, p| {

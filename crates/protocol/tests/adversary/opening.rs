@@ -169,7 +169,7 @@ fn no_domain_is_the_beginning_of_another() {
 }
 
 #[test]
-fn another_cluster_other_rules_and_strangers() {
+fn another_cluster_other_rules_and_outsiders() {
     let cluster = cluster();
     let refused = |signed: &wire::SignedStatement| {
         open::<VoteBody>(signed, cluster.rules(), &FakeVerifier).unwrap_err()
@@ -195,8 +195,8 @@ fn another_cluster_other_rules_and_strangers() {
     // The one thing that is excused: the sender may know a newer epoch.
     assert!(!wrong_rules.accuses_sender());
     let nobody = NodeId::new("nobody").unwrap();
-    let stranger = say_as(cluster.rules(), &nobody, "mallory", &vote());
-    assert_eq!(refused(&stranger), StatementError::UnknownMember(nobody));
+    let outsider = say_as(cluster.rules(), &nobody, "mallory", &vote());
+    assert_eq!(refused(&outsider), StatementError::UnknownMember(nobody));
 }
 
 #[test]

@@ -194,7 +194,7 @@ fn accusation_proofs_that_are_nearly_right() {
 }
 
 #[test]
-fn a_stranger_cannot_be_accused() {
+fn an_outsider_cannot_be_accused() {
     let why = broken_accusations(|c, a| {
         let body = AccusationBody {
             accused: NodeId::new("nobody").unwrap(),

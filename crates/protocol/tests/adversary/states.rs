@@ -1,4 +1,4 @@
-//! What the state accepts, a stranger must believe: certificates, abort proofs,
+//! What the state accepts, a third party must believe: certificates, abort proofs,
 //! evidence and accusations as they come off the state hold offline.
 
 use proptest::prelude::*;

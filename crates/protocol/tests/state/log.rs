@@ -200,7 +200,7 @@ fn dissent_beside_the_last_vote_counts_and_the_liar_is_banned_after_the_move() {
 }
 
 #[test]
-fn what_a_stranger_takes_is_reserved_anew() {
+fn a_nonce_that_another_takes_is_reserved_anew() {
     let mut log = Log::new(3, 2, Options::default().times(300_000, 0, 30_000));
     let votes = log.votes(0..3, 7);
     log.write(votes);
@@ -219,7 +219,7 @@ fn what_does_not_follow_or_is_unsigned_has_no_effect_and_uses_its_number_up() {
     let mut other = before;
     other.digest[0] ^= 1;
     let elsewhere = log.cluster.segment(0, &other, votes.clone(), log.now);
-    let stranger = Cluster::with(
+    let outsider = Cluster::with(
         3,
         2,
         Options {
@@ -227,7 +227,7 @@ fn what_does_not_follow_or_is_unsigned_has_no_effect_and_uses_its_number_up() {
             ..Options::default()
         },
     );
-    let unsigned = stranger.segment(0, &before, votes, log.now);
+    let unsigned = outsider.segment(0, &before, votes, log.now);
     let mut broken = good.clone();
     let last = broken.len() - 1;
     broken[last] ^= 1;

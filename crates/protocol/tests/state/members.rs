@@ -319,9 +319,9 @@ fn silence_is_pardoned_once_for_once() {
 #[test]
 fn bans_name_members_and_proofs() {
     let mut w = World::five();
-    let stranger = NodeId::new("stranger").unwrap();
-    assert_eq!(w.refused(&ops::ban_silent(&stranger)), "UNKNOWN_MEMBER");
-    assert_eq!(w.refused(&ops::unban(&stranger, vec![])), "UNKNOWN_MEMBER");
+    let outsider = NodeId::new("outsider").unwrap();
+    assert_eq!(w.refused(&ops::ban_silent(&outsider)), "UNKNOWN_MEMBER");
+    assert_eq!(w.refused(&ops::unban(&outsider, vec![])), "UNKNOWN_MEMBER");
     w.unchanged(&ops::unban(&w.id(0), vec![]));
     let mut op = ops::ban_silent(&w.id(0));
     if let Some(quorate_protocol::wire::board_op::Op::Ban(ban)) = &mut op.op {

@@ -12,7 +12,7 @@ use crate::ethereum::wallet::GasWallet;
 /// none of ours.
 const DOUBT: u64 = 3;
 
-/// Blocks for which people hear of a stranger's transaction.
+/// Blocks for which people hear of an unexpected transaction.
 const NEWS: u64 = 300;
 
 /// What is known of the wallet's nonces.
@@ -22,10 +22,10 @@ pub(super) struct Books {
     known: Option<u64>,
     doubts: Vec<Doubt>,
     /// The last nonce that somebody else took, and the head when that was seen.
-    stranger: Option<(u64, u64)>,
+    unexpected: Option<(u64, u64)>,
 }
 
-/// One of these is in a block, unless a stranger's is.
+/// One of these is in a block, unless an unexpected one is.
 struct Doubt {
     nonce: u64,
     hashes: Vec<Word>,
@@ -50,7 +50,7 @@ impl Books {
         };
         let own = done.as_ref().map(|done| done.nonce);
         if let Some(nonce) = (known..next).rev().find(|nonce| Some(*nonce) != own) {
-            self.stranger = Some((nonce, head.number));
+            self.unexpected = Some((nonce, head.number));
         }
         self.known = Some(known.max(next));
         self.doubts.extend(done.map(|done| Doubt {
@@ -80,7 +80,7 @@ impl Books {
                 Ok(Some(receipt)) => was_vain |= !receipt.moved(account),
                 Ok(None) if head.number.saturating_sub(doubt.since) >= DOUBT => {
                     if doubt.is_new {
-                        self.stranger = Some((doubt.nonce, head.number));
+                        self.unexpected = Some((doubt.nonce, head.number));
                     }
                 }
                 Ok(None) | Err(_) => self.doubts.push(doubt),
@@ -90,8 +90,8 @@ impl Books {
     }
 
     /// The last nonce that somebody else took, if that was lately.
-    pub(super) fn stranger(&self, head: &Head) -> Option<u64> {
-        let (nonce, since) = self.stranger?;
+    pub(super) fn unexpected(&self, head: &Head) -> Option<u64> {
+        let (nonce, since) = self.unexpected?;
         (head.number.saturating_sub(since) < NEWS).then_some(nonce)
     }
 }

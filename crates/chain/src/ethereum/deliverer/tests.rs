@@ -529,7 +529,7 @@ async fn too_little_gas_uses_nothing_up() {
 }
 
 #[tokio::test]
-async fn strangers_may_deliver_first() {
+async fn third_parties_may_deliver_first() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
     let (payments, payees) = bench.payments(0, 5);
@@ -538,9 +538,9 @@ async fn strangers_may_deliver_first() {
     }
     bench.show(&[&node]).await;
     // In the same block, and before ours, for it pays more.
-    let stranger = Anvil::wallet(5);
+    let outsider = Anvil::wallet(5);
     let sent = json!([{
-        "from": stranger.address.to_lower(),
+        "from": outsider.address.to_lower(),
         "to": bench.safe.account.to_lower(),
         "data": data(&payments[0].call),
         "gas": quantity(1_000_000_u64),

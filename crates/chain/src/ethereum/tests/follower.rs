@@ -204,7 +204,7 @@ async fn events_are_found_though_only_few_blocks_are_searched_at_once() {
         "{found:?}"
     );
 
-    // With a node that gives too few, nobody says that a stranger took the nonce.
+    // With a node that gives too few, nobody says that an unexpected transaction took the nonce.
     node.script().range = 2;
     let (place, second) = (Place::new(), place.reservation("another", 0));
     let ethereum = place.open(&[&node]).await;

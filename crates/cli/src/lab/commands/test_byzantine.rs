@@ -234,7 +234,7 @@ fn print(
         charges => charges.join(", "),
     };
     let evidence = match proofs.evidence.len() {
-        0 => "none that would convince a stranger".to_owned(),
+        0 => "none that would convince a third party".to_owned(),
         count => format!(
             "{count}: quorate certificate {} --evidence-dir lies/",
             ballot.tx_id

@@ -96,7 +96,7 @@ impl Theatre {
     }
 }
 
-/// What a stranger does with a proof.
+/// What a third party does with a proof.
 fn verified(file: &Path, cluster_id: ClusterId) -> Outcome<Fact> {
     proof::verify(&files::read(file)?, &cluster_id, None, &Ed25519Verifier)
         .map(|verified| verified.fact)

@@ -230,12 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_in_two_parts_and_strangers_in_none() {
+    fn nobody_is_in_two_parts_and_outsiders_in_none() {
         let all = nodes();
         let twice = parts(&named(&[&["node1"], &["node1"]]), &all).unwrap_err();
         assert!(twice.message().contains("named twice"));
-        let stranger = parts(&named(&[&["node9"]]), &all).unwrap_err();
-        assert!(stranger.advice().unwrap().contains("node1, node2"));
+        let outsider = parts(&named(&[&["node9"]]), &all).unwrap_err();
+        assert!(outsider.advice().unwrap().contains("node1, node2"));
     }
 
     #[test]

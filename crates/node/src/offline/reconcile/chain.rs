@@ -18,7 +18,7 @@ pub struct Reserved {
     pub nonce: u64,
     /// What the chain shows, for people.
     pub shows: String,
-    /// It fits: a stranger's transaction, none where the log says CONFIRMED, or one
+    /// It fits: an unexpected transaction, none where the log says CONFIRMED, or one
     /// that took effect where it says FAILED, does not.
     pub fits: bool,
 }

@@ -498,7 +498,9 @@ fn domain_name(domain: Domain) -> Result<&'static str, JournalError> {
     match domain {
         Domain::Decision => Ok("decision"),
         Domain::Abort => Ok("abort"),
-        other => Err(JournalError::Corrupt(format!("{other:?} is no verdict"))),
+        other => Err(JournalError::Corrupt(format!(
+            "{other:?} is no signed outcome"
+        ))),
     }
 }
 

@@ -186,7 +186,7 @@ fn told_under(lie: &wire::Misbehaviour, rules: &Arc<Rules>) -> Option<RulesChain
     Some(rules.find(&subject(lie)?.0.rules_digest)?.proof())
 }
 
-/// What a stranger can check of a ban.
+/// What a third party can check of a ban.
 fn ban_evidence(ban: &BanProof, rules: &Arc<Rules>) -> Option<Proof> {
     match ban.kind.clone()? {
         ban_proof::Kind::Misbehaviour(misbehaviour) => Some(proof(Kind::Evidence(Evidence {

@@ -273,8 +273,9 @@ impl Alerts {
             Alert::NonceTaken { tx_id, nonce } => {
                 let trace_id = trace_of(&self.cluster_id, tx_id.as_str());
                 tracing::error!(%tx_id, trace_id, nonce, "alert.nonce_taken");
-                let detail =
-                    format!("nonce {nonce}, reserved for {tx_id}, was taken by a stranger");
+                let detail = format!(
+                    "nonce {nonce}, reserved for {tx_id}, was taken by an unexpected transaction"
+                );
                 self.raise(Name::NonceTaken, vec![("tx_id", tx_id.to_string())], detail);
             }
             Alert::Submission { tx_id, detail } => {

@@ -24,7 +24,7 @@ use state::InLog;
 
 /// What stands for a node that is no member: names that others choose must not become
 /// series.
-const STRANGER: &str = "other";
+const NO_MEMBER: &str = "other";
 
 /// The metrics of one node, and what it must remember to fill them.
 #[derive(Debug)]
@@ -178,11 +178,11 @@ impl Meter {
         self.exporter.export()
     }
 
-    /// A member's name as a label; [`STRANGER`] for whoever is none.
+    /// A member's name as a label; [`NO_MEMBER`] for whoever is none.
     pub(crate) fn member(&self, node_id: &str) -> Value {
         match self.members().contains(node_id) {
             true => Value::Owned(node_id.to_owned()),
-            false => Value::Borrowed(STRANGER),
+            false => Value::Borrowed(NO_MEMBER),
         }
     }
 
@@ -312,7 +312,7 @@ impl Meter {
             .clone()
             .into_iter()
             .map(|m| Value::Owned(m.to_string()));
-        let peers = members.chain([Value::Borrowed(STRANGER)]);
+        let peers = members.chain([Value::Borrowed(NO_MEMBER)]);
         Counts {
             submits_rejected: self.client_votes.of(["refused"]).get(),
             calls_forbidden: self.calls_forbidden.get(),
