@@ -510,7 +510,7 @@ fn a_hello_is_the_first_that_a_peer_hears() {
 fn who_waits_for_a_vote_of_a_banned_trustee_is_told_of_the_ban() {
     let mut world = with_liar(options());
     // Node 0's own vote waits for its key while two others by it turn up.
-    world.unwatch();
+    world.lies(0);
     world.meddle(slow_keys(10_000));
     let waiting = world.submit(0, &tx("tx_002"), number(1), Wait::Recorded);
     let (id, now) = (tx("tx_001"), world.wall());

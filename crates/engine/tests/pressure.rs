@@ -49,7 +49,7 @@ fn a_vote_that_is_overdue_holds_new_ballots_back_and_not_open_ones() {
 #[test]
 fn sixteen_mebibytes_of_votes_are_the_most() {
     let mut world = ByHand::new(Cluster::new(1, 1));
-    world.unwatch();
+
     hang(&mut world);
     let vote = |world: &mut ByHand, numbers: std::ops::Range<u32>| {
         for n in numbers {

@@ -24,9 +24,8 @@ const MOST: usize = 24;
 /// | 5 | nothing: this node's client votes |
 pub fn frames(mut bytes: &[u8]) {
     let cluster = crate::cluster();
-    let mut world = ByHand::silent(cluster);
-    // The bytes are signed with everybody's keys.
-    world.unwatch();
+    // No invariant holds against bytes that are signed with everybody's keys.
+    let mut world = ByHand::watched_by(cluster, Vec::new());
     world.start(0);
     world.until(|world| world.engine(0).is_in_service());
     let mut member = world.tap_as_member(0, 1);

@@ -22,8 +22,9 @@ use quorate_protocol::{Address, Choice, NodeId, TxId};
 use quorate_testkit::Cluster;
 
 use super::World;
+use super::happening::Invariant;
 use super::log::Turn;
-use crate::invariants;
+
 use crate::liars::LiarKind;
 use crate::plan::{self, Act, Disk, Noise, Plan, Shape};
 pub(super) use watch::Hand;
@@ -34,18 +35,6 @@ const FOR_GOOD_MS: u64 = 1 << 40;
 
 /// How long [`ByHand::until`] waits, in the world's time.
 const PATIENCE_MS: u64 = 600_000;
-
-/// The invariants that need no plan to tell them who lies and what clients want.
-const WATCHED: [&str; 8] = [
-    "agreement",
-    "threshold",
-    "once",
-    "guard",
-    "verdicts",
-    "committed",
-    "finished",
-    "table",
-];
 
 /// The world, and the hand on it. Members are named by their index.
 pub struct ByHand {
@@ -93,22 +82,10 @@ fn quiet_plan(cluster: &Cluster) -> Plan {
 
 /// Processes, streams and faults.
 impl ByHand {
-    /// All nodes started, connected and in service.
-    pub fn new(cluster: Cluster) -> Self {
-        let n = cluster.n();
-        let mut world = Self::silent(cluster);
-        (0..n).for_each(|i| world.start(i));
-        world.until(|world| (0..n).all(|i| world.engine(i).is_in_service()));
-        world.connect_all();
-        world.run(50);
-        world
-    }
-
-    /// No node started.
-    pub fn silent(cluster: Cluster) -> Self {
+    /// No node started, and these invariants watch.
+    pub fn watched_by(cluster: Cluster, watched: Vec<Box<dyn Invariant>>) -> Self {
         let (plan, cluster) = (Arc::new(quiet_plan(&cluster)), Arc::new(cluster));
-        let mut watched = invariants::all();
-        watched.retain(|invariant| WATCHED.contains(&invariant.name()));
+
         let mut world = World::new(plan, cluster.clone(), watched, None);
         world.hand = Some(Box::new(Hand::new(cluster.n())));
         (0..cluster.n()).for_each(|member| world.install(member, false));
@@ -117,12 +94,6 @@ impl ByHand {
             tap_speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
             world,
         }
-    }
-
-    /// For a test that lies with honest members' keys: only the journals judge from now on.
-    pub fn unwatch(&mut self) {
-        self.world.invariants.clear();
-        self.world.watching.iter_mut().for_each(Vec::clear);
     }
 
     /// The test speaks for this member, and may lie.
