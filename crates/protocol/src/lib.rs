@@ -5,8 +5,9 @@
 //! Reading order: [`ids`] and [`choice`] are the words, [`statement`] what somebody
 //! signed, [`rules`] who may decide, [`ballot`] one transaction's votes, [`fsm`] the
 //! table of moves, [`detector`] what proves a lie, [`state`] the ordered record,
-//! [`segment`] the log that it comes from, [`log`] its digest, [`proof`] what a third party can check offline, [`evm`] what that means
-//! on Ethereum, [`batch`] what peers say to each other, [`words`] what people read.
+//! [`segment`] the log that it comes from, [`log`] its digest, [`proof`] what a third party can
+//! check offline, [`evm`] what that means on Ethereum, [`batch`] what peers say to each other,
+//! [`words`] what people read.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -53,11 +53,11 @@ pub enum Sighting {
     Final {
         /// What became of it; never UNDONE.
         outcome: wire::ChainOutcome,
-        /// Hash of the transaction; empty when an unexpected one took the nonce.
+        /// Hash of the transaction; empty when the nonce was taken.
         tx_hash: Vec<u8>,
-        /// Height of its block; 0 when an unexpected one took the nonce.
+        /// Height of its block; 0 when the nonce was taken.
         block_number: u64,
-        /// Hash of its block; empty when an unexpected one took the nonce.
+        /// Hash of its block; empty when the nonce was taken.
         block_hash: Vec<u8>,
     },
 }

@@ -173,7 +173,8 @@ pub(super) struct Ballots {
     pub(super) alarms: Alarms,
     /// Since the last snapshot.
     pub(super) collected: BTreeMap<TxId, BallotState>,
-    /// Who got which nonce since the last snapshot. A nonce stays used when an unexpected transaction took it.
+    /// Who got which nonce since the last snapshot. A nonce stays used when an unexpected
+    /// transaction took it.
     pub(super) reserved: BTreeMap<u64, TxId>,
     /// What has come back since the last snapshot: the archive's word on it is old.
     pub(super) recalled: BTreeSet<TxId>,

@@ -219,8 +219,8 @@ impl LogState {
         }
     }
 
-    /// Whether a ballot whose nonce an unexpected transaction took gets the next one. Behind a handover its
-    /// approvals would be by other owners than the account's.
+    /// Whether a ballot whose nonce an unexpected transaction took gets the next one. Behind a
+    /// handover its approvals would be by other owners than the account's.
     pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
         let hands_over = self.changing.is_some() || ballot.rules != self.rules;
         !(ballot.given_up || hands_over && ballot.rules.safe().is_some())

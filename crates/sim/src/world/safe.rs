@@ -372,11 +372,11 @@ impl World {
         })
     }
 
-    /// What only people would mend: a nonce that no ballot has any more, because an unexpected transaction
-    /// had taken it, is free again since final blocks were undone.
+    /// What only people would mend: a nonce that no ballot has any more, because an unexpected
+    /// transaction had taken it, is free again since final blocks were undone.
     pub(super) fn safe_mend(&mut self) {
-        // Of a nonce that an unexpected transaction had taken, or another payment's mark had made useless,
-        // nobody notices that it is free again.
+        // Of a nonce that an unexpected transaction had taken, or another payment's mark had
+        // made useless, nobody notices that it is free again.
         let has_it = self.has(self.next_nonce()).is_some_and(|ballot| {
             let seen = ballot.observed.as_ref();
             seen.is_none_or(|seen| !seen.tx_hash.is_empty())
