@@ -224,7 +224,7 @@ fn a_process_that_dies_at_every_write_keeps_its_word() {
 }
 
 #[test]
-#[ignore = "needs an optimised build: make limits"]
+#[ignore = "takes minutes: make limits"]
 fn a_member_comes_back_after_ten_thousand_segments_within_64_mib() {
     let network = Network::start();
     network.run(&["stop", "3"]);
@@ -250,7 +250,7 @@ fn a_member_comes_back_after_ten_thousand_segments_within_64_mib() {
 }
 
 #[test]
-#[ignore = "needs an optimised build, and the machine to itself: make limits"]
+#[ignore = "needs the machine to itself: make limits"]
 fn ten_thousand_notes_a_second_are_ordered_within_half_a_second() {
     let is_in_time = |_| {
         let measured = Home::new()
