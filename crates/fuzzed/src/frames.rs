@@ -1,6 +1,6 @@
-//! Whole engines under bytes from a peer and from the store. The simulator's
-//! world fails when a guard is overwritten, when a decision
-//! and an abort are signed for one transaction, or when a request is answered twice.
+//! Whole engines under bytes from a peer and from the store. The simulator's world fails
+//! when a guard is overwritten, when a decision and an abort are signed for one transaction,
+//! or when a request is answered twice.
 
 use prost::Message;
 use quorate_protocol::wire::{BoardOp, ExchangeRequest};

@@ -1,12 +1,12 @@
-//! The engine: state, dispatch, timers. The rest is split by what it is about:
-//! [`start`] reads the log and puts the boot generation into it, [`log`] hears what
-//! happened in it, [`writer`] reads and writes it, [`clients`] takes votes in, [`peers`] speaks on streams, [`intake`] takes
-//! in what comes on them, [`addresses`] learns where members are reached, [`versions`]
+//! The engine: state and dispatch. The rest is split by what it is about: [`start`] reads the
+//! log and puts the boot generation into it, [`log`] hears what happened in it, [`writer`]
+//! reads and writes it, [`clients`] takes votes in, [`peers`] speaks on streams, [`intake`]
+//! takes in what comes on them, [`addresses`] learns where members are reached, [`versions`]
 //! agrees on a protocol version, [`mesh`] says to whom statements go in a large cluster,
-//! [`evaluate`] looks at one transaction anew, [`outcomes`] signs
-//! decisions, aborts, observations and accusations, [`submission`] walks the numbered
-//! steps to the chain, [`observer`] looks at the chain, [`operator`] does what operators
-//! ask, [`epochs`] goes on under new rules.
+//! [`evaluate`] looks at one transaction anew, [`outcomes`] signs decisions, aborts,
+//! observations and accusations, [`submission`] walks the numbered steps to the chain,
+//! [`observer`] looks at the chain, [`operator`] does what operators ask, [`epochs`] goes on
+//! under new rules, [`timers`] wake it, [`views`] show it to clients.
 //!
 //! Nothing here waits. Each question carries a [`Ticket`]; each transaction has one
 //! [`Local`] with what this node alone knows; after every event the transactions it

@@ -19,7 +19,7 @@ pub(super) enum Timer {
 }
 
 impl Engine {
-    /// When to come back with [`Event::Tick`], on the monotonic clock.
+    /// When to come back with [`crate::Event::Tick`], on the monotonic clock.
     pub fn next_wake(&self) -> Option<u64> {
         self.timers.first().map(|(at, _)| *at)
     }

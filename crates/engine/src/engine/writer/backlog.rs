@@ -246,9 +246,9 @@ impl Backlog {
         let waited_ms = oldest.map_or(0, |oldest| now.mono_ms.saturating_sub(oldest.since));
         (self.own_bytes >= MOST_OWN_BYTES || waited_ms >= OVERDUE_MS + patience_ms).then(|| {
             format!(
-                "{} votes of this node wait for the log, the oldest for {} s: it opens no further ballot until the store takes them",
-                self.own.len(),
-                waited_ms / 1_000
+                "this node's votes have waited for the log for {} s, {} by now: it opens no further ballot until the store takes them",
+                waited_ms / 1_000,
+                self.own.len()
             )
         })
     }
