@@ -94,7 +94,7 @@ pub(crate) fn tx_of(ask: &AuditAsk) -> &TxId {
     match ask {
         AuditAsk::Pending { tx_id, .. }
         | AuditAsk::Variant { tx_id, .. }
-        | AuditAsk::Variants { tx_id }
+        | AuditAsk::Variants { tx_id, .. }
         | AuditAsk::Attempted { tx_id, .. } => tx_id,
     }
 }

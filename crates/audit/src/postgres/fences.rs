@@ -182,10 +182,10 @@ async fn stored(
     many(client, sql, &[&tx_ids, &hashes], read).await
 }
 
-/// The variants for the nonce that each row has now: those for a nonce that somebody else
-/// took are kept and of no use.
+/// The variants for each question's nonce, if the row has that now: those for a nonce that
+/// somebody else took are kept and of no use.
 async fn variants(client: &mut Client, asks: &[AuditAsk]) -> Result<Vec<AuditAnswer>, AuditError> {
-    let sql = "SELECT tx_id, attempt, tx_hash, raw FROM submission_variants AS variant
+    let sql = "SELECT tx_id, nonce, attempt, tx_hash, raw FROM submission_variants AS variant
                WHERE tx_id = ANY($1) AND (account, nonce) = (
                    SELECT account, nonce FROM blockchain_submissions WHERE tx_id = variant.tx_id)
                ORDER BY id";
@@ -194,16 +194,26 @@ async fn variants(client: &mut Client, asks: &[AuditAsk]) -> Result<Vec<AuditAns
             tx_hash: get(row, "tx_hash")?,
             raw: get(row, "raw")?,
         };
-        Ok((get(row, "tx_id")?, (small(row, "attempt")?, prepared)))
+        let Wide(nonce) = get(row, "nonce")?;
+        Ok((
+            (get(row, "tx_id")?, nonce),
+            (small(row, "attempt")?, prepared),
+        ))
     };
     let tx_ids = tx_ids(asks);
-    let mut all: HashMap<String, Vec<_>> = HashMap::new();
+    let mut all: HashMap<(String, u64), Vec<_>> = HashMap::new();
     let reading = write::begin(client).await?;
     write::by_keys(&reading).await?;
-    for (tx_id, variant) in many(&reading, sql, &[&tx_ids], read).await? {
-        all.entry(tx_id).or_default().push(variant);
+    for (place, variant) in many(&reading, sql, &[&tx_ids], read).await? {
+        all.entry(place).or_default().push(variant);
     }
     reading.commit().await.map_err(away)?;
-    let answer = |tx_id| AuditAnswer::Variants(all.remove(tx_id).unwrap_or_default());
-    Ok(tx_ids.into_iter().map(answer).collect())
+    let answer = |ask: &AuditAsk| {
+        let found = match ask {
+            AuditAsk::Variants { tx_id, nonce } => all.remove(&(tx_id.to_string(), *nonce)),
+            _ => None,
+        };
+        AuditAnswer::Variants(found.unwrap_or_default())
+    };
+    Ok(asks.iter().map(answer).collect())
 }

@@ -179,7 +179,8 @@ async fn after_stops_and_kills_everything_is_there_once() {
     assert_eq!(rows.len() as u64, BALLOTS);
     assert!(rows.iter().all(|row| row.attempts == 1));
     for row in rows {
-        let variants = store.ask(AuditAsk::Variants { tx_id: row.tx_id });
+        let (tx_id, nonce) = (row.tx_id, row.nonce.unwrap());
+        let variants = store.ask(AuditAsk::Variants { tx_id, nonce });
         let AuditAnswer::Variants(variants) = variants.await else {
             panic!("no answer");
         };

@@ -361,7 +361,10 @@ async fn a_server_that_is_away_is_not_waited_for() {
         assert_eq!(tries, 3);
         let each = Duration::from_secs(10);
         assert!(begun.elapsed() < 3 * each, "each is bounded");
-        let ask = AuditAsk::Variants { tx_id: tx("a") };
+        let ask = AuditAsk::Variants {
+            tx_id: tx("a"),
+            nonce: 0,
+        };
         // The breaker lets one try from time to time.
         let mut refused = 0;
         while refused < 100 {

@@ -95,24 +95,30 @@ pub(super) fn found(connection: &Connection, ask: &AuditAsk) -> Result<Found, Au
     Ok(found)
 }
 
-/// The variants for the nonce that the row has now: those for a nonce that somebody
+/// The variants for a nonce, if the row has that now: those for a nonce that somebody
 /// else took are kept and of no use.
 pub(super) fn variants(
     connection: &Connection,
     tx_id: &TxId,
+    nonce: u64,
 ) -> Result<Vec<(u32, Prepared)>, AuditError> {
     let sql = "SELECT attempt, tx_hash, raw FROM submission_variants AS variant
-               WHERE tx_id = ?1 AND EXISTS (
+               WHERE tx_id = ?1 AND nonce = ?2 AND EXISTS (
                    SELECT 1 FROM blockchain_submissions AS now WHERE now.tx_id = variant.tx_id
                        AND now.account = variant.account AND now.nonce = variant.nonce)
                ORDER BY id";
-    many(connection, sql, [tx_id.as_str()], |row| {
-        let prepared = Prepared {
-            tx_hash: row.get("tx_hash")?,
-            raw: row.get("raw")?,
-        };
-        Ok((row.get("attempt")?, prepared))
-    })
+    many(
+        connection,
+        sql,
+        params![tx_id.as_str(), Wide(nonce)],
+        |row| {
+            let prepared = Prepared {
+                tx_hash: row.get("tx_hash")?,
+                raw: row.get("raw")?,
+            };
+            Ok((row.get("attempt")?, prepared))
+        },
+    )
 }
 
 /// The last violation, as the projection that wrote it says.

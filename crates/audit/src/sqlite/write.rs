@@ -111,8 +111,8 @@ pub(super) fn answer_all(
 }
 
 fn answer(all: &Transaction<'_>, ask: AuditAsk, now_ms: u64) -> Result<AuditAnswer, AuditError> {
-    if let AuditAsk::Variants { tx_id } = &ask {
-        return query::variants(all, tx_id).map(AuditAnswer::Variants);
+    if let AuditAsk::Variants { tx_id, nonce } = &ask {
+        return query::variants(all, tx_id, *nonce).map(AuditAnswer::Variants);
     }
     let found = query::found(all, &ask)?;
     let (answer, write) = fence::answer(ask, found, now_ms);

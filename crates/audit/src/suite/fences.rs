@@ -71,15 +71,18 @@ async fn questions_together_are_answered_as_one_by_one(builder: &dyn Builder) {
             raw: vec![raw],
         },
     };
-    let variants = |name| AuditAsk::Variants { tx_id: tx(name) };
+    let variants = |name, nonce| AuditAsk::Variants {
+        tx_id: tx(name),
+        nonce,
+    };
     let asks = vec![
         pending("a", 1),
         pending("b", 2),
         signed("a", 1, 1),
         signed("b", 2, 2),
-        variants("b"),
-        variants("none"),
-        variants("a"),
+        variants("b", 2),
+        variants("none", 0),
+        variants("a", 1),
         // Other bytes under a hash, a nonce that is taken, and two that want one.
         signed("a", 1, 9),
         pending("c", 2),
@@ -307,7 +310,11 @@ async fn a_reservation_made_anew_waits_for_the_log(place: &dyn Place) {
     assert_eq!((row.nonce, row.tx_hash), (Some(8), None));
 
     // What was signed for the nonce that is gone is not offered any more.
-    let ask = AuditAsk::Variants { tx_id: a.clone() };
+    let ask_for = |nonce| AuditAsk::Variants {
+        tx_id: a.clone(),
+        nonce,
+    };
+    let ask = ask_for(8);
     assert_eq!(store.ask(ask.clone()).await, AuditAnswer::Variants(vec![]));
     // Nor is what a node signs for it that has not heard of the new one yet.
     let answer = store.ask(variant(7, 3)).await;
@@ -319,6 +326,8 @@ async fn a_reservation_made_anew_waits_for_the_log(place: &dyn Place) {
     };
     assert_eq!(variants.len(), 1);
     assert_eq!(variants[0].1.raw, [2]);
+    // Whose log gives another nonce than the row has must not send these bytes.
+    assert_eq!(store.ask(ask_for(7)).await, AuditAnswer::Variants(vec![]));
 
     script.concluded(&a, ChainOutcome::Confirmed, 3);
     project(&*store, &script).await;
@@ -339,7 +348,10 @@ async fn every_variant_is_kept(place: &dyn Place) {
             raw: vec![raw; 200],
         },
     };
-    let variants = AuditAsk::Variants { tx_id: a.clone() };
+    let variants = AuditAsk::Variants {
+        tx_id: a.clone(),
+        nonce: 7,
+    };
     let nothing = AuditAnswer::Variants(vec![]);
     assert_eq!(store.ask(variants.clone()).await, nothing);
     let answer = store.ask(variant(0, 1, 1)).await;

@@ -383,7 +383,12 @@ async fn a_reservation_that_both_forks_have_stays(place: &dyn Place) {
     let row = store.submission(&a).await.unwrap().expect("a row");
     assert_eq!((row.state, row.nonce), (SubmissionState::Pending, Some(8)));
     // The bytes are the ones of the lost fork; the nonce lets one of them through.
-    let AuditAnswer::Variants(variants) = store.ask(AuditAsk::Variants { tx_id: a.clone() }).await
+    let AuditAnswer::Variants(variants) = store
+        .ask(AuditAsk::Variants {
+            tx_id: a.clone(),
+            nonce: 8,
+        })
+        .await
     else {
         panic!("no variants");
     };

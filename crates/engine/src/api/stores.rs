@@ -159,10 +159,12 @@ pub enum AuditAsk {
         /// Hash and bytes.
         prepared: Prepared,
     },
-    /// Give back all stored variants of a transaction, oldest first.
+    /// Give back the stored variants of a transaction for one nonce, oldest first.
     Variants {
         /// The transaction.
         tx_id: TxId,
+        /// The reservation's. After a fork of the log the row may have another one by now.
+        nonce: u64,
     },
     /// Count one sending.
     Attempted {

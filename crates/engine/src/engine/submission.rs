@@ -219,6 +219,7 @@ impl Engine {
                 Step::Variants => {
                     let ask = AuditAsk::Variants {
                         tx_id: tx_id.clone(),
+                        nonce: reservation.nonce,
                     };
                     return self.ask_audit(now, tx_id, ask);
                 }

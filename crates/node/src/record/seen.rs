@@ -227,7 +227,10 @@ mod tests {
         let audit = SeenAudit::new(Arc::new(store), journal.clone(), Arc::new(alerts)).unwrap();
 
         let ask = async || {
-            let asks = vec![AuditAsk::Variants { tx_id: tx("a") }];
+            let asks = vec![AuditAsk::Variants {
+                tx_id: tx("a"),
+                nonce: 0,
+            }];
             audit.ask_all(asks).await.remove(0)
         };
         for _ in 0..2 {

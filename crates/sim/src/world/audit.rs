@@ -99,9 +99,9 @@ impl Audit {
                 }
                 AuditAnswer::Done
             }
-            AuditAsk::Variants { tx_id } => {
-                let nonce = self.rows.get(&tx_id).map_or(0, |row| row.nonce);
-                let variants = self.variants.get(&(tx_id, nonce));
+            AuditAsk::Variants { tx_id, nonce } => {
+                let has_it = self.rows.get(&tx_id).is_some_and(|row| row.nonce == nonce);
+                let variants = self.variants.get(&(tx_id, nonce)).filter(|_| has_it);
                 AuditAnswer::Variants(variants.cloned().unwrap_or_default())
             }
             AuditAsk::Attempted { tx_id, attempts } => {

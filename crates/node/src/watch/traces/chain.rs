@@ -117,7 +117,7 @@ impl Traces {
                 }
                 (tx_id, "variant")
             }
-            AuditAsk::Variants { tx_id } => (tx_id, "variants"),
+            AuditAsk::Variants { tx_id, .. } => (tx_id, "variants"),
             AuditAsk::Attempted { tx_id, .. } => (tx_id, "attempted"),
         };
         let tx_id = tx_id.clone();
