@@ -1,8 +1,11 @@
 //! Payments from an account that the trustees own: t approvals are handed over, nothing is
 //! leased or stored, and what was given up is cancelled by the same hands.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use crate::signs;
-use quorate_engine::{OperatorAct, Reject, Wait};
+use quorate_engine::{Effect, OperatorAct, Reject, Wait};
 use quorate_protocol::evm::{Amount, Call, ChainAddress, SafeTx};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Domain, TxId, Value};
@@ -56,6 +59,10 @@ fn nonce(world: &ByHand, id: &TxId) -> u64 {
 #[test]
 fn all_hand_the_same_approvals_over_once() {
     let mut world = four();
+    world.meddle(|_, effect| {
+        assert!(!matches!(effect, Effect::Audit { .. }), "nothing is stored");
+        Fate::Done
+    });
     let id = decide(&mut world);
     world.run(60_000);
     let delivered = &world.seen().delivered;
@@ -153,9 +160,16 @@ fn give_up_undecided(world: &mut ByHand) -> TxId {
         world.submit(i, &id, payment(), Wait::Recorded);
     }
     // Keys are away until it is given up: there is no certificate.
-    world.meddle(|_, effect| Fate::Fails(1).when(signs(effect, Domain::Decision)));
+    let asked = Rc::new(Cell::new(false));
+    let noted = asked.clone();
+    world.meddle(move |_, effect| {
+        let decides = signs(effect, Domain::Decision);
+        noted.set(noted.get() || decides);
+        Fate::Fails(1).when(decides)
+    });
     world.until(|w| w.state(&id) == Some(BallotState::Submitted));
     world.run(50);
+    assert!(asked.get(), "the keys were asked");
     let acts = (0..3).map(|i| {
         let body = quorate_protocol::statement::OperatorActBody {
             kind: quorate_protocol::wire::OperatorActKind::GiveUp,
