@@ -109,6 +109,13 @@ impl World {
         true
     }
 
+    /// Asks a machine's engine now, under a new number; gives that.
+    pub(super) fn request(&mut self, place: usize, event: impl FnOnce(RequestId) -> Event) -> u64 {
+        self.requests += 1;
+        self.post(0, place, event(RequestId(self.requests)));
+        self.requests
+    }
+
     /// A client's alarm rings.
     pub(super) fn client_due(&mut self, index: usize, at: u64) {
         if self.clients[index].due_at == Some(at) {
@@ -166,16 +173,15 @@ impl World {
                 Handed::Statement(signed.clone())
             }
         };
-        self.requests += 1;
-        client.request = Some((self.requests, life));
-        self.request_of.insert(self.requests, index);
-        let request = RequestId(self.requests);
+
         let submit = Submit {
             tx_id: Some(tx_id),
             handed,
             wait: Wait::Recorded,
         };
-        self.post(0, place, Event::Submit { request, submit });
+        let request = self.request(place, |request| Event::Submit { request, submit });
+        self.clients[index].request = Some((request, life));
+        self.request_of.insert(request, index);
         // A process that died with the question says nothing: look after it.
         self.ask_in(index, 4 * AGAIN_MS);
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_engine::{Engine, Event, OperatorAct, RequestId};
+use quorate_engine::{Engine, Event, OperatorAct};
 use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::wire::board_event::Event as Happened;
@@ -145,9 +145,8 @@ impl World {
         let serves = |i: &usize| self.places[*i].engine().is_some_and(Engine::is_in_service);
         let serving: Vec<_> = members.into_iter().filter(serves).collect();
         if let Some(place) = self.rng.choice(serving) {
-            self.requests += 1;
-            let (request, act) = (RequestId(self.requests), OperatorAct::Propose { document });
-            self.post(0, place, Event::Operate { request, act });
+            let act = OperatorAct::Propose { document };
+            self.request(place, |request| Event::Operate { request, act });
         }
     }
 

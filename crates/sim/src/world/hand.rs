@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use quorate_engine::{
     Alert, Answer, Effect, Engine, Event, Handed, Now, OperatorAct, PROTOCOL_MIN, PROTOCOL_VERSION,
-    Reject, RequestId, Submit, Wait,
+    Reject, Submit, Wait,
 };
 use quorate_protocol::evm::{Safe, SafeTx};
 use quorate_protocol::state::LogState;
@@ -205,19 +205,14 @@ impl ByHand {
 
     /// The same with any request.
     pub fn hand_in(&mut self, i: usize, submit: Submit) -> u64 {
-        self.ask(i, |request| Event::Submit { request, submit })
+        self.world
+            .request(i, |request| Event::Submit { request, submit })
     }
 
     /// An operator asks a node.
     pub fn operate(&mut self, i: usize, act: OperatorAct) -> u64 {
-        self.ask(i, |request| Event::Operate { request, act })
-    }
-
-    fn ask(&mut self, i: usize, event: impl FnOnce(RequestId) -> Event) -> u64 {
-        self.world.requests += 1;
-        let request = self.world.requests;
-        self.world.post(0, i, event(RequestId(request)));
-        request
+        self.world
+            .request(i, |request| Event::Operate { request, act })
     }
 
     /// Puts into the log what an operation stands on, as member `by` would.

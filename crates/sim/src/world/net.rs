@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::{Event, StreamId};
+use quorate_protocol::statement::HelloBody;
 use quorate_protocol::wire::{self, Frame, frame};
 use quorate_protocol::{NodeId, Value};
 
@@ -277,14 +278,11 @@ impl World {
     }
 
     fn liars_hello(&self, place: usize, other: usize, nonce: &[u8]) -> wire::Hello {
-        let body = quorate_protocol::statement::HelloBody {
-            generation: 1,
-            protocol_min: quorate_engine::PROTOCOL_MIN,
-            protocol_max: quorate_engine::PROTOCOL_VERSION,
-            own_certificate: certificate(place),
-            peer_certificate: certificate(other),
-            challenge: nonce.try_into().unwrap_or_default(),
-        };
+        let body = hello_to(
+            other,
+            certificate(place),
+            nonce.try_into().unwrap_or_default(),
+        );
         let hello = Some(self.cluster.say(self.places[place].member, &body));
         wire::Hello { hello }
     }
@@ -313,14 +311,7 @@ impl World {
         }
         let stream = self.net.next_stream();
         let challenge = challenge(stream.0);
-        let hello = quorate_protocol::statement::HelloBody {
-            generation: 1,
-            protocol_min: quorate_engine::PROTOCOL_MIN,
-            protocol_max: quorate_engine::PROTOCOL_VERSION,
-            own_certificate: WRONG_CERTIFICATE,
-            peer_certificate: certificate(place),
-            challenge,
-        };
+        let hello = hello_to(place, WRONG_CERTIFICATE, challenge);
         let hello = wire::Hello {
             hello: Some(self.cluster.say(liar, &hello)),
         };
@@ -437,6 +428,18 @@ impl World {
             };
             self.feed(place, event);
         }
+    }
+}
+
+/// What is said to a machine by whoever greets it without an engine.
+pub(super) fn hello_to(place: usize, own_certificate: [u8; 32], challenge: [u8; 32]) -> HelloBody {
+    HelloBody {
+        generation: 1,
+        protocol_min: quorate_engine::PROTOCOL_MIN,
+        protocol_max: quorate_engine::PROTOCOL_VERSION,
+        own_certificate,
+        peer_certificate: certificate(place),
+        challenge,
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Event, OperatorAct, RequestId, SendOutcome};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Event, OperatorAct, SendOutcome};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::evm::{ChainAddress, SafeTx};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, parse};
@@ -408,10 +408,8 @@ impl World {
             .collect();
         let able: Vec<usize> = members.iter().filter(runs).copied().collect();
         for place in able.into_iter().take(self.cluster.t()) {
-            self.requests += 1;
-            let request = RequestId(self.requests);
             let act = OperatorAct::GiveUp { tx_id: tx.id() };
-            self.post(0, place, Event::Operate { request, act });
+            self.request(place, |request| Event::Operate { request, act });
         }
     }
 

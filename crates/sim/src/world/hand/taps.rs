@@ -5,7 +5,7 @@ use quorate_protocol::statement::HelloBody;
 use quorate_protocol::wire::{self, Frame, GoodbyeReason, SignedStatement, frame};
 
 use super::ByHand;
-use crate::world::net::{WRONG_CERTIFICATE, certificate, challenge};
+use crate::world::net::{WRONG_CERTIFICATE, certificate, challenge, hello_to};
 
 impl ByHand {
     /// A stream to node `i` in the name of member `peer`.
@@ -60,12 +60,9 @@ impl ByHand {
     /// The hello that answers node `i`'s challenge on a tapped stream.
     pub fn hello(&self, i: usize, peer: usize, stream: StreamId) -> wire::Hello {
         let body = HelloBody {
-            generation: 1,
             protocol_min: self.tap_speaks.0,
             protocol_max: self.tap_speaks.1,
-            own_certificate: WRONG_CERTIFICATE,
-            peer_certificate: certificate(i),
-            challenge: challenge(stream.0),
+            ..hello_to(i, WRONG_CERTIFICATE, challenge(stream.0))
         };
         let hello = Some(self.cluster.say(peer, &body));
         wire::Hello { hello }
