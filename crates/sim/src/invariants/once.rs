@@ -26,9 +26,9 @@ use crate::world::happening::{Happening, Invariant, Sort};
 /// At most one effective action per transaction.
 #[derive(Default)]
 pub(super) struct Once {
-    /// Payload to transaction, of all reservations ever made.
-    payloads: BTreeMap<Vec<u8>, TxId>,
-    reserved: BTreeSet<(TxId, u64)>,
+    /// Of all reservations ever made, whose a payload is under each nonce. Two tries of
+    /// one handover have the same payload.
+    reserved: BTreeMap<Vec<u8>, BTreeMap<u64, TxId>>,
     certified: BTreeSet<(TxId, u64)>,
     /// The call for each nonce that was found good last: all hand over the same one.
     handed: BTreeMap<u64, (Vec<u8>, bool)>,
@@ -93,9 +93,8 @@ impl Once {
                 let Some(reservation) = &reserved.reservation else {
                     return Err(format!("{tx_id} is reserved without a reservation"));
                 };
-                let payload = reservation.payload.clone();
-                self.payloads.insert(payload, tx_id.clone());
-                self.reserved.insert((tx_id, reservation.nonce));
+                let nonces = self.reserved.entry(reservation.payload.clone());
+                nonces.or_default().insert(reservation.nonce, tx_id);
             }
             Some(Event::Certified(_)) => {
                 let ballot = state.ballot(&tx_id);
@@ -122,14 +121,14 @@ impl Once {
             let nonces: Vec<u64> = paid.map(|other| other.nonce).collect();
             return Err(format!("{payee} is paid twice, with the nonces {nonces:?}"));
         }
-        let Some(tx_id) = self.payloads.get(&mined.payload) else {
+        let Some(nonces) = self.reserved.get(&mined.payload) else {
             return Err(format!("nonce {nonce} is used for what nobody reserved"));
         };
-        if !self.reserved.contains(&(tx_id.clone(), nonce)) {
+        let Some(tx_id) = nonces.get(&nonce) else {
             return Err(format!(
-                "{tx_id} is on the chain under nonce {nonce}, not its own"
+                "what is reserved as {nonces:?} is on the chain under nonce {nonce}"
             ));
-        }
+        };
         // The account itself has seen t approvals, before the log perhaps.
         if world.safe().is_some() {
             return Ok(());
@@ -138,7 +137,9 @@ impl Once {
             return Err(format!("{tx_id} is on the chain and has no certificate"));
         }
         let effective = all().filter(|other| {
-            !other.foreign && other.succeeded && self.payloads.get(&other.payload) == Some(tx_id)
+            let nonces = self.reserved.get(&other.payload);
+            let of = nonces.and_then(|nonces| nonces.get(&other.nonce));
+            !other.foreign && other.succeeded && of == Some(tx_id)
         });
         let nonces: Vec<u64> = effective.map(|other| other.nonce).collect();
         match nonces.len() {
