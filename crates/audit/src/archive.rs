@@ -52,8 +52,9 @@ impl AddAssign for Archived {
 /// Says in SQL which submissions are old; `before` is the parameter that says when. One
 /// whose place in the archive is taken stays where it is.
 pub(crate) fn old_submissions(before: &str) -> String {
+    // With `=` SQLite would go by the index of states, through all that were ever confirmed.
     format!(
-        "FROM blockchain_submissions AS old WHERE state = 'CONFIRMED' AND confirmed_at < {before}
+        "FROM blockchain_submissions AS old WHERE state LIKE 'CONFIRMED' AND confirmed_at < {before}
          AND NOT EXISTS (SELECT 1 FROM blockchain_submissions_archive AS archived
              WHERE archived.tx_id = old.tx_id)
          AND NOT EXISTS (SELECT 1 FROM blockchain_submissions_archive AS archived
@@ -77,6 +78,14 @@ pub(crate) fn old_votes(before: &str) -> String {
                      AND (NOT other.expired OR other.received_at >= {before})))
          AND NOT EXISTS (SELECT 1 FROM vote_history_archive AS archived
              WHERE archived.tx_id = old.tx_id AND archived.node_id = old.node_id)"
+    )
+}
+
+/// Selects the transactions of the first `limit` of such rows. In the order of their `time`,
+/// whose index then leads to them past all that are young.
+pub(crate) fn oldest(old: &str, time: &str, limit: &str) -> String {
+    format!(
+        "SELECT DISTINCT tx_id FROM (SELECT tx_id {old} ORDER BY {time} LIMIT {limit}) AS oldest"
     )
 }
 

@@ -6,7 +6,7 @@ use super::columns::Utc;
 use super::write::{begin, lock};
 use super::{away, query};
 use crate::archive::{
-    Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes,
+    Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes, oldest,
 };
 use crate::error::AuditError;
 
@@ -37,6 +37,7 @@ pub(super) async fn archive(
             key: "tx_id",
             columns: SUBMISSION_COLUMNS,
             old: old_submissions("$1"),
+            time: "confirmed_at",
             before: Utc(horizon.confirmed_before_ms),
         };
         let votes = Old {
@@ -44,6 +45,7 @@ pub(super) async fn archive(
             key: "tx_id, node_id",
             columns: VOTE_COLUMNS,
             old: old_votes("$1"),
+            time: "received_at",
             before: Utc(horizon.voted_before_ms),
         };
         let of_submissions = submissions.tx_ids(&all, limit).await?;
@@ -72,14 +74,15 @@ struct Old {
     columns: &'static str,
     /// By $1, which is `before`.
     old: String,
+    /// The column that tells its age.
+    time: &'static str,
     before: Utc,
 }
 
 impl Old {
     /// At most `limit` transactions that have such rows.
     async fn tx_ids(&self, all: &Transaction<'_>, limit: u32) -> Result<Vec<String>, AuditError> {
-        let old = &self.old;
-        let sql = format!("SELECT DISTINCT tx_id {old} ORDER BY tx_id LIMIT $2");
+        let sql = oldest(&self.old, self.time, "$2");
         let rows = all.query(&sql, &[&self.before, &i64::from(limit)]).await;
         let rows = rows.map_err(away)?;
         rows.iter().map(|row| query::get(row, "tx_id")).collect()
@@ -93,6 +96,7 @@ impl Old {
             columns,
             old,
             before,
+            ..
         } = self;
         let sql = format!(
             "WITH taken AS (

@@ -6,7 +6,7 @@ use super::columns::Utc;
 use super::write::immediate;
 use super::{away, query};
 use crate::archive::{
-    Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes,
+    Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes, oldest,
 };
 use crate::error::AuditError;
 
@@ -34,31 +34,41 @@ pub(super) fn archive(
     let submissions = moved(
         &all,
         ("blockchain_submissions", SUBMISSION_COLUMNS),
-        &old_submissions("?1"),
+        &next_submissions(),
         (horizon.confirmed_before_ms, limit),
     )?;
     let votes = moved(
         &all,
         ("vote_history", VOTE_COLUMNS),
-        &old_votes("?1"),
+        &next_votes(),
         (horizon.voted_before_ms, limit),
     )?;
     all.commit().map_err(away)?;
     Ok(Archived { submissions, votes })
 }
 
-/// Moves the rows of one table, of at most `limit` transactions.
+/// Selects the rows that go next, of at most ?2 transactions.
+fn next(old: &str, time: &str) -> String {
+    let tx_ids = oldest(old, time, "?2");
+    format!("SELECT rowid {old} AND tx_id IN ({tx_ids})")
+}
+
+pub(super) fn next_submissions() -> String {
+    next(&old_submissions("?1"), "confirmed_at")
+}
+
+pub(super) fn next_votes() -> String {
+    next(&old_votes("?1"), "received_at")
+}
+
+/// Moves the rows of one table that are `next`.
 fn moved(
     all: &Transaction<'_>,
     (table, columns): (&str, &str),
-    old: &str,
+    next: &str,
     (before, limit): (u64, u32),
 ) -> Result<u64, AuditError> {
-    let sql = format!(
-        "SELECT rowid {old} AND tx_id IN (
-                   SELECT DISTINCT tx_id {old} ORDER BY tx_id LIMIT ?2)"
-    );
-    let rows: Vec<i64> = query::many(all, &sql, params![Utc(before), limit], |row| row.get(0))?;
+    let rows: Vec<i64> = query::many(all, next, params![Utc(before), limit], |row| row.get(0))?;
     // Row by row: only what the archive took may go.
     let copy = format!(
         "INSERT INTO {table}_archive ({columns}) SELECT {columns} FROM {table} WHERE rowid = ?1

@@ -232,6 +232,26 @@ async fn a_store_in_a_place_that_is_not_there_says_which() {
     assert!(error.to_string().contains("/nowhere/audit.db"), "{error}");
 }
 
+/// Every start and every hour asks this, and submissions wait meanwhile.
+#[test]
+fn what_is_archived_is_found_without_reading_what_is_young() {
+    let mut connection = Connection::open_in_memory().unwrap();
+    schema::migrate(&mut connection).unwrap();
+    for (sql, time) in [
+        (archive::next_submissions(), "(confirmed_at<?)"),
+        (archive::next_votes(), "(received_at<?)"),
+    ] {
+        let explain = format!("EXPLAIN QUERY PLAN {sql}");
+        let plan: Vec<String> =
+            query::many(&connection, &explain, params!["", 1], |row| row.get(3)).unwrap();
+        let reads: Vec<_> = plan.iter().filter(|step| step.contains(" old ")).collect();
+        assert!(
+            matches!(reads[..], [rows, oldest] if rows.ends_with("(tx_id=?)") && oldest.ends_with(time)),
+            "{plan:#?}"
+        );
+    }
+}
+
 proptest! {
     #[test]
     fn wide_numbers_survive_and_sort_like_numbers(a: u64, b: u64) {
