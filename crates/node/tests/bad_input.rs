@@ -66,6 +66,7 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
     let watch = WatchRequest {
         tx_id: tx_id.clone(),
         from_revision: 0,
+        past_only: false,
     };
     refused(
         client.watch(watch).await,
@@ -308,6 +309,7 @@ async fn a_segment_that_no_member_has_signed_is_told_and_not_believed() {
     let watch = WatchRequest {
         tx_id: "tx".into(),
         from_revision: 1,
+        past_only: false,
     };
     let mut events = client.watch(watch).await.unwrap().into_inner();
     let mut states = Vec::new();

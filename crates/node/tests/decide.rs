@@ -146,6 +146,7 @@ async fn watchers_see_everything_in_order_from_any_revision() {
     let request = |tx_id: &str, from_revision| WatchRequest {
         tx_id: tx_id.to_owned(),
         from_revision,
+        past_only: false,
     };
     let mut live = cluster
         .client(3)

@@ -43,6 +43,7 @@ fn good(cluster: &Cluster) -> Vec<Vec<u8>> {
         WatchRequest {
             tx_id: tx_id(),
             from_revision: 1,
+            past_only: false,
         }
         .encode_to_vec(),
         ListRequest {

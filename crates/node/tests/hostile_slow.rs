@@ -95,6 +95,7 @@ async fn a_peer_and_a_watcher_that_never_read_hold_up_nobody() {
     let all = WatchRequest {
         tx_id: String::new(),
         from_revision: 1,
+        past_only: false,
     };
     let watching = cluster.client(0).watch(all).await.unwrap().into_inner();
     let dropped = async || {

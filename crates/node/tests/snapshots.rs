@@ -88,12 +88,24 @@ async fn a_node_answers_the_same_from_its_snapshot() {
             .proof
             .is_some()
     );
-    let watch = client.watch(WatchRequest {
-        tx_id,
-        ..WatchRequest::default()
-    });
-    let first = soon("its past", watch.await.unwrap().into_inner().message()).await;
-    assert!(format!("{first:?}").contains("voted first"), "{first:?}");
+    // Reading one ballot's events skips blocks of others, and misses none.
+    let past = async |tx_id: &str| {
+        let request = WatchRequest {
+            tx_id: tx_id.to_owned(),
+            from_revision: u64::from(tx_id.is_empty()),
+            past_only: true,
+        };
+        let events = client.clone().watch(request).await.unwrap().into_inner();
+        let events = events.map(|answer| answer.unwrap().event.unwrap());
+        soon("the end of the past", events.collect::<Vec<_>>()).await
+    };
+    let all = past("").await;
+    for tx_id in (0..BALLOTS).step_by(97).map(|at| format!("tx{at}")) {
+        let own: Vec<_> = all.iter().filter(|e| e.tx_id == tx_id).cloned().collect();
+        assert!(format!("{own:?}").contains("voted first"), "{own:?}");
+        assert_eq!(past(&tx_id).await, own);
+    }
+    assert_eq!(past("unknown").await, []);
 
     vote_at(&cluster, [0], "next", 1).await;
     ballot_in(&node, "next", &[BallotState::Confirmed]).await;

@@ -13,7 +13,6 @@ use quorate_node::offline::audit::open_record;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{ClusterId, TxId};
 use quorate_telemetry::TraceContext;
-use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{Ballot, BoardEvent, Choice, PayloadEncoding, WatchRequest};
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
@@ -36,7 +35,7 @@ The trace id follows from the cluster and the transaction, so it is the same on 
 known before anybody has voted. What the table shows comes from the log as the node
 believes it, or with --config from the audit store, which can be asked when no node answers.";
 
-/// How long to wait for the next event of a log that is there already.
+/// How long to wait for the next event. Older nodes do not say which is the last.
 const NEXT: Duration = Duration::from_secs(5);
 
 /// Show where a transaction's trace is, and its story
@@ -127,7 +126,7 @@ pub(crate) async fn run(args: TraceArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// The log as a node believes it, up to what the ballot shows now.
+/// The log as a node believes it.
 async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     let client = Client::connect(target)?;
     let ballot = client.status(tx_id.as_str()).await?;
@@ -140,30 +139,26 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     let request = WatchRequest {
         tx_id: tx_id.to_string(),
         from_revision: 0,
+        past_only: true,
     };
     let mut events = client.watch(request).await?;
     let mut happened = Vec::new();
-    let last = match ballot.is_collected() {
-        true => u64::MAX,
-        false => ballot.revision,
-    };
-    let mut seen = 0;
-    while seen < last {
-        let next = tokio::time::timeout(NEXT, events.next()).await;
-        let Ok(Some(answer)) = next else { break };
+    let mut source = format!("the log, as {} believes it", target.name);
+    loop {
+        let answer = match tokio::time::timeout(NEXT, events.next()).await {
+            Ok(Some(answer)) => answer,
+            Ok(None) => break,
+            Err(_) => {
+                source.push_str("; it fell silent, and there may be more");
+                break;
+            }
+        };
         let answer =
             answer.map_err(|status| Failure::from_status(&status, &target.context.endpoint))?;
-        let Some(event) = answer.event else { continue };
-        if let Some(Event::Collected(_)) = event.event {
-            break;
-        }
-        seen = event.revision;
-        if seen <= last {
-            happened.push(told(encoding, &event));
-        }
+        happened.extend(answer.event.map(|event| told(encoding, &event)));
     }
     Ok(Story {
-        source: format!("the log, as {} believes it", target.name),
+        source,
         cluster_id: ClusterId(bytes),
         state: state_word(ballot.state()).0.to_owned(),
         missing: Some(missing(&ballot)),

@@ -59,6 +59,7 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
     let request = WatchRequest {
         tx_id: tx_id.unwrap_or_default(),
         from_revision: args.from,
+        past_only: false,
     };
     let client = Client::connect(&target)?;
     let encoding = client.encoding().await?;

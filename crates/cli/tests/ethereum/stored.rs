@@ -88,6 +88,7 @@ fn a_cluster_of_the_first_format_goes_on() {
     );
     let story = home.run(&["trace", "paid-1"]).expect(0).stdout;
     assert!(story.contains("SUBMITTED → CONFIRMED"), "{story}");
+    assert!(!story.contains("there may be more"), "{story}");
     let four = ["--node", "node1,node2,node3,node4", "--wait", "confirmed"];
     home.vote(&[&["vote", "new", "--value", "5"][..], &four].concat());
     has_state(&home, "new", "CONFIRMED");

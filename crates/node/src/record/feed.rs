@@ -11,7 +11,7 @@ use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{ClusterId, TxId};
 use tokio::sync::watch;
 
-use crate::record::replica::{Marked, Replica, opens};
+use crate::record::replica::{Marked, Replica};
 
 /// How many entries are kept in memory.
 pub(crate) const RECENT: usize = 4096;
@@ -135,15 +135,9 @@ impl Feed {
         *self.head.borrow()
     }
 
-    /// The revision in which a transaction first occurred.
-    pub(crate) fn first_of(&self, tx_id: &TxId) -> Option<u64> {
-        // In this order, for entries move from here to there.
-        let unkept = self.unkept(usize::MAX);
-        let mut unkept = unkept.iter().map(|(entry, _)| entry);
-        let unkept = unkept.find(|entry| opens(entry) == Some(tx_id.as_str()));
-        self.kept
-            .opened(tx_id)
-            .or(unkept.map(|entry| entry.revision))
+    /// See [`Replica::skip_others`].
+    pub(crate) fn skip_others(&self, tx_id: &TxId, after: u64) -> u64 {
+        self.kept.skip_others(tx_id, after)
     }
 
     /// The first believed entries that `log.db` lacks.
@@ -237,13 +231,10 @@ mod tests {
         // What the file is not known to have stays in memory.
         assert_eq!(feed.known().before, 6);
         assert_eq!(feed.unkept(9).len(), 4);
-        assert_eq!(feed.first_of(&TxId::new("tx3").unwrap()), Some(9));
         let mark = (1..=2).fold([7; 32], |before, at| mark::next(&before, &entry(at)));
         assert_eq!(feed.mark(2), Some(Mark::of(2, mark)));
         assert_eq!(feed.mark(0), Some(Mark::of(0, [7; 32])));
         assert!(feed.mark(10).is_some() && feed.mark(11).is_none());
-        assert_eq!(feed.first_of(&TxId::new("tx1").unwrap()), Some(3));
-        assert_eq!(feed.first_of(&TxId::new("tx9").unwrap()), None);
     }
 
     #[tokio::test]

@@ -8,6 +8,7 @@
 
 mod snapshots;
 
+use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -15,8 +16,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_log::StoreError;
-use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp};
+use quorate_protocol::wire::{BoardEntry, BoardOp};
 use quorate_protocol::{TxId, log};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Params, Row, params};
@@ -26,7 +26,13 @@ use crate::record::feed::Feed;
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
 
 /// The version of the tables.
-const SCHEMA: i64 = 3;
+const SCHEMA: i64 = 4;
+
+/// The first version that has segments behind its entries.
+const WITH_SEGMENTS: i64 = 3;
+
+/// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
+const BLOCK: u64 = 1024;
 
 /// Entries read or written at once.
 const CHUNK: usize = 2048;
@@ -39,8 +45,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// What leads to each version from the one before. `events` is a `BoardEntry` with nothing
 /// else in it; NULL where they are not derived yet. `begins` says after which entry the
-/// segments go on.
-const STEPS: [&str; 3] = [
+/// segments go on; `mentions` in which blocks of revisions a transaction has events.
+const STEPS: [&str; 4] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -54,17 +60,14 @@ const STEPS: [&str; 3] = [
      CREATE INDEX ballots_due ON ballots (alarm_ms) WHERE alarm_ms IS NOT NULL;
      CREATE INDEX ballots_listed ON ballots (state, opened_ms, tx_id DESC) WHERE opened_ms IS NOT NULL;
      CREATE TABLE nonces (nonce INTEGER PRIMARY KEY, tx_id TEXT NOT NULL);",
+    // Without its snapshot a node derives all entries anew, and so fills the table.
+    "DROP TABLE opened;
+     CREATE TABLE mentions (tx_id TEXT, block INTEGER, PRIMARY KEY (tx_id, block)) WITHOUT ROWID;
+     DELETE FROM snapshot;",
 ];
 
 /// An entry, and the digest of the log up to it.
 pub(crate) type Marked = (Arc<BoardEntry>, [u8; 32]);
-
-/// The transaction whose ballot an entry opens.
-pub(crate) fn opens(entry: &BoardEntry) -> Option<&str> {
-    let first = entry.events.first()?;
-    let opens = matches!(&first.event, Some(Event::StateChanged(change)) if change.from() == BallotState::Unspecified);
-    opens.then_some(&first.tx_id)
-}
 
 /// See the module's head.
 pub(crate) struct Replica {
@@ -154,12 +157,20 @@ impl Replica {
             .pop()?
     }
 
-    /// The revision in which a transaction's ballot opened first.
-    pub(crate) fn opened(&self, tx_id: &TxId) -> Option<u64> {
-        let sql = "SELECT revision FROM opened WHERE tx_id = ?1";
-        self.select(sql, [tx_id.as_str()], |row| row.get(0))
-            .pop()
-            .map(i64::cast_unsigned)
+    /// Skips the kept entries after a revision that have no event of a transaction, but for
+    /// part of a block; gives the revision to read on after.
+    pub(crate) fn skip_others(&self, tx_id: &TxId, after: u64) -> u64 {
+        // Before the question: the answer then covers all up to here.
+        let whole = self.whole();
+        if after >= whole {
+            return after;
+        }
+        let sql = "SELECT block FROM mentions WHERE tx_id = ?1 AND block >= ?2
+                   ORDER BY block LIMIT 1";
+        let from = params![tx_id.as_str(), column(after / BLOCK)];
+        let block: Option<i64> = self.select(sql, from, |row| row.get(0)).pop();
+        let next = block.map_or(whole, |block| block.cast_unsigned().saturating_mul(BLOCK));
+        next.clamp(after, whole)
     }
 
     /// For reading much.
@@ -194,15 +205,19 @@ impl Replica {
         {
             let sql = "INSERT OR REPLACE INTO entries VALUES (?1, ?2, ?3, ?4, ?5)";
             let mut insert = transaction.prepare_cached(sql)?;
-            let sql = "INSERT OR IGNORE INTO opened VALUES (?1, ?2)";
-            let mut opened = transaction.prepare_cached(sql)?;
+            let mut mentions = BTreeSet::new();
             for (entry, digest) in entries.iter().filter(|(entry, _)| entry.revision > whole) {
                 let (revision, time_ms) = (to_sql(entry.revision)?, to_sql(entry.time_ms)?);
                 let (op, events) = (log::operation(entry), events_bytes(entry));
                 insert.execute(params![revision, time_ms, op, events, digest])?;
-                if let Some(tx_id) = opens(entry) {
-                    opened.execute(params![tx_id, revision])?;
-                }
+                let block = column(entry.revision.saturating_sub(1) / BLOCK);
+                let named = entry.events.iter().filter(|event| !event.tx_id.is_empty());
+                mentions.extend(named.map(|event| (&event.tx_id, block)));
+            }
+            let sql = "INSERT OR IGNORE INTO mentions VALUES (?1, ?2)";
+            let mut insert = transaction.prepare_cached(sql)?;
+            for mention in mentions {
+                insert.execute(mention)?;
             }
         }
         transaction.commit()?;
@@ -240,9 +255,8 @@ impl Replica {
             "INSERT INTO given_up SELECT ?1, revision, time_ms, op FROM entries WHERE revision > ?2",
             params![to_sql(at_ms)?, after],
         )?;
-        if transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])? > 0 {
-            transaction.execute("DELETE FROM opened WHERE revision > ?1", [after])?;
-        }
+        // Their mentions may stay: one too many only has a block read in vain.
+        transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])?;
         transaction.commit()?;
         self.whole
             .send_modify(|whole| *whole = revision.min(*whole));
@@ -315,7 +329,7 @@ impl ReplicaCopy {
     pub(crate) async fn begins(&self) -> Result<Option<u64>, StoreError> {
         let is_older = |connection: &Connection| {
             let version: i64 = connection.pragma_query_value(None, "user_version", |r| r.get(0))?;
-            Ok::<_, JournalError>(version < SCHEMA)
+            Ok::<_, JournalError>(version < WITH_SEGMENTS)
         };
         let found = self.read(move |connection| match is_older(connection)? {
             true => Ok(None),
@@ -404,6 +418,7 @@ pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
 #[cfg(test)]
 mod tests {
     use quorate_protocol::wire::board_op::Op;
+    use quorate_protocol::wire::{BallotState, BoardEvent};
 
     use super::*;
 
@@ -467,6 +482,46 @@ mod tests {
         assert_eq!(copy.derived(0, 9).await.unwrap().len(), 5);
         kept.begin_after(5).unwrap();
         assert_eq!(copy.begins().await, Ok(Some(5)));
+    }
+
+    #[test]
+    fn blocks_without_a_transaction_are_skipped() {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = Replica::open(dir.path()).unwrap();
+        let whole = 5 * BLOCK + 7;
+        let mut entries = some(1..=whole);
+        // The last revision of one block, and the first of another.
+        for revision in [2 * BLOCK, 3 * BLOCK + 1] {
+            let entry = Arc::make_mut(&mut entries[revision as usize - 1].0);
+            entry.events.push(BoardEvent {
+                tx_id: "rare".into(),
+                ..BoardEvent::default()
+            });
+        }
+        kept.keep(&entries).unwrap();
+        let rare = TxId::new("rare").unwrap();
+        for (after, reads_after) in [
+            (0, BLOCK),
+            (2 * BLOCK - 1, 2 * BLOCK - 1),
+            (2 * BLOCK, 3 * BLOCK),
+            (4 * BLOCK, whole),
+            (whole + 1, whole + 1),
+        ] {
+            assert_eq!(kept.skip_others(&rare, after), reads_after, "{after}");
+        }
+        assert_eq!(kept.skip_others(&TxId::new("none").unwrap(), 0), whole);
+    }
+
+    #[test]
+    fn a_copy_without_mentions_loses_its_snapshot() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = Connection::open(dir.path().join("log.db")).unwrap();
+        file.execute_batch(&STEPS[..3].concat()).unwrap();
+        let third = "INSERT INTO snapshot VALUES (1, x'00'); PRAGMA user_version = 3";
+        file.execute_batch(third).unwrap();
+        let kept = Replica::open(dir.path()).unwrap();
+        let snapshots = kept.select("SELECT id FROM snapshot", [], |_| Ok(()));
+        assert!(snapshots.is_empty() && kept.failure().is_none());
     }
 
     #[test]

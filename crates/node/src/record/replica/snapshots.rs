@@ -40,7 +40,7 @@ impl Replica {
         self.failure().map_or(Ok(()), Err)?;
         self.connection().execute_batch(
             "BEGIN; DELETE FROM snapshot; DELETE FROM ballots; DELETE FROM nonces;
-             DELETE FROM opened; COMMIT",
+             DELETE FROM mentions; COMMIT",
         )?;
         Ok(None)
     }

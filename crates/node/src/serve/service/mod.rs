@@ -429,8 +429,17 @@ impl VoteService for Api {
             text => Some(tx_id(text)?),
         };
         let messages = tx_id.is_none().then(|| self.messages.subscribe());
-        let from = request.from_revision;
-        let stream = watch::watch(&self.feed, &self.ending, tx_id, from, messages);
+        // The engine's, so that it covers what `Status` has said: the feed may be behind.
+        let last = match request.past_only {
+            true => self.look(|engine| engine.state().revision()).await?,
+            false => u64::MAX,
+        };
+        let wanted = watch::Wanted {
+            tx_id,
+            from_revision: request.from_revision,
+            last,
+        };
+        let stream = watch::watch(&self.feed, &self.ending, wanted, messages);
         Ok(Response::new(stream))
     }
 

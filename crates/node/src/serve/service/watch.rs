@@ -26,32 +26,40 @@ const CHUNK: usize = 256;
 /// wait, and nobody else.
 const BUFFER: usize = 64;
 
-/// Starts a watch; see `WatchRequest` for what 0 means.
+/// Which events are sent: a `WatchRequest` that was checked.
+pub(super) struct Wanted {
+    pub(super) tx_id: Option<TxId>,
+    pub(super) from_revision: u64,
+    /// The watch ends behind this revision.
+    pub(super) last: u64,
+}
+
+/// Starts a watch.
 pub(super) fn watch(
     feed: &Arc<Feed>,
     ending: &CancellationToken,
-    tx_id: Option<TxId>,
-    from_revision: u64,
+    wanted: Wanted,
     messages: Option<broadcast::Receiver<MessageReceived>>,
 ) -> WatchStream {
     let (sender, receiver) = mpsc::channel(BUFFER);
     let (feed, ending) = (feed.clone(), ending.clone());
     // The place is taken now: what happens from this moment on will be seen.
-    let head = *feed.heads().borrow();
-    let after = match (from_revision, &tx_id) {
+    let head = feed.head();
+    let after = match (wanted.from_revision, &wanted.tx_id) {
         (0, None) => head,
-        (0, Some(tx_id)) => feed.first_of(tx_id).map_or(head, |first| first - 1),
-        (from, _) => from - 1,
+        (from, _) => from.saturating_sub(1),
     };
     tokio::spawn(async move {
-        let error = tokio::select! {
-            error = follow(&feed, after, tx_id, &sender) => error,
+        let ended = tokio::select! {
+            ended = follow(&feed, after, wanted.last, wanted.tx_id, &sender) => ended,
             () = show(messages, &sender) => return,
             () = sender.closed() => return,
-            () = ending.cancelled() => shutting_down(),
+            () = ending.cancelled() => Err(shutting_down()),
         };
-        // A watcher that went away needs no reason.
-        let _ = sender.send(Err(error.into())).await;
+        if let Err(error) = ended {
+            // A watcher that went away needs no reason.
+            let _ = sender.send(Err(error.into())).await;
+        }
     });
     Box::pin(ReceiverStream::new(receiver))
 }
@@ -83,37 +91,35 @@ async fn show(
     }
 }
 
-/// Sends events until something breaks.
+/// Sends the events after one revision up to another.
 async fn follow(
     feed: &Feed,
     mut after: u64,
+    last: u64,
     tx_id: Option<TxId>,
     sender: &mpsc::Sender<Result<WatchResponse, Status>>,
-) -> ApiError {
+) -> Result<(), ApiError> {
     let mut heads = feed.heads();
     loop {
         heads.borrow_and_update();
-        let entries = match feed.read(after, CHUNK).await {
-            Ok(entries) => entries,
-            Err(error) => return broken(error),
-        };
-        for entry in &entries {
+        if let Some(tx_id) = &tx_id {
+            after = feed.skip_others(tx_id, after);
+        }
+        if after >= last {
+            return Ok(());
+        }
+        let entries = feed.read(after, CHUNK).await.map_err(broken)?;
+        for entry in entries.iter().take_while(|entry| entry.revision <= last) {
             after = entry.revision;
             for event in entry.events.iter().filter(|e| is_wanted(e, tx_id.as_ref())) {
-                let event = Some(event.clone());
-                let message = None;
-                if sender
-                    .send(Ok(WatchResponse { event, message }))
-                    .await
-                    .is_err()
-                {
-                    // The caller sees that the channel is closed, and says nothing.
-                    return shutting_down();
-                }
+                let (event, message) = (Some(event.clone()), None);
+                let sent = sender.send(Ok(WatchResponse { event, message })).await;
+                // The caller sees that the channel is closed, and says nothing.
+                sent.map_err(|_| shutting_down())?;
             }
         }
-        if entries.is_empty() && heads.changed().await.is_err() {
-            return shutting_down();
+        if entries.is_empty() {
+            heads.changed().await.map_err(|_| shutting_down())?;
         }
     }
 }
