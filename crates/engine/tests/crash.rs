@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use crate::signs;
-use quorate_engine::{Alert, Effect, Reject, Wait};
+use quorate_engine::{Alert, Effect, Event, JournalEntry, Reject, Wait};
 use quorate_protocol::segment::Head;
-use quorate_protocol::statement::{self, VoteBody};
-use quorate_protocol::wire::{BallotState, Batch, frame};
-use quorate_protocol::{Choice, Domain, TxId};
+use quorate_protocol::statement::{self, DecisionBody, VoteBody};
+use quorate_protocol::wire::{BallotState, Batch, Reservation, frame};
+use quorate_protocol::{Choice, Domain, TxId, Value};
 use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, ops, tx};
@@ -151,6 +151,48 @@ fn after_a_crash_another_value_is_no_second_choice() {
         check_signatures(&world);
         assert!(!world.log().is_banned(&world.cluster.node_id(0)));
     }
+}
+
+/// No schedule comes here, for t hold a log before anybody decides by it. People can, who put a
+/// node on another log.
+#[test]
+fn a_node_that_decided_by_another_log_does_not_decide_again() {
+    let mut world = four();
+    let id = tx("tx_001");
+    let asked = std::rc::Rc::new(std::cell::Cell::new(None));
+    let lookup = asked.clone();
+    world.meddle(move |node, effect| {
+        if let (3, Effect::Lookup { ticket, .. }) = (node, effect) {
+            lookup.set(Some(*ticket));
+        }
+        Fate::Late(60_000).when(node == 3 && matches!(effect, Effect::Lookup { .. }))
+    });
+    world.submit(0, &id, number(42), Wait::Recorded);
+    world.until(|_| asked.get().is_some());
+    let chain = world.log().rules().chain();
+    let elsewhere = DecisionBody {
+        tx_id: id.clone(),
+        value: Value::Number(42),
+        reservation: Some(Reservation {
+            account: chain.account.clone(),
+            nonce: chain.first_nonce + 1,
+            payload: vec![42],
+        }),
+    };
+    let entry = JournalEntry {
+        outcome: Some((Domain::Decision, world.cluster.say(3, &elsewhere).statement)),
+        ..JournalEntry::default()
+    };
+    let ticket = asked.get().unwrap();
+    world.feed(3, Event::Found { ticket, entry });
+    for i in 1..3 {
+        world.submit(i, &id, number(42), Wait::Recorded);
+    }
+    world.until(|world| world.state(&id) == Some(BallotState::Confirmed));
+    let why = world.engine(3).signing_stopped(world.now(3));
+    let why = why.unwrap_or_else(|| world.story());
+    assert!(why.contains("another outcome on tx_001"), "{why}");
+    assert_eq!(world.places()[3].journal().outcome(&id), None);
 }
 
 /// Kills every node that comes to a step, and sees the submission recovered.

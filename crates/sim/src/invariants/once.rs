@@ -26,8 +26,8 @@ use crate::world::happening::{Happening, Invariant, Sort};
 /// At most one effective action per transaction.
 #[derive(Default)]
 pub(super) struct Once {
-    /// Of all reservations ever made, whose a payload is under each nonce. Two tries of
-    /// one handover have the same payload.
+    /// Of all reservations ever made, whose a payload is under each nonce. Only the tries
+    /// of one handover have the same payload.
     reserved: BTreeMap<Vec<u8>, BTreeMap<u64, TxId>>,
     certified: BTreeSet<(TxId, u64)>,
     /// The call for each nonce that was found good last: all hand over the same one.
@@ -93,8 +93,15 @@ impl Once {
                 let Some(reservation) = &reserved.reservation else {
                     return Err(format!("{tx_id} is reserved without a reservation"));
                 };
-                let nonces = self.reserved.entry(reservation.payload.clone());
-                nonces.or_default().insert(reservation.nonce, tx_id);
+                let nonces = self
+                    .reserved
+                    .entry(reservation.payload.clone())
+                    .or_default();
+                let other = nonces.values().find(|other| **other != tx_id);
+                if let Some(other) = other.filter(|_| !tx_id.is_rules()) {
+                    return Err(format!("{tx_id} has the payload of {other}"));
+                }
+                nonces.insert(reservation.nonce, tx_id);
             }
             Some(Event::Certified(_)) => {
                 let ballot = state.ballot(&tx_id);
