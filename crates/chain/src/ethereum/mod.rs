@@ -305,7 +305,12 @@ impl Chain for Ethereum {
             .as_ref()
             .and_then(|account| account.as_ref().err());
         let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
-        let troubles = view.unsure.clone().into_iter().chain(account);
+        // Nobody may take a node for ready that knows nothing of its account.
+        let unread = (!view.looked).then(|| {
+            let why = "the chain was not read since this node started: wait";
+            trouble(TroubleKind::Away, why.into())
+        });
+        let troubles = view.unsure.clone().or(unread).into_iter().chain(account);
         let mut troubles: Vec<_> = troubles.chain(view.troubles.clone()).collect();
         let deliverer = self.deliverer.as_ref();
         troubles.extend(deliverer.into_iter().flat_map(Deliverer::troubles));

@@ -105,6 +105,20 @@ pub(super) async fn look(
 }
 
 #[tokio::test]
+async fn a_chain_that_was_not_read_yet_is_not_reported_as_well() {
+    let (place, node) = (Place::new(), Node::start().await);
+    // One thread: the follower takes its first step when this test waits.
+    let ethereum = place.open(&[&node]).await;
+    let is_away = || {
+        let troubles = ethereum.report().unwrap().troubles;
+        troubles.iter().any(|it| it.kind == TroubleKind::Away)
+    };
+    assert!(is_away());
+    until(&ethereum, |view| view.looked).await;
+    assert!(!is_away());
+}
+
+#[tokio::test]
 async fn what_became_of_a_payment_is_read_from_its_mark_and_the_events() {
     let (place, node) = (Place::new(), Node::start().await);
     let all: Vec<_> = (0..6)
