@@ -6,6 +6,7 @@
 //! process.
 
 mod assembly;
+mod common;
 mod handle;
 mod pbft;
 mod threads;

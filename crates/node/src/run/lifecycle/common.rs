@@ -1,0 +1,383 @@
+//! What the parts of a node share, and how each is made from that.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use quorate_chain::Chain;
+use quorate_crypto::{CachedVerifier, SigningKey};
+use quorate_engine::Engine;
+use quorate_log::LogStore;
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::MessageReceived;
+use quorate_telemetry::{Exporter, LogHandle};
+use quorate_tls::{Listener, OutwardTls, Registry, TlsMaterial};
+use tokio::sync::{broadcast, mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::peers::certificates::{self, Certificates};
+use crate::peers::clocks::{PeerClocks, Whereabouts};
+use crate::peers::exchange::{Admission, Roster, Sessions};
+use crate::peers::pbft::Streams;
+use crate::record::collector::Collector;
+use crate::record::compaction::compact;
+use crate::record::compaction::serve::History;
+use crate::record::custody::Switch;
+use crate::record::feed::Feed;
+use crate::record::journal::{SegmentReader, SharedJournal};
+use crate::record::replica::{Replica, keep};
+use crate::record::seen::SeenAudit;
+use crate::record::{projector, shown};
+use crate::run::driver::{Driver, Ports};
+use crate::run::follower::Follower;
+use crate::run::parts::StartError;
+use crate::serve::limits::Limits;
+use crate::serve::operator::Operators;
+use crate::serve::probes::http::Server as HealthServer;
+use crate::serve::probes::monitor::{Monitor, ask_the_driver};
+use crate::serve::probes::sample::Sampler;
+use crate::serve::server;
+use crate::serve::service::{Api, GateRules, Quota};
+use crate::shared::beats::Beats;
+use crate::shared::clock::{Clock, wall_ms};
+use crate::shared::faults::Faults;
+use crate::shared::mailbox::{Mailbox, Message, Pulse};
+use crate::shared::prewarm::Prewarmer;
+use crate::shared::rules::InForce;
+use crate::watch::alerts::Alerts;
+use crate::watch::health::{HealthLimits, Readiness};
+use crate::watch::metrics::Meter;
+use crate::watch::payments::Payments;
+use crate::watch::traces::{Rows, Traces};
+use crate::watch::unexpected;
+use crate::watch::wanted::Wanted;
+
+/// What the parts of a node share.
+pub(super) struct Common {
+    pub(super) node_id: NodeId,
+    pub(super) data_dir: PathBuf,
+    pub(super) peers: Whereabouts,
+    pub(super) lacks: watch::Sender<Option<String>>,
+    pub(super) rules: InForce,
+    pub(super) clock: Clock,
+    pub(super) clocks: Arc<PeerClocks>,
+    pub(super) mailbox: Mailbox,
+    pub(super) pulse: watch::Receiver<Pulse>,
+    pub(super) prewarmer: Prewarmer,
+    pub(super) verifier: Arc<CachedVerifier>,
+    pub(super) registry: Registry,
+    pub(super) admission: Arc<Admission>,
+    pub(super) roster: Arc<Roster>,
+    pub(super) tls: Arc<TlsMaterial>,
+    pub(super) outward: Option<Arc<OutwardTls>>,
+    pub(super) store: Arc<dyn LogStore>,
+    pub(super) switch: Arc<Switch>,
+    pub(super) streams: Streams,
+    pub(super) shares_files: bool,
+    pub(super) audit: Arc<SeenAudit>,
+    pub(super) chain: Arc<dyn Chain>,
+    pub(super) payments: Arc<Payments>,
+    pub(super) feed: Arc<Feed>,
+    pub(super) kept: Arc<Replica>,
+    pub(super) doors: Arc<quorate_tls::Counters>,
+    pub(super) messages: broadcast::Sender<MessageReceived>,
+    pub(super) next_request: Arc<AtomicU64>,
+    pub(super) exporter: Option<Exporter>,
+    pub(super) meter: Arc<Meter>,
+    pub(super) alerts: Arc<Alerts>,
+    pub(super) beats: Arc<Beats>,
+    pub(super) quota: Arc<Quota>,
+    pub(super) faults: Faults,
+    pub(super) shows_values: bool,
+    pub(super) stopping: CancellationToken,
+    pub(super) ending: CancellationToken,
+    pub(super) drain: CancellationToken,
+}
+
+impl Common {
+    /// What carries out the engine's effects; it is not run yet.
+    pub(super) fn driver(
+        &self,
+        engine: Engine,
+        journal: SharedJournal,
+        inbox: mpsc::Receiver<Message>,
+        (vote_key, node_key): (Option<SigningKey>, Arc<SigningKey>),
+        traces: Traces,
+        beat: watch::Sender<Pulse>,
+    ) -> Driver {
+        let ports = Ports {
+            switch: self.switch.clone(),
+            prewarmer: self.prewarmer.clone(),
+            rules: self.rules.clone(),
+            store: self.store.clone(),
+            audit: self.audit.clone(),
+            chain: self.chain.clone(),
+            payments: self.payments.clone(),
+            vote_key: vote_key.map(Arc::new),
+            node_key,
+            kept: self.kept.clone(),
+            verifier: self.verifier.clone(),
+            feed: self.feed.clone(),
+            admission: self.admission.clone(),
+            messages: self.messages.clone(),
+            roster: self.roster.clone(),
+            exporter: self.exporter.clone(),
+            meter: self.meter.clone(),
+            alerts: self.alerts.clone(),
+            quota: self.quota.clone(),
+            faults: self.faults.clone(),
+            shows_values: self.shows_values,
+        };
+        let channel = (self.mailbox.clone(), inbox);
+        Driver::new(engine, journal, self.clock, ports, traces, channel, beat)
+    }
+
+    /// Begins to watch how the node and its surroundings are; gives what it finds.
+    pub(super) fn look_after(&self, limits: HealthLimits) -> watch::Receiver<Readiness> {
+        let (look, readiness) = watch::channel(Readiness::default());
+        let monitor = Monitor {
+            limits,
+            lacks: self.lacks.subscribe(),
+            beats: self.beats.clone(),
+            mailbox: self.mailbox.clone(),
+            pulse: self.pulse.clone(),
+            store: self.store.clone(),
+            audit: self.audit.clone(),
+            chain: self.chain.clone(),
+            payments: self.payments.clone(),
+            tls: self.tls.clone(),
+            outward: self.outward.clone(),
+            meter: self.meter.clone(),
+            alerts: self.alerts.clone(),
+            clocks: self.clocks.clone(),
+            stopping: self.stopping.clone(),
+        };
+        tokio::spawn(monitor.run(look));
+        let unexpected = unexpected::Watch {
+            rules: self.rules.get(),
+            chain: self.chain.clone(),
+            store: self.store.clone(),
+            mailbox: self.mailbox.clone(),
+            pulse: self.pulse.clone(),
+            alerts: self.alerts.clone(),
+        };
+        tokio::spawn(unexpected.run());
+        let wanted = Wanted::new(
+            self.meter.clone(),
+            self.mailbox.clone(),
+            &self.rules.get(),
+            self.alerts.clone(),
+        );
+        tokio::spawn(wanted.run());
+        tokio::spawn(ask_the_driver(
+            self.beats.clone(),
+            self.mailbox.clone(),
+            limits.every,
+        ));
+        readiness
+    }
+
+    /// Serves health and metrics; gives where.
+    pub(super) fn serve_health(
+        &self,
+        socket: std::net::TcpListener,
+        readiness: &watch::Receiver<Readiness>,
+    ) -> Result<SocketAddr, StartError> {
+        let sampler = Sampler {
+            meter: self.meter.clone(),
+            mailbox: self.mailbox.clone(),
+            pulse: self.pulse.clone(),
+            feed: self.feed.clone(),
+            audit: self.audit.clone(),
+            doors: self.doors.clone(),
+            tls: self.tls.clone(),
+            outward: self.outward.clone(),
+            alerts: self.alerts.clone(),
+            spans: self.exporter.clone(),
+            turn: tokio::sync::Mutex::default(),
+        };
+        let served = HealthServer::over(socket, self.node_id.clone(), readiness.clone(), sampler);
+        let served = served.and_then(|server| Ok((server.addr()?, server)));
+        let (addr, server) =
+            served.map_err(|e| cannot_listen("the given socket for health", &e))?;
+        tokio::spawn(server.serve());
+        Ok(addr)
+    }
+
+    /// The streams with other nodes.
+    pub(super) fn sessions(&self, limits: &Limits) -> Arc<Sessions> {
+        let sessions = Sessions::new(
+            self.node_id.clone(),
+            self.mailbox.clone(),
+            self.prewarmer.clone(),
+            self.admission.clone(),
+            self.meter.clone(),
+            limits.frames_per_sec,
+            self.stopping.clone(),
+        );
+        Arc::new(sessions.with_roster(self.roster.clone()))
+    }
+
+    /// What operators may ask and order.
+    pub(super) fn operators(
+        &self,
+        readiness: &watch::Receiver<Readiness>,
+        addr: SocketAddr,
+        health_addr: Option<SocketAddr>,
+        log: Option<LogHandle>,
+    ) -> Operators {
+        Operators {
+            own: self.node_id.clone(),
+            rules: self.rules.clone(),
+            mailbox: self.mailbox.clone(),
+            next_request: self.next_request.clone(),
+            pulse: self.pulse.clone(),
+            readiness: readiness.clone(),
+            audit: self.audit.clone(),
+            tls: self.tls.clone(),
+            registry: self.registry.clone(),
+            addr,
+            health_addr,
+            started_ms: wall_ms(),
+            alerts: self.alerts.clone(),
+            clocks: self.clocks.clone(),
+            switch: self.switch.clone(),
+            streams: self.streams.clone(),
+            shares_files: self.shares_files,
+            chain: self.chain.clone(),
+            log,
+            drain: self.drain.clone(),
+        }
+    }
+
+    /// Serves clients, operators and other nodes. What it gives is cancelled when the
+    /// last call has ended.
+    pub(super) fn serve(
+        &self,
+        listener: Listener,
+        operators: Operators,
+        sessions: Arc<Sessions>,
+        limits: &Limits,
+        readiness: &watch::Receiver<Readiness>,
+    ) -> CancellationToken {
+        let api = Arc::new(Api {
+            history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()),
+            rules: self.rules.clone(),
+            own: self.node_id.clone(),
+            mailbox: self.mailbox.clone(),
+            feed: self.feed.clone(),
+            audit: self.audit.clone(),
+            meter: self.meter.clone(),
+            clock: self.clock,
+            clocks: self.clocks.clone(),
+            pulse: self.pulse.clone(),
+            quota: self.quota.clone(),
+            stopping: self.stopping.clone(),
+            ending: self.ending.clone(),
+            next_request: self.next_request.clone(),
+            messages: self.messages.clone(),
+            payments: self.payments.clone(),
+        });
+        let gate = Arc::new(GateRules::new(
+            self.node_id.clone(),
+            self.rules.get().cluster_name().to_owned(),
+            self.admission.clone(),
+            limits,
+            self.meter.clone(),
+            self.clock,
+        ));
+        let server = server::serve(
+            listener,
+            api,
+            operators,
+            sessions,
+            gate,
+            readiness.clone(),
+            self.stopping.clone(),
+        );
+        let served = CancellationToken::new();
+        let last = served.clone();
+        tokio::spawn(async move {
+            server.await;
+            last.cancel();
+        });
+        served
+    }
+
+    /// Begins to follow the log: for the engine, for this node's own entries, for the audit
+    /// store, and for people who look into the store.
+    pub(super) fn follow(&self, journal: SharedJournal, rows: Rows) {
+        let (beats, faults) = self.watched();
+        let follower = Follower {
+            switch: self.switch.clone(),
+            streams: self.streams.clone(),
+            store: self.store.clone(),
+            audit: self.audit.clone(),
+            prewarmer: self.prewarmer.clone(),
+            verifier: self.verifier.clone(),
+            mailbox: self.mailbox.clone(),
+            journal: journal.clone(),
+            peers: self.peers.clone(),
+            tls: self.tls.client(),
+            data_dir: self.data_dir.clone(),
+            lacks: self.lacks.clone(),
+            alerts: self.alerts.clone(),
+            kept: self.kept.clone(),
+            beats,
+            faults,
+        };
+        tokio::spawn(follower.run());
+        tokio::spawn(compact(self.store.clone(), journal, self.mailbox.clone()));
+        tokio::spawn(keep(self.feed.clone(), self.kept.clone()));
+        tokio::spawn(shown::show(
+            self.store.clone(),
+            self.mailbox.clone(),
+            self.feed.clone(),
+        ));
+        let collector = Collector {
+            clock: self.clock,
+            meter: self.meter.clone(),
+            alerts: self.alerts.clone(),
+        };
+        let own = projector::Own {
+            node_id: self.node_id.clone(),
+            store: self.store.clone(),
+            pulse: self.pulse.clone(),
+            mailbox: self.mailbox.clone(),
+        };
+        tokio::spawn(projector::project(
+            self.feed.clone(),
+            self.audit.clone(),
+            own,
+            rows,
+            collector,
+            self.watched(),
+        ));
+    }
+
+    /// Begins to watch the files of certificates and revocation lists.
+    pub(super) fn certificates(&self) -> Arc<Certificates> {
+        let certificates = Arc::new(Certificates {
+            tls: self.tls.clone(),
+            outward: self.outward.clone(),
+            registry: self.registry.clone(),
+            meter: self.meter.clone(),
+            alerts: self.alerts.clone(),
+        });
+        tokio::spawn(certificates::watch(certificates.clone(), self.watched()));
+        certificates
+    }
+
+    /// What a loop that is watched for standing still needs.
+    fn watched(&self) -> (Arc<Beats>, Faults) {
+        (self.beats.clone(), self.faults.clone())
+    }
+}
+
+pub(super) fn cannot_listen(on: &str, error: &std::io::Error) -> StartError {
+    StartError::Listen {
+        addr: on.to_owned(),
+        reason: error.to_string(),
+    }
+}
