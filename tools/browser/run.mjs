@@ -143,6 +143,10 @@ test("on the ledger", OPTIONS, async (t) => {
     for (const [at, { id }] of all.slice(0, -1).entries()) {
       for (const way of ["EventSource", "WebSocket"]) assert.deepEqual(await read(way, `&after=${id}`), all.slice(at + 1));
     }
+    // Only this stream ends by itself.
+    const past = await api("/events?tx_id=payout-17&past_only=true", { signal: AbortSignal.timeout(60_000) });
+    const ids = [...(await past.text()).matchAll(/^id: ?(.*)$/gm)].map(([, id]) => id);
+    assert.deepEqual(ids.slice(0, all.length), all.map(({ id }) => id));
   });
 
   await t.test("the OpenAPI document is valid, and each GET in it answers", async () => {
