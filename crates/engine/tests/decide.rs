@@ -209,6 +209,21 @@ fn fifth_vote_in_the_settle_window(options: Options, choice: impl Into<Choice>) 
 }
 
 #[test]
+fn a_pause_does_not_cut_the_settle_window_short() {
+    for pause_ms in [500, 1_100, 1_900, 4_000, 9_000] {
+        let mut world = five();
+        let id = tx("tx_001");
+        world.run(pause_ms);
+        let settled_ms = world.wall() + 200;
+        for i in 0..4 {
+            world.submit(i, &id, number(1), Wait::Recorded);
+        }
+        world.until(|w| w.state(&id) == Some(BallotState::Submitted));
+        assert!(world.wall() >= settled_ms, "after {pause_ms} ms");
+    }
+}
+
+#[test]
 fn dissent_in_the_settle_window_aborts() {
     let world = fifth_vote_in_the_settle_window(Options::default(), number(2));
     let ballot = world.log().ballot(&tx("tx_001")).unwrap();

@@ -318,6 +318,26 @@ fn a_clock_that_is_behind_keeps_nobody_from_reading() {
 }
 
 #[test]
+fn after_a_pause_one_liar_brings_no_deadline_forward() {
+    for pause_ms in [500, 1_900, 4_000, 9_000] {
+        let mut world = with_liar(options());
+        let id = tx("tx_001");
+        world.run(pause_ms);
+        let deadline_ms = world.wall() + 10_000;
+        for i in 0..2 {
+            world.submit(i, &id, number(1), Wait::Recorded);
+        }
+        world.until(|w| w.log().ballot(&id).is_some_and(|b| b.is_started()));
+        // The next clock after the writer's says that it is 1970.
+        let segment = world.cluster.segment(4, &world.log().head(), [], 1);
+        world.append(segment);
+        let ballot = world.log().ballot(&id).unwrap();
+        let early_ms = deadline_ms.saturating_sub(ballot.deadline_ms().unwrap());
+        assert_eq!(early_ms, 0, "after {pause_ms} ms");
+    }
+}
+
+#[test]
 fn statements_signed_elsewhere_are_checked() {
     let mut world = with_liar(options());
     let id = tx("tx_001");

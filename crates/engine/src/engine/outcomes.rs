@@ -71,12 +71,7 @@ impl Engine {
         let tx_id = &ballot.tx_id;
         // What is proven needs no further word, and that is cheaper to see than what
         // the word would be.
-        if ballot.is_proven() || !self.is_in_service() {
-            return;
-        }
-        // An open ballot has no word yet. But to ask who holds it tells a head, and a log whose
-        // time lags for want of one would cut the settle window short.
-        if ballot.is_open() && !self.log_time_may_lag() {
+        if ballot.is_open() || ballot.is_proven() || !self.is_in_service() {
             return;
         }
         let Some(local) = self.locals.get(tx_id) else {

@@ -33,6 +33,9 @@ const RETRY_MS: u64 = 500;
 /// How often a node says at least how far it holds the log.
 const HEAD_EVERY_MS: u64 = 10_000;
 
+/// How long votes wait for the heads that bring the log's time up to the clocks.
+const HEADS_MS: u64 = 250;
+
 /// The latest segments whose digests are kept, to hold what others say against them.
 const DIGESTS: usize = 4_096;
 
@@ -57,7 +60,8 @@ pub(super) struct Writer {
     digests: BTreeMap<u64, [u8; 32]>,
     /// Something was decided by what this node holds now.
     tells: bool,
-    signing_head: bool,
+    /// No head is signed before: one is being signed, or the key was away.
+    next_head_mono: u64,
     told_mono: Option<u64>,
     /// When the store was asked last where the log ends.
     looked_mono: u64,
@@ -269,10 +273,14 @@ impl Engine {
         let news: Vec<SignedHead> = news.cloned().collect();
         // Who is not the one to write gives it time to do so.
         let rings = state.would_ring(now.wall_ms.saturating_sub(patience), &news);
+        // Votes that are written while the log's time lags can be dated back by the next writer.
+        let lags = writer.backlog.has_first_votes(state, now)
+            && state.is_ahead(now.wall_ms, state.time_by(now.wall_ms, &news));
+        let wait_ms = patience + if lags { HEADS_MS } else { 0 };
         let due = writer
             .backlog
             .oldest(state, now)
-            .map(|since| if since > 0 { since + patience } else { 0 });
+            .map(|since| if since > 0 { since + wait_ms } else { 0 });
         // What the last writer may have dated as it liked is held against another's clock.
         let other = state.awaits_another_clock(&self.config.node_id);
         let due = earlier(due, other.then_some(writer.read_mono + patience));
@@ -291,8 +299,7 @@ impl Engine {
             writer.rests = Some(Rests {
                 position: state.head().number,
                 arrived: writer.backlog.arrived,
-                heard: rung
-                    .is_some_and(|at_ms| at_ms <= now.wall_ms)
+                heard: (lags || rung.is_some_and(|at_ms| at_ms <= now.wall_ms))
                     .then_some(writer.heard),
                 until_mono: next.unwrap_or(0),
             });

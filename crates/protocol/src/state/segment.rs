@@ -473,6 +473,13 @@ impl LogState {
         self.ballots.next_alarm_ms(after_ms)
     }
 
+    /// The log's time after a next segment with these heads and this writer's clock.
+    pub fn time_by(&self, writer_ms: u64, heads: &[Signed<HeadBody>]) -> u64 {
+        let next = self.head.number + 1;
+        let mut clocks = self.clocks.clone();
+        clocks.tell(next, self.time_ms, writer_ms, heads, &self.rules)
+    }
+
     /// Whether some ballot would have its time by a next segment with these heads and this
     /// writer's clock.
     pub fn would_ring(&self, writer_ms: u64, heads: &[Signed<HeadBody>]) -> bool {

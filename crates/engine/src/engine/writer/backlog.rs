@@ -210,6 +210,16 @@ impl Backlog {
         waiting.filter(move |waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms))
     }
 
+    /// Whether a vote can go into the log now whose date will count: a second one's does not.
+    pub(super) fn has_first_votes(&self, state: &LogState, now: Now) -> bool {
+        self.timely(state, now).any(|waiting| match &waiting.vote {
+            Some((node_id, tx_id)) => state
+                .ballot(tx_id)
+                .is_none_or(|ballot| ballot.votes.get(node_id).is_none()),
+            None => matches!(waiting.message.said, Some(Said::Vote(_))),
+        })
+    }
+
     /// What goes into one batch: what counts only together stays together.
     pub(super) fn batch(&self, state: &LogState, now: Now) -> Vec<LogMessage> {
         let mut len = 0;

@@ -112,15 +112,11 @@ impl Engine {
         }
     }
 
-    /// Whether the regular heads are too rare to let the log's time follow the clocks.
-    pub(in crate::engine) fn log_time_may_lag(&self) -> bool {
-        self.state.rules().clock_skew_ms() < 2 * HEAD_EVERY_MS
-    }
-
     /// Says how far this node holds the log, where that is news to others.
     pub(in crate::engine) fn tell_head(&mut self, now: Now) {
         // Who has lost its journal may hold less than others believe by what it said.
-        if self.writer.signing_head || matches!(self.signing, Signing::Quarantined { .. }) {
+        let quarantined = matches!(self.signing, Signing::Quarantined { .. });
+        if quarantined || now.mono_ms < self.writer.next_head_mono {
             return;
         }
         let Head { number, digest } = self.state.head();
@@ -141,6 +137,9 @@ impl Engine {
         let wanted = self.writer.tells
             || rested(HEAD_EVERY_MS)
             || alarm.is_some_and(|at_ms| at_ms <= now.wall_ms)
+            // Where the skew is small the regular heads are too rare to date votes by.
+            || (self.state.is_ahead(now.wall_ms, said_ms)
+                && self.writer.backlog.has_first_votes(&self.state, now))
             // All clocks were ahead: the log's time goes back when t say so.
             || (rested(RETRY_MS) && self.state.asks_back(&head));
         if wanted && now.mono_ms >= self.writer.looked_mono + HEAD_EVERY_MS {
@@ -150,7 +149,7 @@ impl Engine {
             self.out.push(Effect::ReadHead { ticket });
         }
         if wanted {
-            (self.writer.signing_head, self.writer.tells) = (true, false);
+            (self.writer.next_head_mono, self.writer.tells) = (u64::MAX, false);
             self.writer.told_mono = Some(now.mono_ms);
             let rules = self.state.rules().clone();
             self.sign(now, |_| Pending::SignHead, &rules, &head);
@@ -163,16 +162,17 @@ impl Engine {
         result: Result<SignedStatement, String>,
     ) {
         let rules = self.state.rules().clone();
-        self.writer.signing_head = false;
         let opened = result.ok().and_then(|signed| {
             statement::open::<HeadBody>(&signed, &rules, self.verifier.as_ref()).ok()
         });
         let Some(head) = opened else {
             // The key was away: another try a while later.
-            let again = (now.mono_ms + RETRY_MS).saturating_sub(HEAD_EVERY_MS);
+            self.writer.next_head_mono = now.mono_ms + RETRY_MS;
+            let again = self.writer.next_head_mono.saturating_sub(HEAD_EVERY_MS);
             self.writer.told_mono = Some(again);
             return;
         };
+        self.writer.next_head_mono = 0;
         let batch = wire::Batch {
             heads: vec![head.signed.clone()],
             ..wire::Batch::default()
@@ -180,6 +180,7 @@ impl Engine {
         self.broadcast(now, batch);
         // Its own last word counts, whatever its clock has said before.
         self.writer.heads.insert(head.node_id.clone(), head);
+        self.writer.heard += 1;
         self.look_at_unheld();
     }
 
