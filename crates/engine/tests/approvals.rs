@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use crate::signs;
-use quorate_engine::{Effect, OperatorAct, Reject, Wait};
+use quorate_engine::{ChainAsk, Effect, OperatorAct, Reject, Wait};
 use quorate_protocol::evm::{Amount, Call, ChainAddress, SafeTx};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Domain, TxId, Value};
@@ -111,6 +111,28 @@ fn a_nonce_that_another_transaction_took_is_replaced_by_the_next() {
     assert_eq!(world.seen().delivered[7].1.nonce, 1);
     mine(&mut world);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
+}
+
+#[test]
+fn a_late_answer_about_the_old_nonce_does_not_count_for_the_new() {
+    // With one of these it comes between the new reservation and its certificate.
+    for late_ms in (200..2_000).step_by(400) {
+        let mut world = four();
+        world.meddle(move |_, effect| match effect {
+            Effect::Chain { ask, .. } => {
+                Fate::Late(late_ms).when(matches!(ask, ChainAsk::Deliver(_)))
+            }
+            _ => Fate::Late(800).when(signs(effect, Domain::Decision)),
+        });
+        let id = decide(&mut world);
+        world.owners_send(|safe| SafeTx {
+            to: ChainAddress([9; 20]),
+            ..safe.cancellation(0)
+        });
+        world.until(|w| nonce(w, &id) == 1);
+        mine(&mut world);
+        world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
+    }
 }
 
 #[test]
