@@ -126,13 +126,7 @@ pub(crate) fn read(
                 known.join(", ")
             ))
         })?;
-        // CONFIRMED will do for BALLOT_STATE_CONFIRMED.
-        let ending = format!("_{}", text.to_uppercase());
-        let long = match field.kind() {
-            Kind::Enum(all) => all.values().find(|value| value.name().ends_with(&ending)),
-            _ => None,
-        };
-        let value = Value::from(long.as_ref().map_or(&*text, |value| value.name()));
+        let value = json_of(&field.kind(), &text);
         let value = if field.is_list() {
             Value::from(vec![value])
         } else {
@@ -156,6 +150,21 @@ pub(crate) fn read(
         request.transcode_from(&one).map_err(Problem::internal)?;
     }
     Ok(request)
+}
+
+/// A parameter's text as protobuf's JSON wants it, which takes numbers as strings.
+fn json_of(kind: &Kind, text: &str) -> Value {
+    let upper = text.to_uppercase();
+    match kind {
+        Kind::Bool if upper == "TRUE" || upper == "FALSE" => (upper == "TRUE").into(),
+        // CONFIRMED will do for BALLOT_STATE_CONFIRMED.
+        Kind::Enum(all) => {
+            let ending = format!("_{upper}");
+            let long = all.values().find(|value| value.name().ends_with(&ending));
+            long.as_ref().map_or(text, |value| value.name()).into()
+        }
+        _ => text.into(),
+    }
 }
 
 fn read_body(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, String> {
@@ -226,7 +235,7 @@ async fn download(
 #[cfg(test)]
 mod tests {
     use quorate_protocol::wire::submit_request::Vote;
-    use quorate_protocol::wire::{SubmitRequest, WaitFor};
+    use quorate_protocol::wire::{SubmitRequest, WaitFor, WatchRequest};
 
     use super::*;
 
@@ -241,6 +250,19 @@ mod tests {
             .map_err(|problem| problem.message)?
             .transcode_to()
             .unwrap())
+    }
+
+    #[test]
+    fn a_parameter_says_yes_or_no() {
+        let kind = describe("VoteService/Watch").unwrap().input();
+        let past_only = |text: &str| {
+            let read = read(&kind, vec![("past_only".into(), text.into())], &[]).ok()?;
+            Some(read.transcode_to::<WatchRequest>().unwrap().past_only)
+        };
+        assert_eq!(
+            ["true", "True", "false", "", "perhaps"].map(past_only),
+            [Some(true), Some(true), Some(false), None, None]
+        );
     }
 
     #[test]
