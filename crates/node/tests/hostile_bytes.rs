@@ -263,6 +263,24 @@ fn frames(cluster: &Cluster) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_ends_within_a_frame_takes_no_thread_for_ever() {
+    let mut cluster = Cluster::new(4, 3);
+    let mut nodes = Vec::new();
+    for i in 0..3 {
+        nodes.push(cluster.start(i).await);
+    }
+    // More of them than the node has threads.
+    for _ in 0..32 {
+        let session = cluster.unheard(3, 0).await;
+        // Too long, so its body is read as headers of five bytes; two bytes are left over.
+        let _ = session.send_bytes(vec![0; MAX_FRAME + 1]).await;
+        soon("the stream's end", session.finish()).await;
+    }
+    vote_at(&cluster, 0..3, "tx", 1).await;
+    ballot_in(&nodes[0], "tx", &[BallotState::Confirmed]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_stream_takes_any_bytes() {
     let mut rng = seeded();
     let mut cluster = Cluster::new(4, 3);

@@ -94,6 +94,13 @@ impl RawSession {
         sent.map_err(|_| RawError::Ended(None))
     }
 
+    /// Ends this half of the stream in good order, and reads until the other half ends.
+    pub async fn finish(self) {
+        let mut incoming = self.ends.incoming;
+        drop(self.ends.outgoing);
+        while let Ok(Some(_)) = incoming.message().await {}
+    }
+
     /// Sends a frame.
     ///
     /// # Errors

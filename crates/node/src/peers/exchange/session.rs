@@ -101,7 +101,10 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     closing.cancel();
     let drain = async {
         let _ = writer.await;
-        while incoming.next().await.is_some() {}
+        // Of a stream that ends within a frame tonic repeats the error for ever, and never yields.
+        while let Some(chunk) = incoming.next().await
+            && chunk.iter().all(Result::is_ok)
+        {}
     };
     if tokio::time::timeout(END_TIME, drain).await.is_err() {
         // Whoever neither reads nor ends would keep what waits for it for ever.
