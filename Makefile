@@ -66,9 +66,10 @@ limits: ## Hold PBFT to 10,000 notes a second, and to 64 MiB for a member that c
 	@tools/setup build
 	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft::
 
-# How long to hunt: seconds for `make hunt`, minutes for `make soak`; and from which
-# seed `make hunt` goes, a fresh one unless this is set.
+# `make hunt` runs for HUNT_SECONDS, or else exactly HUNT_SCHEDULES schedules. It starts at
+# HUNT_SEED, or at a fresh seed. `make soak` runs for SOAK_MINUTES.
 HUNT_SECONDS ?= 120
+HUNT_SCHEDULES ?=
 HUNT_SEED ?=
 SOAK_MINUTES ?= 60
 
@@ -77,10 +78,10 @@ sim: build ## Hunt for faults with the simulator for 20 seconds, from a fresh se
 	$(QUORATE) sim
 
 .PHONY: hunt
-hunt: ## The same, optimised, on all cores for 2 minutes (HUNT_SECONDS): what CI runs
+hunt: ## The same, optimised, on all cores for 2 minutes (HUNT_SECONDS)
 	@tools/setup build
 	cargo build --locked --profile test --workspace --example hunt
-	$(TARGET)/debug/examples/hunt --seconds $(HUNT_SECONDS) --threads $$(nproc) \
+	$(TARGET)/debug/examples/hunt $(if $(HUNT_SCHEDULES),--schedules $(HUNT_SCHEDULES),--seconds $(HUNT_SECONDS)) --threads $$(nproc) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
 .PHONY: soak
@@ -180,6 +181,30 @@ bench-peers: ## Order notes with PBFT and with CometBFT in turns, and print the 
 bench-chain: ## Count the payments a minute from one account on Ethereum, beside sending them singly (6 minutes)
 	@tools/setup chain
 	cargo run --locked --release -p quorate-node --example payments
+
+.PHONY: bench-idle
+bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)
+	@tools/setup chain
+	cargo test --workspace --locked --lib -- --ignored --nocapture idle_requests_of_every_profile
+
+.PHONY: invoices
+invoices: ## Pay 200 invoices on geth under Amsterdam, with five trustees that are killed on the way (5 minutes)
+	@tools/setup test
+	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_invoices
+
+# The commit that `make upgrade-test` upgrades from. OLD_QUORATE names a program that is built already.
+OLD_COMMIT := 8165bff
+export OLD_QUORATE ?= $(TARGET)/$(OLD_COMMIT)/target/debug/quorate
+
+$(OLD_QUORATE):
+	mkdir -p $(TARGET)/$(OLD_COMMIT)
+	git archive $(OLD_COMMIT) | tar -x -C $(TARGET)/$(OLD_COMMIT)
+	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --target-dir target -p quorate-cli
+
+.PHONY: upgrade-test
+upgrade-test: $(OLD_QUORATE) ## Build an earlier version from git, and upgrade a cluster whose first payment it left stuck
+	@tools/setup test
+	cargo test --workspace --locked --test cli -- --ignored --nocapture after_the_upgrade
 
 .PHONY: descriptor
 descriptor: ## Write target/quorate.binpb, the descriptor set of the API

@@ -57,6 +57,7 @@ const courier = () => {
 
 const artefacts = {
   Safe: "Safe.sol/Safe",
+  SafeL2: "SafeL2.sol/SafeL2",
   SafeProxyFactory: "proxies/SafeProxyFactory.sol/SafeProxyFactory",
   CompatibilityFallbackHandler: "handler/CompatibilityFallbackHandler.sol/CompatibilityFallbackHandler",
   MultiSendCallOnly: "libraries/MultiSendCallOnly.sol/MultiSendCallOnly",
@@ -78,5 +79,5 @@ for (const [, name, address, hash] of facts.matchAll(contract)) {
   alloc[`0x${address.toLowerCase()}`] = { balance: "0x0", nonce: "0x1", code };
 }
 const many = Object.keys(alloc).length;
-if (many !== 5) throw new Error(`contracts.rs names ${many} contracts that can be read here, and 5 are wanted`);
+if (many !== 6) throw new Error(`contracts.rs names ${many} contracts that can be read here, and 6 are wanted`);
 process.stdout.write(JSON.stringify({ config: { chainId: 31337 }, difficulty: "0x0", gasLimit: "0x3938700", alloc }));

@@ -119,13 +119,29 @@ groups:
           summary: "a node's endpoints show different final blocks"
           runbook: docs/alerts.md#quorateendpointsdisagree
       - alert: QuorateChainUnavailable
-        expr: 'max by (job, instance) (quorate_chain_trouble{trouble="away"}) > 0'
+        expr: 'max by (job, instance) (quorate_chain_trouble{trouble=~"away|stale"}) > 0'
         for: 10s
         labels:
           severity: warning
         annotations:
-          summary: "none of a node's endpoints of the chain answers"
+          summary: "none of a node's endpoints answers, or all show an old block"
           runbook: docs/alerts.md#quoratechainunavailable
+      - alert: QuorateEndpointRefuses
+        expr: 'max by (job, instance) (quorate_chain_trouble{trouble="refused"}) > 0'
+        for: 10s
+        labels:
+          severity: warning
+        annotations:
+          summary: "an endpoint refuses something that a payment needs"
+          runbook: docs/alerts.md#quorateendpointrefuses
+      - alert: QuorateRateLimited
+        expr: 'max by (job, instance) (quorate_chain_trouble{trouble="rate_limited"}) > 0'
+        for: 10s
+        labels:
+          severity: warning
+        annotations:
+          summary: "a rate limit or the request budget delays a node's requests to the chain"
+          runbook: docs/alerts.md#quorateratelimited
       - alert: QuorateEndpointLeftOut
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="endpoint_left_out"}) > 0'
         for: 10s

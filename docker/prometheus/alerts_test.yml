@@ -1020,7 +1020,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "none of a node's endpoints of the chain answers"
+              summary: "none of a node's endpoints answers, or all show an old block"
               runbook: docs/alerts.md#quoratechainunavailable
   # It lasts at node 1, and was over soon at node 2.
   - interval: 5s
@@ -1113,6 +1113,75 @@ tests:
             exp_annotations:
               summary: "something else sends from a node's wallet"
               runbook: docs/alerts.md#quoratewalletshared
+  # It lasts at node 1, and was over soon at node 2.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="refused"}'
+        values: '0x10 1x30'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="refused"}'
+        values: '0x2 1x0 0x37'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateEndpointRefuses
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateEndpointRefuses
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "an endpoint refuses something that a payment needs"
+              runbook: docs/alerts.md#quorateendpointrefuses
+  # It lasts at node 1, and was over soon at node 2.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="rate_limited"}'
+        values: '0x10 1x30'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="rate_limited"}'
+        values: '0x2 1x0 0x37'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateRateLimited
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateRateLimited
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "a rate limit or the request budget delays a node's requests to the chain"
+              runbook: docs/alerts.md#quorateratelimited
+  # It lasts at node 1, and was over soon at node 2.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="stale"}'
+        values: '0x10 1x30'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="stale"}'
+        values: '0x2 1x0 0x37'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="other_word"}'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateChainUnavailable
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateChainUnavailable
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "none of a node's endpoints answers, or all show an old block"
+              runbook: docs/alerts.md#quoratechainunavailable
   # Node 1's trustee is late.
   - interval: 5s
     input_series:

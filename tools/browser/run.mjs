@@ -3,6 +3,7 @@
 //     node tools/browser/run.mjs QUORATE TOOLS_DIR PICTURES_DIR
 
 import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
@@ -204,6 +205,32 @@ test("on the ledger", OPTIONS, async (t) => {
     await follow("Trustees");
     await sees("main", "only to its operators");
   });
+  assert.deepEqual(troubles, []);
+});
+
+test("on Ethereum: a doubtful payment is warned of, and a paid one links to its transaction", OPTIONS, async (t) => {
+  const { home, dev, page, troubles, sees, follow, press } = await open(t, "--chain anvil --nodes 1 --threshold 1 --processes");
+  await home.run("dev stop node1");
+  const config = dev.cluster.nodes[0].config;
+  writeFileSync(config, readFileSync(config, "utf8").replace("[chain]", '[chain]\nexplorer_url = "https://explorer.example"'));
+  await home.run("dev start node1");
+  const review = async (amount) => {
+    await follow("Vote");
+    await page.getByLabel("Transaction").fill("invoice-16");
+    await page.getByLabel("Value").fill(`${amount} to ${PAYEE}`);
+    await press("Review");
+  };
+  await review("999999 ETH");
+  await sees("main", "it would fail");
+  await inspect(page, "doubt");
+  await review("0.1 ETH");
+  await press("Vote on invoice-16");
+  await sees("dl", /Transactionblock \d+, 0x[0-9a-f]{64}/);
+  await inspect(page, "paid");
+  const link = await page.locator('a[href^="https://explorer.example/tx/"]').getAttribute("href");
+  const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method: "eth_getTransactionReceipt", params: [link.split("/").pop()] });
+  const answer = await fetch(dev.cluster.chain.rpc_url, { method: "POST", headers: { "content-type": "application/json" }, body });
+  assert.equal((await answer.json()).result.status, "0x1");
   assert.deepEqual(troubles, []);
 });
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
 
@@ -136,6 +137,14 @@ pub trait AuditStore: Send + Sync + 'static {
         state: Option<SubmissionState>,
         limit: u32,
     ) -> Result<Vec<SubmissionRow>, AuditError>;
+
+    /// Records which Ethereum transaction carried each of the account's transactions. A row
+    /// with the same `tx_hash` is replaced.
+    ///
+    /// # Errors
+    /// [`AuditError::Unavailable`], or [`AuditError::Refused`] when the table is missing and
+    /// this role cannot create it.
+    async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError>;
 
     /// How many submissions are PENDING, and how many are archived. Counts rows: ask it
     /// seldom.

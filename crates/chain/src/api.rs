@@ -1,10 +1,13 @@
 //! The trait that every chain implements.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_protocol::Rules;
+pub use quorate_protocol::evm::ChainTransaction;
+use quorate_protocol::evm::{Call, Word};
 
 /// A block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +40,8 @@ pub struct BlockTransaction {
 /// Why a chain did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainError {
-    /// The endpoint is away or refuses. Ask again.
-    #[error("the chain is away: {0}")]
+    /// The endpoint is unreachable or refuses. Ask again.
+    #[error("the chain is unavailable: {0}")]
     Unavailable(String),
     /// It is another chain than the rules name.
     #[error("this is chain {found:?}, not {expected:?}: check the chain's settings")]
@@ -90,6 +93,17 @@ pub struct Report {
     pub wallet: Option<Wallet>,
     /// What is wrong now, the worst first.
     pub troubles: Vec<Trouble>,
+    /// How many requests were sent to the endpoints since the node started, by method.
+    pub requests: BTreeMap<String, u64>,
+}
+
+/// What speaks against a call that somebody is about to vote for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// A stable name, such as `WOULD_FAIL`.
+    pub reason: String,
+    /// The same in human-readable form.
+    pub detail: String,
 }
 
 /// The wallet that pays for gas.
@@ -126,6 +140,12 @@ pub enum TroubleKind {
     Away,
     /// Endpoints show different final blocks: nothing is observed.
     EndpointsDisagree,
+    /// The latest block that any endpoint shows is too old.
+    Stale,
+    /// An endpoint refuses something that a payment needs.
+    Refused,
+    /// An endpoint's rate limit, or the operator's budget, delays requests.
+    RateLimited,
     /// An endpoint is left out: behind the others, or of another chain.
     EndpointLeftOut,
     /// Blocks do not become final in time.
@@ -174,6 +194,33 @@ pub trait Chain: Send + Sync + 'static {
         None
     }
 
+    /// The hash of the chain's own transaction that carried the account's transaction
+    /// `tx_hash` in a final block, if an endpoint shows it.
+    async fn transaction(&self, _tx_hash: &Word, _block: u64) -> Option<Word> {
+        None
+    }
+
+    /// The transactions of the account that were found since the last call.
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        Vec::new()
+    }
+
+    /// Simulates a call from the paying account, and returns what speaks against it.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`] when no endpoint simulates it.
+    async fn simulate(&self, _call: &Call) -> Result<Option<Doubt>, ChainError> {
+        Err(ChainError::Settings("this chain takes no calls".into()))
+    }
+
+    /// The gas limit with which any wallet can send an approval to the paying account.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`] when it cannot be measured.
+    async fn gas_to_send(&self, _approval: &Delivery) -> Result<u64, ChainError> {
+        Err(ChainError::Settings("this chain takes no approvals".into()))
+    }
+
     /// Says who must own the paying account from now on.
     fn expect_owners(&self, _owners: Ownership) {}
 
@@ -188,10 +235,17 @@ pub struct Ownership {
     pub rules: Arc<Rules>,
     /// Those that are decided: the chain shows their owners before the log does.
     pub next: Option<Arc<Rules>>,
+    /// The node has caught up with the replicated log. Until then the rules may be old ones,
+    /// and other owners on the chain are no reason for an alert.
+    pub is_current: bool,
 }
 
 impl From<Arc<Rules>> for Ownership {
     fn from(rules: Arc<Rules>) -> Self {
-        Self { rules, next: None }
+        Self {
+            rules,
+            next: None,
+            is_current: true,
+        }
     }
 }

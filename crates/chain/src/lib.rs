@@ -10,7 +10,8 @@ pub mod ledger;
 pub mod suite;
 
 pub use api::{
-    Block, BlockTransaction, Chain, ChainError, Ownership, Report, Trouble, TroubleKind, Wallet,
+    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report,
+    Trouble, TroubleKind, Wallet,
 };
 pub use key::ChainKey;
 pub use ledger::{Ledger, LedgerOptions};

@@ -100,7 +100,10 @@ fn look(account: String, nonce: u64) -> ChainAsk {
         nonce,
         payload: Vec::new(),
     };
-    ChainAsk::Look { reservation }
+    ChainAsk::Look {
+        reservation,
+        hint: Default::default(),
+    }
 }
 
 /// One test's chain.

@@ -5,9 +5,9 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
-    drain, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers, reconcile,
-    reputation, rules, run, safe, send, status, surface, trace, ui, unban, verify, version,
-    violations, vote, watch,
+    drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers,
+    reconcile, reputation, rules, run, safe, send, status, surface, trace, ui, unban, verify,
+    version, violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
@@ -69,6 +69,7 @@ enum Command {
     Gateway(gateway::GatewayArgs),
     Benchmark(benchmark::BenchmarkArgs),
     Doctor(doctor::DoctorArgs),
+    DryRun(dry_run::DryRunArgs),
     LogLevel(log_level::LogLevelArgs),
     Drain(drain::DrainArgs),
     Verify(verify::VerifyArgs),
@@ -115,10 +116,11 @@ impl Cli {
             Command::Ui(args) => ui::run(args, out).await,
             Command::Gateway(args) => gateway::run(args, out).await,
             Command::Benchmark(args) => benchmark::run(args, out).await,
+            Command::DryRun(args) => dry_run::run(args, out).await,
             Command::Doctor(args) => doctor::run(args, out).await,
             Command::LogLevel(args) => log_level::run(args, out).await,
             Command::Drain(args) => drain::run(args, out).await,
-            Command::Verify(args) => verify::run(args, out),
+            Command::Verify(args) => verify::run(args, out).await,
             Command::Audit(args) => audit::run(args, out).await,
             Command::Backup(args) => backup::run(&args, out),
             Command::Gc(args) => gc::run(args, out).await,

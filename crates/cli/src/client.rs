@@ -6,10 +6,11 @@ use std::time::Duration;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::{ClusterId, Rules};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
+use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
     Ballot, GetCertificateRequest, GetCertificateResponse, GetRulesRequest, GetRulesResponse,
-    ListRequest, ListResponse, PayloadEncoding, StatusRequest, SubmitRequest, SubmitResponse,
-    WatchRequest, WatchResponse,
+    ListRequest, ListResponse, PayloadEncoding, SimulateRequest, SimulateResponse, StatusRequest,
+    SubmitRequest, SubmitResponse, WatchRequest, WatchResponse,
 };
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
@@ -83,6 +84,15 @@ impl Client {
         };
         self.call(request, async |request| {
             inner.get_certificate(request).await
+        })
+        .await
+    }
+
+    /// What the node's Ethereum endpoints say to a value or to an approved transaction.
+    pub(crate) async fn simulate(&self, subject: Subject) -> Outcome<SimulateResponse> {
+        let (mut inner, subject) = (self.inner.clone(), Some(subject));
+        self.call(SimulateRequest { subject }, async |request| {
+            inner.simulate(request).await
         })
         .await
     }

@@ -42,8 +42,8 @@ fn typing_errors_have_names() {
     refused(&home, &with(PAYEE), "BAD_ARGUMENT", "takes 2, not 1");
     let negative = format!("{PAYEE},-1");
     refused(&home, &with(&negative), "BAD_ARGUMENT", "negative");
-    let uint = ["--call", PAYEE, "--function", "f(uint)", "--args", "1"];
-    refused(&home, &uint, "BAD_FUNCTION", "write uint256");
+    let uint = ["--call", PAYEE, "--function", "f(uint7)", "--args", "1"];
+    refused(&home, &uint, "BAD_FUNCTION", "uint7");
     let data = ["--call", PAYEE, "--call-data", "0xabc"];
     refused(&home, &data, "BAD_CALL_DATA", "not hexadecimal");
     // Two ways to say what is voted for, or none.

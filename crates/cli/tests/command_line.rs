@@ -45,6 +45,7 @@ const COMMANDS: &[&[&str]] = &[
     &["gateway"],
     &["benchmark"],
     &["doctor"],
+    &["dry-run"],
     &["log-level"],
     &["drain"],
     &["verify"],

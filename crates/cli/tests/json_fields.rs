@@ -336,6 +336,22 @@ fn with_ethereum(seen: &mut Seen) {
     seen.run(home, "safe create", &config);
     let calls = [&config[..], &["--transaction"]].concat();
     seen.run(home, "safe create", &calls);
+    let url = dev.ready()["chain"]["rpc_url"].clone();
+    let wallet = seen.run(home, "keygen", &["--kind", "ethereum", "-o", "gas.key"]);
+    let _: Value = Chain::of(&dev).ask(
+        "anvil_setBalance",
+        serde_json::json!([wallet["address"], "0xde0b6b3a7640000"]),
+    );
+    seen.run(
+        home,
+        "dry-run",
+        &[
+            url.as_str().expect("a URL"),
+            "gas.key",
+            "--chain-id",
+            "31337",
+        ],
+    );
     // What is on the chain already cannot be given up.
     Chain::of(&dev).stand_still();
     let pay = [

@@ -17,8 +17,8 @@ pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use journal::{Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub use stores::{
-    AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Delivery, Prepared, SendOutcome, Sighting,
-    Written,
+    AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Delivery, LookHint, Prepared, SendOutcome,
+    Sighting, Written,
 };
 
 /// The two clocks, read by the driver with each event.

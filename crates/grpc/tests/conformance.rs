@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 183] = messages![
+const MESSAGES: [(&str, Again); 186] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -85,6 +85,7 @@ const MESSAGES: [(&str, Again); 183] = messages![
     EvmCall,
     ExchangeRequest,
     ExchangeResponse,
+    Execution,
     ExpireOp,
     Expired,
     FiringAlert,
@@ -188,6 +189,8 @@ const MESSAGES: [(&str, Again); 183] = messages![
     StateChanged,
     StatePassed,
     StatementRequest,
+    SimulateRequest,
+    SimulateResponse,
     StatusRequest,
     StatusResponse,
     StoreRecord,

@@ -76,6 +76,10 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
     let certificate = GetCertificateRequest { tx_id };
     let certificate = client.get_certificate(certificate).await;
     refused(certificate, Code::InvalidArgument, "FIELD_INVALID");
+    let simulated = client
+        .simulate(quorate_protocol::wire::SimulateRequest::default())
+        .await;
+    refused(simulated, Code::InvalidArgument, "FIELD_INVALID");
     let list = ListRequest {
         page_size: 5000,
         ..ListRequest::default()

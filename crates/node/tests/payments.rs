@@ -40,7 +40,7 @@ impl Chain for Played {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
         let mut world = self.world.lock().unwrap();
         match ask {
-            ChainAsk::Look { reservation } => {
+            ChainAsk::Look { reservation, .. } => {
                 let sighting = |outcome: &ChainOutcome| Sighting::Final {
                     outcome: *outcome,
                     tx_hash: vec![1; 32],

@@ -19,6 +19,9 @@ use crate::wire::{self, ChainKind, DissentPolicy, RulesDocument, SignatureScheme
 pub use change::{Change, MAX_CHANGES};
 use read::{read_chain, read_members, read_owners, read_safe};
 
+/// The gas that the rules can promise to each payee.
+pub const CALL_GAS: std::ops::RangeInclusive<u64> = 100_000..=10_000_000;
+
 /// The most members that a cluster may have.
 pub const MAX_MEMBERS: usize = 200;
 

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use deadpool_postgres::Client;
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
 use tokio_postgres::error::SqlState;
@@ -140,6 +141,7 @@ impl PostgresAudit {
         link.run_within(link::LIMIT, async |client: &mut Client| {
             let all = client.transaction().await.map_err(away)?;
             let version = schema::migrate(&all).await?;
+            schema::add_unversioned(&all).await?;
             schema::grant_again(&all).await?;
             if let Some(role) = node_role {
                 schema::grant(&all, role).await?;
@@ -248,6 +250,11 @@ impl AuditStore for PostgresAudit {
         let answers = self.run(async |client| fences::answer_all(client, &asks, now_ms()).await);
         let answers = answers.await;
         answers.unwrap_or_else(|e| vec![AuditAnswer::Unavailable(e.to_string()); asks.len()])
+    }
+
+    async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
+        self.run(async |client| write::transactions(client, found).await)
+            .await
     }
 
     async fn mark(&self) -> Result<Mark, AuditError> {

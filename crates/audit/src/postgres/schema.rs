@@ -42,6 +42,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("projected_entries", "SELECT, INSERT, DELETE"),
     ("lost_pasts", "SELECT, INSERT"),
     ("lost_rows", "SELECT, INSERT"),
+    ("chain_transactions", "SELECT, INSERT, UPDATE"),
 ];
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.
@@ -83,9 +84,37 @@ async fn apply(all: &Transaction<'_>, migrations: &[&str]) -> Result<u32, AuditE
     all.execute("UPDATE audit_schema SET version = $1", &[&version])
         .await
         .map_err(refused)?;
+    add_unversioned(all).await?;
     grant_again(all).await?;
     tracing::info!(from = found, to = known, "audit.schema_migrated");
     Ok(known)
+}
+
+/// Creates the table that has no schema version, if it is missing. Returns whether it did.
+pub(super) async fn add_unversioned(all: &Transaction<'_>) -> Result<bool, AuditError> {
+    let sql = "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_class
+                   WHERE relname = 'chain_transactions' AND pg_table_is_visible(oid)),
+                   pg_has_role(relowner, 'USAGE')
+               FROM pg_catalog.pg_class WHERE relname = 'audit_schema' AND pg_table_is_visible(oid)";
+    let row = all.query_one(sql, &[]).await.map_err(away)?;
+    let (is_there, is_owner): (bool, bool) = (row.get(0), row.get(1));
+    if is_there {
+        return Ok(false);
+    }
+    if !is_owner {
+        return Err(AuditError::Refused(
+            "the table chain_transactions is missing, and this role does not own the audit \
+             tables. Run `quorate audit migrate` as their owner. Older nodes keep working"
+                .into(),
+        ));
+    }
+    all.execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
+        .await
+        .map_err(away)?;
+    all.batch_execute(include_str!("../chain_transactions.sql"))
+        .await
+        .map_err(away)?;
+    Ok(true)
 }
 
 async fn version(all: &Transaction<'_>) -> Result<u32, AuditError> {

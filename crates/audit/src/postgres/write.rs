@@ -1,6 +1,9 @@
 //! Projects the log, and writes rows: a transaction at a time, the
 //! rows of one table in one statement.
 
+use std::collections::BTreeMap;
+
+use quorate_protocol::evm::ChainTransaction;
 use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
@@ -426,4 +429,33 @@ async fn members(all: &Transaction<'_>, rows: &[&ReputationRow]) -> Done {
         &column(rows, |row| row.node_id.as_str()),
     ];
     run(all, sql, params).await
+}
+
+/// Records which Ethereum transaction carried each of the account's transactions.
+pub(super) async fn transactions(
+    client: &mut Client,
+    found: &[ChainTransaction],
+) -> Result<(), AuditError> {
+    let all = client.transaction().await.map_err(away)?;
+    if super::schema::add_unversioned(&all).await? {
+        super::schema::grant_again(&all).await?;
+    }
+    // All nodes write the same rows, and one order keeps them from deadlocking.
+    let found: BTreeMap<_, _> = found.iter().map(|it| (it.tx_hash, it)).collect();
+    let hashes: Vec<&[u8]> = found.values().map(|it| &it.tx_hash[..]).collect();
+    let real: Vec<&[u8]> = found.values().map(|it| &it.chain_tx_hash[..]).collect();
+    let blocks: Vec<i64> = found
+        .values()
+        .map(|it| it.block_number.cast_signed())
+        .collect();
+    let sql = "INSERT INTO chain_transactions AS old
+               SELECT * FROM unnest($1::bytea[], $2::bytea[], $3::bigint[])
+               ON CONFLICT (tx_hash) DO UPDATE
+               SET chain_tx_hash = excluded.chain_tx_hash, block_number = excluded.block_number
+               WHERE (old.chain_tx_hash, old.block_number)
+                   <> (excluded.chain_tx_hash, excluded.block_number)";
+    all.execute(sql, &[&hashes, &real, &blocks])
+        .await
+        .map_err(away)?;
+    all.commit().await.map_err(away)
 }

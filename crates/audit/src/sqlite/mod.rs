@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
 use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior, params};
@@ -126,6 +127,8 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
     let all = connection
         .transaction_with_behavior(TransactionBehavior::Immediate)
         .map_err(away)?;
+    all.execute_batch(&include_str!("../chain_transactions.sql").replace("BYTEA", "BLOB"))
+        .map_err(away)?;
     let own = lineage.cluster_id();
     let found: Option<Vec<u8>> = all
         .query_row("SELECT cluster_id FROM audit_cursor", [], |row| row.get(0))
@@ -192,6 +195,12 @@ impl AuditStore for SqliteAudit {
         let answers = self.run(move |connection| write::answer_all(connection, asks, now_ms()));
         let answers = answers.await;
         answers.unwrap_or_else(|error| vec![AuditAnswer::Unavailable(error.to_string()); count])
+    }
+
+    async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
+        let found = found.to_vec();
+        self.run(move |connection| write::transactions(connection, &found).map_err(away))
+            .await
     }
 
     async fn mark(&self) -> Result<Mark, AuditError> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use prost::Message;
 use quorate_engine::{AuditAnswer, AuditAsk};
+use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{NodeId, PeerId, TxId};
@@ -410,4 +411,18 @@ impl Writer<'_> {
         let sql = format!("DELETE FROM {table} WHERE tx_id = ?1");
         self.run(&sql, [tx_id.as_str()])
     }
+}
+
+/// Records which Ethereum transaction carried each of the account's transactions.
+pub(super) fn transactions(
+    connection: &mut Connection,
+    found: &[ChainTransaction],
+) -> rusqlite::Result<()> {
+    let all = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let sql = "INSERT OR REPLACE INTO chain_transactions VALUES (?1, ?2, ?3)";
+    for it in found {
+        let row = params![it.tx_hash, it.chain_tx_hash, it.block_number.cast_signed()];
+        all.prepare_cached(sql)?.execute(row)?;
+    }
+    all.commit()
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::detector::proof_digest;
+use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::wire::{
     AccusationKind, BallotState, BoardEntry, BoardOp, ChainOutcome, DissentPolicy, OperatorActKind,
@@ -19,6 +20,33 @@ use crate::store::AuditStore;
 pub(super) async fn run_all(builder: &dyn Builder) {
     the_store_shows_what_the_log_knows(&*builder.place().await).await;
     struck_votes_make_no_decision(&*builder.place().await).await;
+    transactions_are_recorded_once_in_a_store_of_an_older_version(&*builder.place().await).await;
+}
+
+async fn transactions_are_recorded_once_in_a_store_of_an_older_version(place: &dyn Place) {
+    let rules = Arc::clone(Cluster::new(5, 4).rules());
+    place.open(rules.clone()).await.unwrap();
+    place.sql("DROP TABLE chain_transactions").await.unwrap();
+    let store = place.open(rules).await.unwrap();
+    let found = |block_number| ChainTransaction {
+        tx_hash: [1; 32],
+        chain_tx_hash: [2; 32],
+        block_number,
+    };
+    store
+        .record_transactions(&[found(7), found(7)])
+        .await
+        .unwrap();
+    // After a reorganisation of final blocks, the later reading counts.
+    store.record_transactions(&[found(9)]).await.unwrap();
+    place
+        .sql("CREATE TABLE one (sum BIGINT NOT NULL CHECK (sum = 9))")
+        .await
+        .unwrap();
+    place
+        .sql("INSERT INTO one SELECT sum(block_number) FROM chain_transactions")
+        .await
+        .unwrap();
 }
 
 const DAY: u64 = 24 * 3_600_000;

@@ -4,7 +4,7 @@
 //! | at the final block | must be |
 //! |-|-|
 //! | code of `Safe`, `MultiSendCallOnly`, the fallback handler and the courier | the published: a delegate call can do anything, and without the courier nothing leaves a mark |
-//! | what the account's code calls | that `Safe` |
+//! | what the account's code calls | that `Safe`, or the published `SafeL2`, which differs only in the events that it emits |
 //! | owners, threshold | the members' addresses, t |
 //! | guard, modules | none |
 //! | fallback handler | the published one: it acts in the account's name |
@@ -13,29 +13,42 @@
 
 use futures_util::future::try_join_all;
 use quorate_protocol::Rules;
-use quorate_protocol::evm::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE};
+use quorate_protocol::evm::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE, SAFE_L2};
 use quorate_protocol::evm::{ChainAddress, Word, abi, keccak};
 use serde_json::{Value, json};
 
 use super::rpc::{Endpoints, RpcError};
 
-/// One thing that was looked at.
+/// One thing that was checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What: "owners".
+    /// What was checked, such as "owners".
     pub what: String,
-    /// How it is; or what is wrong, and what to do.
+    /// How it is, or else what is wrong and what to do.
     pub is: Result<String, String>,
+    /// What is wrong does not keep a payment from going through.
+    pub is_warning: bool,
 }
 
 impl Finding {
     pub(super) fn new(what: impl Into<String>, is: Result<String, String>) -> Self {
         let what = what.into();
-        Self { what, is }
+        Self {
+            what,
+            is,
+            is_warning: false,
+        }
+    }
+
+    pub(super) fn warning(what: impl Into<String>, why: String) -> Self {
+        Self {
+            is_warning: true,
+            ..Self::new(what, Err(why))
+        }
     }
 }
 
-/// What is wrong, in one text; none when all is good.
+/// What is wrong, in one text, or `None` when all is good.
 pub(super) fn wrong(findings: &[Finding]) -> Option<String> {
     let wrong = |finding: &Finding| {
         let why = finding.is.as_ref().err()?;
@@ -44,6 +57,22 @@ pub(super) fn wrong(findings: &[Finding]) -> Option<String> {
     let wrong: Vec<_> = findings.iter().filter_map(wrong).collect();
     (!wrong.is_empty()).then(|| wrong.join("; "))
 }
+
+/// Whether nothing is wrong except the owners and the threshold, which change with the rules.
+pub(super) fn differs_only_in_owners(findings: &[Finding]) -> bool {
+    let mut wrong = findings.iter().filter(|finding| finding.is.is_err());
+    wrong.all(|finding| ["owners", "threshold"].contains(&&*finding.what))
+}
+
+/// What is said of an account that only needs time.
+pub(super) const NOT_FINAL: &str = "was made, and that is not final yet: wait";
+
+/// What to do about owners or a threshold that differ from the rules. The rules that this node
+/// knows may be out of date, and then "correcting" the account would restore a removed key.
+const OTHER_OWNERS: &str = "If the rules were changed, this node has not read that change yet: \
+    let it catch up with the replicated log, and change nothing on the chain. Otherwise the \
+    owners signed a transaction outside Quorate: agree with the other trustees on what \
+    happened before anybody undoes it, and never make a removed trustee's key an owner again";
 
 /// The storage of a Safe 1.4.1: what is where.
 mod slot {
@@ -63,6 +92,49 @@ const SENTINEL: ChainAddress = {
     address.0[19] = 1;
     address
 };
+
+/// The storage of a new account with these owners, all of whom must approve.
+pub(super) fn storage_of(singleton: &ChainAddress, owners: &[ChainAddress]) -> Vec<(Word, Word)> {
+    let count = abi::number(owners.len() as u64);
+    let list = || [&SENTINEL].into_iter().chain(owners);
+    let links = list().zip(list().skip(1).chain([&SENTINEL]));
+    let links = links.map(|(owner, next)| (entry(slot::OWNERS, owner), abi::address(next)));
+    let fixed = [
+        (abi::number(slot::SINGLETON), abi::address(singleton)),
+        (abi::number(slot::OWNER_COUNT), count),
+        (abi::number(slot::THRESHOLD), count),
+        (
+            keccak(&[slot::FALLBACK.as_bytes()]),
+            abi::address(&FALLBACK.address),
+        ),
+    ];
+    links.chain(fixed).collect()
+}
+
+/// The contract that an account's code calls. An account that does not exist yet will call
+/// `Safe`.
+pub(super) async fn singleton_of(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+) -> Result<ChainAddress, RpcError> {
+    let slot = abi::number(slot::SINGLETON);
+    let word = endpoints.storage(account, &slot, &json!("latest")).await?;
+    Ok(if word == [0; 32] {
+        SAFE.address
+    } else {
+        address_in(&word)
+    })
+}
+
+/// The account's next nonce at a block.
+pub(super) async fn nonce(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+    at: &Value,
+) -> Result<u64, RpcError> {
+    let word = endpoints.storage(account, &nonce_slot(), at).await?;
+    Ok(number_in(&word).unwrap_or_default())
+}
 
 /// Under which word the account keeps its nonce.
 pub(super) fn nonce_slot() -> Word {
@@ -120,15 +192,20 @@ pub(super) async fn check(
     let singleton = read(abi::number(slot::SINGLETON)).await?;
     let is = match singleton {
         word if word == abi::address(&SAFE.address) => Ok(format!("{account}, a Safe 1.4.1")),
+        // The Safe's app offers this migration on Layer 2 networks, whose indexer needs it.
+        word if word == abi::address(&SAFE_L2.address) => {
+            findings.push(code_of(endpoints, &SAFE_L2, at).await?);
+            Ok(format!("{account}, a SafeL2 1.4.1"))
+        }
         word if word != [0; 32] => Err(format!(
-            "{account} is no Safe 1.4.1 any more: give the owners' approval to nothing, and move what is in it"
+            "{account} is not a Safe 1.4.1 any more, because its owners changed its code outside Quorate. Agree with the other trustees on moving its money to a new account"
         )),
         _ => {
             let slot = abi::number(slot::SINGLETON);
             let latest = endpoints.storage(&account, &slot, &json!("latest")).await?;
             Err(match latest == [0; 32] {
                 true => format!("{account} is not there yet: make it with `quorate safe create`"),
-                false => format!("{account} was made, and that is not final yet: wait"),
+                false => format!("{account} {NOT_FINAL}"),
             })
         }
     };
@@ -159,11 +236,11 @@ pub(super) async fn check(
     let is = match (&*missing, count == members.len() as u64) {
         ([], true) => Ok(format!("the {count} members")),
         ([], false) => Err(format!(
-            "{count}, and {} of them are the members: remove the others in the Safe's app",
+            "the account has {count}, and only {} of them are members. {OTHER_OWNERS}",
             members.len()
         )),
         (missing, _) => Err(format!(
-            "without {}: make the members its owners again in the Safe's app",
+            "the account's owners do not include {}. {OTHER_OWNERS}",
             missing.join(", ")
         )),
     };
@@ -188,7 +265,7 @@ pub(super) async fn check(
             match number_in(threshold) {
                 Some(found) if found == t => Ok(t.to_string()),
                 found => Err(format!(
-                    "{}, not {t}: change it back in the Safe's app",
+                    "it is {}, and this node's rules say {t}. {OTHER_OWNERS}",
                     found.unwrap_or(u64::MAX)
                 )),
             },

@@ -1,16 +1,24 @@
 //! Which block is the latest and which the last final one, by all endpoints together.
 
 use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_protocol::evm::Word;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::encoding::{Bytes, Quantity, quantity};
+use super::encoding::{Bytes, Quantity, data, quantity};
 use super::rpc::{Endpoints, RpcError};
 use crate::api::{Trouble, TroubleKind};
 
-/// So many blocks behind the others an endpoint is asked after them.
-const BEHIND: u64 = 3;
+/// An endpoint that is more than this many blocks and seconds behind the others is asked
+/// after them. Blocks alone would not do, because three of Arbitrum's take under a second.
+const BEHIND: (u64, u64) = (3, 3);
+
+/// A latest block of this age shows that the endpoint does not follow the chain.
+const STALE_SECONDS: u64 = 300;
+
+const NO_FINAL_BLOCK: &str = "it names no final block";
 
 /// Endpoints that are left out, and why.
 pub(super) type LeftOut = BTreeMap<String, String>;
@@ -25,6 +33,39 @@ pub(super) struct Header {
     pub(super) timestamp: Quantity,
     #[serde(default)]
     pub(super) base_fee_per_gas: Option<Quantity<u128>>,
+    #[serde(default)]
+    pub(super) gas_limit: Option<Quantity>,
+    /// What the `NUMBER` opcode gives in this block. Only Arbitrum's blocks have it.
+    #[serde(default)]
+    pub(super) l1_block_number: Option<Quantity>,
+}
+
+/// The parameter that asks for the state at one exact block (EIP-1898).
+pub(super) fn by_hash(hash: &Word) -> Value {
+    json!({"blockHash": data(hash)})
+}
+
+/// A block's age in seconds, by this machine's clock.
+pub(super) fn age(block: &Header) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(0, |now| now.as_secs().saturating_sub(block.timestamp.0))
+}
+
+/// Says how old the latest block is, if it is too old for an endpoint that follows the chain.
+pub(super) fn stale(latest: &Header) -> Option<Trouble> {
+    let age = age(latest);
+    let old = match age {
+        ..STALE_SECONDS => return None,
+        STALE_SECONDS..7_200 => format!("{} min", age / 60),
+        _ => format!("{} h", age / 3_600),
+    };
+    let detail = format!(
+        "the latest block that any endpoint shows, {}, is {old} old. The endpoint has stopped \
+         following the chain, the chain has halted, or this machine's clock is wrong. Check the \
+         clock, and add or switch to another endpoint",
+        latest.number.0
+    );
+    Some(trouble(TroubleKind::Stale, detail))
 }
 
 pub(super) fn trouble(kind: TroubleKind, detail: String) -> Trouble {
@@ -32,7 +73,11 @@ pub(super) fn trouble(kind: TroubleKind, detail: String) -> Trouble {
 }
 
 pub(super) fn away(error: RpcError) -> Trouble {
-    trouble(TroubleKind::Away, error.to_string())
+    let detail = match error {
+        RpcError::Unavailable(why) => why,
+        refused => format!("the chain cannot be read, because a request was {refused}"),
+    };
+    trouble(TroubleKind::Away, detail)
 }
 
 /// The latest block that any endpoint shows, and which one.
@@ -58,7 +103,8 @@ pub(super) async fn latest(
     };
     for (of, host, block) in all {
         let behind = latest.number.0 - block.number.0;
-        if behind > BEHIND {
+        let seconds = latest.timestamp.0.saturating_sub(block.timestamp.0);
+        if behind > BEHIND.0 && seconds > BEHIND.1 {
             endpoints.put_last(of);
             left_out.insert(host, format!("it is {behind} blocks behind"));
         }
@@ -79,9 +125,8 @@ pub(super) async fn last_final(
     for (of, (host, answer)) in shown.await.into_iter().enumerate() {
         let block: Option<Header> = match answer {
             Ok(block) => block,
-            Err(RpcError::Refused { .. }) => None,
-            Err(RpcError::Unavailable(why)) => {
-                left_out.insert(host, why);
+            Err(why) => {
+                left_out.insert(host, format!("{NO_FINAL_BLOCK} ({why})"));
                 continue;
             }
         };
@@ -95,13 +140,16 @@ pub(super) async fn last_final(
                 let behind = *highest - block.number.0;
                 format!("its last final block is {behind} blocks behind")
             }
-            None => "it names no final block: take another endpoint, or another chain".into(),
+            None => format!("{NO_FINAL_BLOCK}. Use an endpoint that knows the tag `finalized`"),
         };
         left_out.insert(host, why);
     }
     let lowest = all.iter().min_by_key(|(_, _, block)| block.number.0);
     let Some((of, lowest_host, lowest)) = lowest.cloned() else {
-        let why = "no endpoint names a final block".into();
+        let each = left_out.iter().map(|(host, why)| format!("{host}: {why}"));
+        let each = each.collect::<Vec<_>>().join("; ");
+        let why =
+            format!("no endpoint names a final block, so no payment can be confirmed. {each}");
         return if is_old {
             Ok(None)
         } else {

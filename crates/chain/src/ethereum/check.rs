@@ -1,25 +1,36 @@
-//! Looks at all that a node needs of a chain, once: for people who set one up.
+//! Tries once everything that a payment needs of a network: for `quorate chain check`, and
+//! for `quorate rules init` before any account exists.
 
 use std::path::Path;
 use std::sync::Arc;
 
+use quorate_crypto::EthereumKey;
 use quorate_protocol::evm::contracts::{FACTORY, FALLBACK, MULTI_SEND, SAFE};
 use quorate_protocol::evm::{Amount, Safe};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Options;
-use super::account::{self, Finding};
-use super::blocks::{self, LeftOut};
-use super::deliverer::{Terms, low};
+use super::account::{self, Finding, number_in};
+use super::blocks::{self, Header, LeftOut, by_hash};
+use super::deliverer::terms::{Terms, low};
 use super::encoding::{Quantity, data, quantity};
-use super::fees::words;
-use super::rpc::{Endpoint, Endpoints, RpcError};
+use super::endpoint::Endpoint;
+use super::events::{self, RANGES};
+use super::fees::{Fees, words};
+use super::gas::{self, GasError};
+use super::network::{Network, network_name, unsupported};
+use super::refusal::Refusal;
+use super::rpc::{Endpoints, RpcError};
 use super::signer::Signer;
-use super::wallet::GasWallet;
+use super::simulation::{self, FirstPayment, signed_gas, too_little_gas};
+use super::wallet::{Call, GasWallet};
 use crate::api::ChainError;
 
-/// Looks at each endpoint, at the last final block, at the account there, and at the wallet
-/// that pays for gas: a finding for each thing, in the order in which they should be mended.
+/// Code that returns what the `NUMBER` opcode gives. Like the courier, it uses `PUSH0`.
+const RETURNS_NUMBER: [u8; 7] = [0x43, 0x5f, 0x52, 0x60, 0x20, 0x5f, 0xf3];
+
+/// Checks each endpoint, the network, the account, a simulated first payment and the wallet
+/// that pays for gas. The findings are in the order in which they should be fixed.
 ///
 /// # Errors
 /// [`ChainError::Settings`] when nothing can be asked at all.
@@ -30,60 +41,174 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
             "the rules name no account on Ethereum: there is nothing to check".into(),
         )
     })?;
-    let hosts: Vec<_> = options.endpoints.iter().map(Endpoint::to_string).collect();
     let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
     let endpoints = Arc::new(endpoints.of_chain(safe.chain_id));
     let mut left_out = LeftOut::new();
-    let latest = blocks::latest(&endpoints, &mut left_out).await;
-    let last = match latest {
-        Ok(_) => blocks::last_final(&endpoints, &mut 0, &mut left_out).await,
-        Err(ref away) => Err(away.clone()),
+    let latest = match blocks::latest(&endpoints, &mut left_out).await {
+        Ok((_, latest)) => latest,
+        Err(away) => return Ok(vec![Finding::new("endpoints", Err(away.detail))]),
     };
-    let mut findings = Vec::new();
-    let head = latest.as_ref().ok().map(|(_, latest)| latest.number.0);
-    if let Ok((_, latest)) = latest {
-        let each = hosts.into_iter().map(|host| {
-            let is = left_out
-                .remove(&host)
-                .map_or_else(|| Ok(format!("of chain {}", safe.chain_id)), Err);
-            Finding::new(format!("endpoint {host}"), is)
-        });
-        findings.extend(each);
-        let age = |block: &blocks::Header| latest.number.0.saturating_sub(block.number.0);
-        let is = match &last {
-            Ok(Some((_, last))) => Ok(format!(
-                "block {}, {} behind the latest",
-                last.number.0,
-                age(last)
-            )),
-            Ok(None) => Err("none is known".into()),
-            Err(trouble) => Err(trouble.detail.clone()),
-        };
-        findings.push(Finding::new("last final block", is));
-    } else if let Err(away) = latest {
-        findings.push(Finding::new("endpoints", Err(away.detail)));
-    }
-    if let Ok(Some((_, last))) = last {
-        let at = json!({"blockHash": data(&last.hash.0)});
+    let last = last_final(&endpoints, &mut left_out).await;
+    let each = options.endpoints.iter().map(|endpoint| {
+        let why = left_out.remove(&endpoint.to_string());
+        let is = why.map_or_else(|| Ok(format!("of chain {}", safe.chain_id)), Err);
+        Finding::new(format!("endpoint {endpoint}"), is)
+    });
+    let mut findings: Vec<_> = each.collect();
+    let kind = kind(&endpoints, safe.chain_id, &latest).await;
+    findings.extend([
+        Finding::new(
+            "network",
+            kind.unwrap_or_else(|error| Err(error.to_string())),
+        ),
+        Finding::new("latest block", age(&latest)),
+        Finding::new(
+            "last final block",
+            last.clone().map(|last| {
+                let behind = latest.number.0.saturating_sub(last.number.0);
+                format!("block {}, {behind} behind the latest", last.number.0)
+            }),
+        ),
+    ]);
+    if let Ok(last) = last {
+        let (state, at) = state(&endpoints, safe, &last).await;
+        findings.push(state);
+        findings.push(Finding::new(
+            "log queries",
+            logs(&endpoints, safe, &last).await,
+        ));
         match account::check(&endpoints, rules, &at).await {
             Ok(of_account) => findings.extend(of_account),
             Err(error) => findings.push(Finding::new("account", Err(error.to_string()))),
         }
     }
-    if let Some(head) = head {
-        let money = money(&endpoints, safe).await.map_err(|e| e.to_string());
-        findings.push(Finding::new("money", money));
-        match &options.wallet {
-            Some(signer) => {
-                findings.extend(gas(options, safe, &endpoints, signer.clone(), head).await);
+    let money = money(&endpoints, safe).await.map_err(|e| e.to_string());
+    findings.push(Finding::new("money", money));
+    let network = Network::of(safe.chain_id, &latest);
+    let first = simulation::first_payment(&endpoints, network, safe, rules.threshold()).await;
+    findings.extend(of_first_payment(safe, &first));
+    match &options.wallet {
+        Some(signer) => {
+            let wallet = GasWallet::new(endpoints.clone(), signer.clone(), safe.chain_id);
+            let owners = tokio::sync::watch::channel(rules.clone().into()).1;
+            let terms = Terms::new(owners, &options.node_id, safe, wallet, options.max_fee_gwei);
+            let found = delivery(&terms, network, first.ok()).await;
+            let failed = |error: RpcError| vec![Finding::new("gas wallet", Err(error.to_string()))];
+            findings.extend(found.unwrap_or_else(failed));
+        }
+        None => {
+            let none = "none: this node looks, and others deliver".into();
+            findings.push(Finding::new("gas wallet", Ok(none)));
+        }
+    }
+    let limits = endpoints.limits().into_iter();
+    findings.extend(limits.map(|limit| Finding::warning("rate limit", limit)));
+    Ok(findings)
+}
+
+async fn last_final(endpoints: &Endpoints, left_out: &mut LeftOut) -> Result<Header, String> {
+    let last = blocks::last_final(endpoints, &mut 0, left_out).await;
+    let last = last.map_err(|trouble| trouble.detail)?;
+    last.map(|(_, last)| last)
+        .ok_or_else(|| "none is known".into())
+}
+
+/// Which kind of network this is, or why a node cannot serve it correctly.
+async fn kind(
+    endpoints: &Endpoints,
+    chain_id: u64,
+    latest: &Header,
+) -> Result<Result<String, String>, RpcError> {
+    let name = network_name(chain_id);
+    let refuse = |why: &str| Ok(Err(format!("{name} is not supported: {why}")));
+    if let Some(why) = unsupported(chain_id) {
+        return refuse(why);
+    }
+    if latest.base_fee_per_gas.is_none() {
+        return refuse("its blocks have no base fee, and Quorate sends only EIP-1559 transactions");
+    }
+    let returned =
+        match simulation::run(endpoints, &RETURNS_NUMBER, quantity(latest.number.0)).await {
+            Err(error) if error.is_verdict() => {
+                return refuse(&format!(
+                    "it does not run the PUSH0 opcode, which the courier contract needs ({error})"
+                ));
             }
-            None => {
-                let none = "none: this node looks, and others deliver".into();
-                findings.push(Finding::new("gas wallet", Ok(none)));
+            returned => returned?,
+        };
+    if Network::of(chain_id, latest).is_arbitrum {
+        return Ok(Ok(format!("{name}, which runs Arbitrum's software")));
+    }
+    let number = returned.first_chunk().and_then(number_in);
+    // Some clients simulate a call in the block after the one that is named.
+    match number.and_then(|number| number.checked_sub(latest.number.0)) {
+        Some(0 | 1) => Ok(Ok(name)),
+        _ => refuse(&format!(
+            "in block {} its NUMBER opcode gives {}, so a payment marker would name the wrong block",
+            latest.number.0,
+            number.map_or("nothing".into(), |number| number.to_string())
+        )),
+    }
+}
+
+fn age(latest: &Header) -> Result<String, String> {
+    match blocks::stale(latest) {
+        Some(stale) => Err(stale.detail),
+        None => Ok(format!(
+            "block {}, {} s old",
+            latest.number.0,
+            blocks::age(latest)
+        )),
+    }
+}
+
+/// Whether the state at the final block can be read, and at which block to check the account.
+async fn state(endpoints: &Endpoints, safe: &Safe, last: &Header) -> (Finding, Value) {
+    let at = by_hash(&last.hash.0);
+    let (is, at) = match account::nonce(endpoints, &safe.account, &at).await {
+        Ok(_) => (Ok("available".into()), at),
+        Err(error) => {
+            let latest = json!("latest");
+            let fresh = async {
+                let tip: Header = endpoints
+                    .ask("eth_getBlockByNumber", json!([latest, false]))
+                    .await?;
+                account::nonce(endpoints, &safe.account, &by_hash(&tip.hash.0)).await
+            };
+            let is = match fresh.await {
+                Ok(_) => Ok(format!(
+                    "pruned ({error}). That works: a node reads each state while it is new, and \
+                     checks the account at the latest block"
+                )),
+                Err(error) => Err(format!(
+                    "no state can be read by its block's hash (EIP-1898): {error}. Use another endpoint"
+                )),
+            };
+            (is, latest)
+        }
+    };
+    (Finding::new("state at the final block", is), at)
+}
+
+/// How many blocks one log query may cover.
+async fn logs(endpoints: &Endpoints, safe: &Safe, last: &Header) -> Result<String, String> {
+    let mut why = String::new();
+    for range in RANGES {
+        let blocks = (last.number.0 + 1).saturating_sub(range)..=last.number.0;
+        for (host, answer) in events::query(endpoints, &safe.account, &blocks).await {
+            match answer {
+                Ok(_) => {
+                    let width = blocks.count();
+                    return Ok(format!("{host} answers for {width} blocks at once"));
+                }
+                Err(error) => why = format!("{host}: {error}"),
             }
         }
     }
-    Ok(findings)
+    Err(format!(
+        "no endpoint serves eth_getLogs, even for one block ({why}). Without it a failed payment \
+         stays SUBMITTED. Use another endpoint"
+    ))
 }
 
 /// What the account has, and which payment is the next one.
@@ -91,50 +216,79 @@ async fn money(endpoints: &Endpoints, safe: &Safe) -> Result<String, RpcError> {
     let latest = json!("latest");
     let params = json!([safe.account.to_lower(), latest]);
     let Quantity(balance) = endpoints.ask("eth_getBalance", params).await?;
-    let slot = account::nonce_slot();
-    let nonce = endpoints.storage(&safe.account, &slot, &latest).await?;
-    let nonce = account::number_in(&nonce).unwrap_or_default();
+    let nonce = account::nonce(endpoints, &safe.account, &latest).await?;
     Ok(format!(
         "{} in the account; the payment with nonce {nonce} is the next",
         Amount(balance)
     ))
 }
 
-/// Whether gas can be paid for.
-async fn gas(
-    options: &Options,
-    safe: &Safe,
-    endpoints: &Arc<Endpoints>,
-    signer: Arc<dyn Signer>,
-    head: u64,
-) -> Vec<Finding> {
-    let wallet = GasWallet {
-        endpoints: endpoints.clone(),
-        signer,
-        chain_id: safe.chain_id,
+fn of_first_payment(safe: &Safe, first: &Result<FirstPayment, GasError>) -> Vec<Finding> {
+    const WHAT: &str = "first payment";
+    let first = match first {
+        Ok(first) => first,
+        Err(GasError::Endpoint(error)) => {
+            let why = format!(
+                "it could not be simulated: {error}. That takes an endpoint whose eth_call and \
+                 eth_estimateGas accept state overrides. Real payments need none, so you can \
+                 test this endpoint with `quorate dry-run` instead"
+            );
+            return vec![Finding::new(WHAT, Err(why))];
+        }
+        Err(error) => {
+            return vec![Finding::new(
+                WHAT,
+                Err(format!("it would not go through: {error}")),
+            )];
+        }
     };
-    let terms = Terms::new(
-        tokio::sync::watch::channel(options.rules.clone().into()).1,
-        &options.node_id,
-        safe,
-        wallet,
-        options.max_fee_gwei,
-    );
-    let standing = match terms.wallet.standing(&quantity(head)).await {
-        Ok(standing) => standing,
-        Err(error) => return vec![Finding::new("gas wallet", Err(error.to_string()))],
-    };
-    let price = standing.base_fee.saturating_add(standing.market.tip);
-    let fee = match price > terms.ceiling {
+    let (signed, needs) = (signed_gas(safe), first.needs);
+    let simulated = format!("simulated with a gas limit of {}, and paid", first.gas);
+    vec![
+        Finding::new(WHAT, Ok(simulated)),
+        match needs <= signed {
+            true => Finding::new(
+                "signed gas",
+                Ok(format!(
+                    "{signed}, of which a payment to a new address takes {needs}"
+                )),
+            ),
+            false => Finding::warning(
+                "signed gas",
+                too_little_gas(safe, "a payment to a new address", needs, true),
+            ),
+        },
+    ]
+}
+
+/// Whether this node can pay for gas, and whether its endpoints take its transactions.
+async fn delivery(
+    terms: &Terms,
+    network: Network,
+    first: Option<FirstPayment>,
+) -> Result<Vec<Finding>, RpcError> {
+    let standing = terms.wallet.standing(&json!("latest")).await?;
+    let fee = match standing.price() > terms.ceiling {
         true => Err(terms.too_dear(&standing).detail),
         false => Ok(format!(
             "a unit of gas costs {}, and chain.max_fee_gwei allows {}",
-            words(price),
+            words(standing.price()),
             words(terms.ceiling)
         )),
     };
-    let wallet = terms.describe(&standing);
+    let least = gas::least_for(signed_gas(&terms.safe)).min(network.max_gas);
+    let (gas, input, plain) =
+        first.map_or((least, Vec::new(), 0), |it| (it.gas, it.data, it.plain));
+    let l1_fee = terms.wallet.l1_fee(input.len()).await?;
+    let wallet = terms.describe(&standing, (plain, l1_fee));
+    let fees = standing
+        .market
+        .up_to(terms.ceiling)
+        .within_cap(gas, standing.price());
     let enough = match low(&wallet) {
+        _ if standing.balance < fees.cost(gas).saturating_add(l1_fee) => Err(terms
+            .too_poor(&standing, fees.cost(gas).saturating_add(l1_fee))
+            .detail),
         Some(trouble) => Err(trouble.detail),
         None => Ok(format!(
             "{} has {}, enough for {} payments",
@@ -143,40 +297,89 @@ async fn gas(
             wallet.payments
         )),
     };
-    vec![Finding::new("fee", fee), Finding::new("gas wallet", enough)]
+    let mut findings = vec![Finding::new("fee", fee), Finding::new("gas wallet", enough)];
+    if findings[0].is.is_ok() {
+        findings.push(Finding::new(
+            "sending",
+            sending(&terms.wallet, fees, gas, &input).await,
+        ));
+    }
+    Ok(findings)
 }
 
-/// The id of the chain that all endpoints are of, if accounts can be made on it.
+/// Sends a transaction with the size, the gas and the fees of a real one, from a throwaway key
+/// that has no money. An endpoint that would take the real one objects only to the balance.
+async fn sending(wallet: &GasWallet, fees: Fees, gas: u64, input: &[u8]) -> Result<String, String> {
+    let key: Arc<dyn Signer> = Arc::new(EthereumKey::generate().map_err(|e| e.to_string())?);
+    let call = Call {
+        to: key.address(),
+        data: input,
+    };
+    let poor = GasWallet::new(wallet.endpoints.clone(), key, wallet.chain_id);
+    let signed = poor.sign(0, fees, gas, call).await?;
+    let sent = poor
+        .endpoints
+        .ask::<Value>("eth_sendRawTransaction", json!([data(&signed.raw)]));
+    match sent.await.map_err(|error| (Refusal::of(&error), error)) {
+        Ok(_) | Err((Refusal::Funds, _)) => Ok("the endpoint takes such a transaction".into()),
+        Err((refusal, error)) => Err(format!(
+            "the endpoint would not take the transaction: {error}. {}",
+            refusal.advice()
+        )),
+    }
+}
+
+/// Checks that payments can be made on a network, before an account is made there. Returns
+/// warnings. `safe` needs no real address.
 ///
 /// # Errors
-/// [`ChainError::Unavailable`] when one does not answer, [`ChainError::OtherChain`] when
-/// they differ, [`ChainError::Settings`] when a published contract is missing.
-pub async fn chain_for_accounts(
-    endpoints: Vec<Endpoint>,
+/// [`ChainError::Unavailable`] when the endpoint does not answer, [`ChainError::OtherChain`]
+/// when it serves another chain, and [`ChainError::Settings`] with the name of a network that
+/// cannot be served.
+pub async fn check_network(
+    endpoint: Endpoint,
     ca_path: Option<&Path>,
-) -> Result<u64, ChainError> {
-    let endpoints = Endpoints::new(endpoints, ca_path)?;
-    let mut known = None;
-    for (host, answer) in endpoints
-        .ask_each::<Quantity>("eth_chainId", json!([]))
+    safe: &Safe,
+    threshold: usize,
+) -> Result<Vec<String>, ChainError> {
+    let endpoints = Endpoints::new(vec![endpoint], ca_path)?;
+    let away = |error: RpcError| ChainError::Unavailable(error.to_string());
+    let Quantity::<u64>(found) = endpoints
+        .ask("eth_chainId", json!([]))
         .await
-    {
-        let away = |why| ChainError::Unavailable(format!("{host}: {why}"));
-        let Quantity(found) = answer.map_err(away)?;
-        let expected = *known.get_or_insert(found);
-        if found != expected {
-            return Err(ChainError::OtherChain {
-                found: format!("{found} (at {host})"),
-                expected: expected.to_string(),
-            });
-        }
+        .map_err(away)?;
+    if found != safe.chain_id {
+        let (found, expected) = (found.to_string(), safe.chain_id.to_string());
+        return Err(ChainError::OtherChain { found, expected });
     }
-    let away = |error: super::RpcError| ChainError::Unavailable(error.to_string());
+    let name = network_name(found);
+    let refuse = |why: String| ChainError::Settings(format!("{name} is not supported: {why}"));
+    let latest = blocks::latest(&endpoints, &mut LeftOut::new()).await;
+    let (_, latest) = latest.map_err(|trouble| ChainError::Unavailable(trouble.detail))?;
+    let kind = kind(&endpoints, found, &latest).await;
+    kind.map_err(away)?.map_err(ChainError::Settings)?;
     for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {
         let found = account::code_of(&endpoints, &contract, &json!("latest")).await;
-        if let Err(why) = found.map_err(away)?.is {
-            return Err(ChainError::Settings(format!("{}: {why}", contract.name)));
-        }
+        let found = found.map_err(away)?.is;
+        found.map_err(|why| refuse(format!("{}: {why}", contract.name)))?;
     }
-    known.ok_or_else(|| ChainError::Settings("no endpoint is named".into()))
+    let last = last_final(&endpoints, &mut LeftOut::new())
+        .await
+        .map_err(refuse)?;
+    let network = Network::of(found, &latest);
+    let first = simulation::first_payment(&endpoints, network, safe, threshold).await;
+    if let Err(error @ (GasError::TooLarge { .. } | GasError::Refused(_))) = &first {
+        return Err(ChainError::Settings(format!(
+            "no payment would go through on {name} with --call-gas {}: {error}",
+            safe.call_gas
+        )));
+    }
+    let mut findings = of_first_payment(safe, &first);
+    findings.push(Finding::new("latest block", age(&latest)));
+    findings.push(Finding::new(
+        "log queries",
+        logs(&endpoints, safe, &last).await,
+    ));
+    let warning = |finding: Finding| Some(format!("{}: {}", finding.what, finding.is.err()?));
+    Ok(findings.into_iter().filter_map(warning).collect())
 }

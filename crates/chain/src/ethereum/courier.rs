@@ -5,18 +5,14 @@
 use quorate_engine::Delivery;
 use quorate_protocol::evm::ChainAddress;
 
+use super::gas::floor;
+
 /// Makes contracts at addresses that follow from their code. It is on every chain: anybody
 /// can put it there (github.com/Arachnid/deterministic-deployment-proxy).
 pub(super) const DEPLOYER: ChainAddress = ChainAddress([
     0x4e, 0x59, 0xb4, 0x48, 0x47, 0xb3, 0x79, 0x57, 0x85, 0x88, 0x92, 0x0c, 0xa7, 0x8f, 0xbf, 0x26,
     0xc0, 0xb4, 0x95, 0x6c,
 ]);
-
-/// The most that one bundle takes: nodes refuse transactions above 128 KiB.
-const MAX_LEN: usize = 120 * 1024;
-
-/// The most gas that one bundle takes: a transaction may have 2²⁴ (EIP-7825).
-pub(super) const MAX_GAS: u64 = 16_000_000;
 
 /// What the courier wants left beside the gas of the next approval before it begins with it.
 const RESERVE_GAS: u64 = 196_608;
@@ -27,7 +23,7 @@ const HEAD_LEN: usize = 32;
 /// A record: gas (4 bytes), how many bytes the call shares with the one before (2), how
 /// many follow (2), and these. Strict, for estimates, reverts where it else goes on.
 #[rustfmt::skip]
-const CODE: [u8; 132] = [
+pub(super) const CODE: [u8; 132] = [
     0x36, 0x60, 0x40, 0x14, 0x60, MARK, 0x57,
     0x60, 0x20,                                     // the first record
     0x5b, 0x80, 0x36, 0x11, 0x15, 0x60, END, 0x57,  // NEXT: none is left
@@ -81,10 +77,12 @@ pub(super) struct Bundle {
 }
 
 impl Bundle {
-    /// As many of these as one transaction takes.
+    /// As many of these as fit into `max_len` bytes. Each gets `extra` gas beside its floor.
     pub(super) fn new<'a>(
         account: &ChainAddress,
         approvals: impl IntoIterator<Item = &'a Delivery>,
+        extra: u64,
+        max_len: usize,
     ) -> Self {
         let data = [&[0; HEAD_LEN - 20][..], &account.0].concat();
         let mut bundle = Self {
@@ -94,13 +92,14 @@ impl Bundle {
         };
         let mut last: &[u8] = &[];
         for Delivery { call, gas, .. } in approvals {
+            let gas = floor(*gas) + extra;
             let shared = call.iter().zip(last).take_while(|(a, b)| a == b).count();
             let shared = shared.min(u16::MAX.into());
             let rest = &call[shared..];
-            let (Ok(gas_word), Ok(len)) = (u32::try_from(*gas), u16::try_from(rest.len())) else {
+            let (Ok(gas_word), Ok(len)) = (u32::try_from(gas), u16::try_from(rest.len())) else {
                 break;
             };
-            if bundle.data.len() + 8 + rest.len() > MAX_LEN {
+            if bundle.data.len() + 8 + rest.len() > max_len {
                 break;
             }
             bundle.data.extend(gas_word.to_be_bytes());
@@ -108,7 +107,7 @@ impl Bundle {
             bundle.data.extend(len.to_be_bytes());
             bundle.data.extend(rest);
             if bundle.ends.is_empty() {
-                bundle.first = *gas;
+                bundle.first = gas;
             }
             bundle.ends.push(bundle.data.len());
             last = call;
@@ -145,17 +144,17 @@ impl Bundle {
         data
     }
 
-    /// The gas with which at least the first is handed on, whatever an endpoint estimates.
+    /// A lower bound of the gas limit: with less, the courier would not begin with the first.
     pub(super) fn least_gas(&self) -> u64 {
-        // What a byte costs at most (EIP-7623).
-        let byte = |byte: &u8| if *byte == 0 { 10 } else { 40 };
+        let byte = |byte: &u8| if *byte == 0 { 4 } else { 16 };
         least_gas(self.first) + self.data.iter().map(byte).sum::<u64>()
     }
 }
 
-/// What a transaction needs to hand on one approval with so much gas, beside its data.
-pub(super) fn least_gas(approval: u64) -> u64 {
-    21_000 + RESERVE_GAS + approval
+/// The same for one approval with this share, without the transaction's data. The first figure
+/// covers the transaction itself and the courier's few instructions.
+pub(super) fn least_gas(share: u64) -> u64 {
+    22_000 + RESERVE_GAS + share
 }
 
 #[cfg(test)]
@@ -179,8 +178,12 @@ mod tests {
 
     fn approval(nonce: u64, call: &[u8]) -> Delivery {
         let call = call.to_vec();
-        let gas = 1_234_567;
-        Delivery { nonce, call, gas }
+        Delivery {
+            nonce,
+            call,
+            gas: 0,
+            changes_owners: false,
+        }
     }
 
     /// What the courier would hand on: gas and calls.
@@ -204,7 +207,7 @@ mod tests {
         let account = ChainAddress([7; 20]);
         let calls: [&[u8]; 5] = [b"abcdef", b"abcxyz", b"abcxyz", b"abc", b"qabcx"];
         let all: Vec<_> = calls.iter().map(|call| approval(1, call)).collect();
-        let bundle = Bundle::new(&account, &all);
+        let bundle = Bundle::new(&account, &all, 1_234_567 - floor(0), 1_000);
         assert_eq!(bundle.len(), 5);
         assert_eq!(bundle.data()[..12], [0; 12]);
         assert_eq!(bundle.data()[12..32], account.0);
@@ -223,8 +226,8 @@ mod tests {
         let all: Vec<_> = (0..=255)
             .map(|first| approval(first, &[first as u8; 1_000]))
             .collect();
-        let bundle = Bundle::new(&ChainAddress([7; 20]), &all);
-        assert_eq!(bundle.len(), (MAX_LEN - 32) / 1_008);
+        let bundle = Bundle::new(&ChainAddress([7; 20]), &all, 0, 90_000);
+        assert_eq!(bundle.len(), (90_000 - 32) / 1_008);
         assert_eq!(unpack(bundle.data()).len(), bundle.len());
     }
 }

@@ -11,9 +11,11 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::account::code_of;
+use super::blocks::Header;
 use super::courier::{self, DEPLOYER};
-use super::encoding::Quantity;
 use super::fees::{Fees, words};
+use super::network::Network;
+use super::refusal::Refusal;
 use super::rpc::{Endpoints, RpcError};
 use super::wallet::{Call, GasWallet, Receipt};
 use super::{GWEI, Options};
@@ -25,8 +27,11 @@ const LOOK: Duration = Duration::from_millis(500);
 /// How long it is waited for: some 50 blocks of Ethereum.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Blocks after which it pays more.
-const LATE: u64 = 2;
+/// After this many blocks and this much time it pays more.
+const LATE: (u64, Duration) = (2, Duration::from_secs(4));
+
+/// After this many refusals in a row the command ends with the endpoint's words.
+const REFUSALS: u32 = 3;
 
 /// What [`create_account`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +64,7 @@ pub enum CreateError {
     #[error(transparent)]
     Settings(#[from] ChainError),
     /// No endpoint answers as it should.
-    #[error("the chain is away: {0}")]
+    #[error("the chain is unavailable: {0}")]
     Away(String),
     /// This chain lacks what accounts are made from.
     #[error("{name}: {why}")]
@@ -143,11 +148,11 @@ pub async fn create_account(options: &Options) -> Result<Created, CreateError> {
     };
     let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
     let maker = Maker {
-        wallet: GasWallet {
-            endpoints: Arc::new(endpoints.of_chain(safe.chain_id)),
-            signer: options.wallet.clone().ok_or(CreateError::NoWallet)?,
-            chain_id: safe.chain_id,
-        },
+        wallet: GasWallet::new(
+            Arc::new(endpoints.of_chain(safe.chain_id)),
+            options.wallet.clone().ok_or(CreateError::NoWallet)?,
+            safe.chain_id,
+        ),
         ceiling: u128::from(options.max_fee_gwei) * GWEI,
     };
     for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {
@@ -173,8 +178,10 @@ struct Sent {
     nonce: u64,
     fees: Fees,
     hashes: Vec<Word>,
-    /// The latest block then.
-    since: u64,
+    /// The latest block and the time when it was sent.
+    since: (u64, Instant),
+    /// How many in a row were refused for another reason than their fee.
+    refusals: u32,
 }
 
 impl Maker {
@@ -233,14 +240,16 @@ impl Maker {
         call: Call<'_>,
         sent: Option<Sent>,
     ) -> Result<Sent, CreateError> {
-        let Quantity(block) = self
+        let latest = json!("latest");
+        let head = self
             .wallet
             .endpoints
-            .ask("eth_blockNumber", json!([]))
-            .await?;
-        let latest = json!("latest");
+            .ask("eth_getBlockByNumber", json!([latest, false]));
+        let head: Header = head.await?;
+        let block = head.number.0;
         let wallet = self.wallet.standing(&latest).await?;
-        let is_young = |sent: &Sent| block < sent.since + LATE;
+        let is_young =
+            |sent: &Sent| block < sent.since.0 + LATE.0 || sent.since.1.elapsed() < LATE.1;
         let is_through = |sent: &Sent| sent.nonce < wallet.nonce;
         if let Some(through) = sent.as_ref().filter(|sent| is_through(sent)) {
             let receipt = self.wallet.receipt(&through.hashes).await?;
@@ -262,19 +271,22 @@ impl Maker {
             Some(Some(fees)) => fees,
             Some(None) | None => wallet.market.up_to(self.ceiling),
         };
-        let asked = wallet.base_fee.saturating_add(wallet.market.tip);
+        let asked = wallet.price();
         if asked > self.ceiling {
             let ceiling = self.ceiling;
             return Err(CreateError::FeeTooHigh { asked, ceiling });
         }
-        let gas = match self.wallet.estimate(call, courier::MAX_GAS, &latest).await {
-            Ok(gas) => gas + gas / 5,
+        let most = Network::of(self.wallet.chain_id, &head).max_gas;
+        let gas = match self.wallet.estimate(call, most, &latest).await {
+            Ok(gas) => gas.saturating_add(gas / 5).min(most),
             Err(RpcError::Refused { message: why, .. }) => {
                 return Err(CreateError::Refused { what, why });
             }
             Err(error) => return Err(error.into()),
         };
-        let needs = fees.max.saturating_mul(gas.into());
+        let needs = fees
+            .cost(gas)
+            .saturating_add(self.wallet.l1_fee(call.data.len()).await?);
         if wallet.balance < needs {
             return Err(CreateError::WalletEmpty {
                 wallet: self.wallet.address(),
@@ -285,8 +297,19 @@ impl Maker {
         let signed = self.wallet.sign(wallet.nonce, fees, gas, call).await;
         let signed = signed.map_err(CreateError::Signer)?;
         // Whatever an endpoint says: the next look shows what came of it.
+        let mut refusals = 0;
         if let Err(error) = self.wallet.send(&signed.raw).await {
             tracing::warn!(what, %error, "account.not_taken");
+            let refusal = Refusal::of(&error);
+            let may_rise = refusal == Refusal::Underpriced && raised != Some(None);
+            refusals = old.as_ref().map_or(0, |old| old.refusals) + u32::from(!may_rise);
+            if refusals >= REFUSALS {
+                let why = format!(
+                    "the endpoint does not take the transaction: {error}. {}",
+                    refusal.advice()
+                );
+                return Err(CreateError::Refused { what, why });
+            }
         }
         let mut hashes = old.map(|old| old.hashes).unwrap_or_default();
         hashes.push(signed.hash);
@@ -294,7 +317,8 @@ impl Maker {
             nonce: wallet.nonce,
             fees,
             hashes,
-            since: block,
+            since: (block, Instant::now()),
+            refusals,
         })
     }
 }
@@ -320,6 +344,7 @@ mod tests {
             approver: None,
             wallet: Some(Arc::new(key.unwrap())),
             max_fee_gwei: 100,
+            requests: Default::default(),
         }
     }
 

@@ -1,43 +1,48 @@
-//! Gets approved payments onto the chain: [`queue`] decides what is sent when, and this
-//! carries it out, one wallet transaction at a time. Nothing is kept on disk; whatever was
-//! under way before a restart is found on the chain.
+//! Gets approved payments onto the chain. [`queue`] decides what is sent when, and this module
+//! carries that out, one wallet transaction at a time. It sends nothing that did not succeed
+//! in a simulation. It stores nothing: after a restart, the chain shows what was under way.
 
 mod books;
 mod queue;
+pub(super) mod terms;
+
+use std::time::{Duration, Instant};
 
 use quorate_engine::Delivery;
-use quorate_protocol::NodeId;
 use quorate_protocol::evm::contracts::COURIER;
-use quorate_protocol::evm::{Amount, Safe};
-use quorate_protocol::wire::Reservation;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::books::Books;
-use self::queue::{Next, Queue, UnderWay};
-use super::courier::{self, Bundle};
+use self::queue::{Next, Queue, Refused, UnderWay};
+use self::terms::{Terms, low};
+use super::Head;
+use super::blocks::trouble;
+use super::courier::Bundle;
 use super::encoding::quantity;
 use super::fees::{Fees, words};
+use super::follower::pace::QUICK;
+use super::gas::{self, GasError, Simulator};
+use super::refusal::Refusal;
 use super::rpc::RpcError;
-use super::wallet::{Call, GasWallet, Standing};
-use super::{GWEI, Head};
-use crate::Ownership;
+use super::wallet::{Call, Standing};
 use crate::api::{Trouble, TroubleKind, Wallet};
 
-/// Blocks between two looks at a wallet that has nothing to do.
+/// Steps between two looks at a wallet that has nothing to do.
 const IDLE: u64 = 25;
 
-/// A wallet that is enough for fewer payments is low.
-const FEW: u64 = 50;
+/// A head that is older than this is not acted on. An approval wakes the follower, so a new
+/// head comes soon.
+const FRESH: Duration = QUICK.1.saturating_add(Duration::from_secs(2));
 
-/// The gas of a payment alone, without and for each approval, as measured.
-const PAYMENT_GAS: [u64; 2] = [83_100, 7_100];
+/// About how many bytes the transaction of one payment has, for the forecast of L1 fees.
+const PAYMENT_LEN: usize = 1_200;
 
 /// Delivers until it is dropped.
 pub(super) struct Deliverer {
     approvals: mpsc::UnboundedSender<Delivery>,
     status: watch::Receiver<Status>,
-    /// Ends with this.
+    /// The task ends when this is dropped.
     _task: JoinSet<()>,
 }
 
@@ -48,75 +53,6 @@ struct Status {
     head: Option<Head>,
     wallet: Option<Wallet>,
     troubles: Vec<Trouble>,
-}
-
-/// For whom is delivered, and how.
-pub(super) struct Terms {
-    /// The paying account.
-    pub(super) safe: Safe,
-    pub(super) owners: watch::Receiver<Ownership>,
-    /// This node's place among the members when it started, from 0.
-    pub(super) place: u64,
-    /// What pays for gas.
-    pub(super) wallet: GasWallet,
-    /// The most that a unit of gas may cost, in wei.
-    pub(super) ceiling: u128,
-}
-
-impl Terms {
-    pub(super) fn new(
-        owners: watch::Receiver<Ownership>,
-        node_id: &NodeId,
-        safe: &Safe,
-        wallet: GasWallet,
-        max_fee_gwei: u64,
-    ) -> Self {
-        let rules = owners.borrow().rules.clone();
-        let before = rules.members().filter(|member| member.node_id < *node_id);
-        Self {
-            safe: safe.clone(),
-            owners,
-            place: before.count() as u64,
-            wallet,
-            ceiling: u128::from(max_fee_gwei) * GWEI,
-        }
-    }
-
-    fn threshold(&self) -> u64 {
-        self.owners.borrow().rules.threshold() as u64
-    }
-
-    /// What is in the wallet, and how far that goes.
-    pub(super) fn describe(&self, wallet: &Standing) -> Wallet {
-        let nothing = Reservation::default();
-        let one = self.safe.payment(&nothing).share(self.threshold());
-        let [payment, approval] = PAYMENT_GAS.map(u128::from);
-        let price = wallet.base_fee + wallet.market.tip;
-        let cost = price.saturating_mul(payment + approval * u128::from(self.threshold()));
-        // The last one needs what it may take at most, too.
-        let fees = wallet.market.up_to(self.ceiling);
-        let last = fees.max.saturating_mul(courier::least_gas(one).into());
-        let rest = wallet.balance.checked_sub(last);
-        let payments = rest.map_or(0, |rest| 1 + rest / cost.max(1));
-        Wallet {
-            address: self.wallet.address().to_string(),
-            balance: wallet.balance,
-            payments: u64::try_from(payments).unwrap_or(u64::MAX),
-        }
-    }
-
-    /// Why no payment goes, if gas costs more than the ceiling.
-    pub(super) fn too_dear(&self, wallet: &Standing) -> Trouble {
-        Trouble {
-            kind: TroubleKind::FeeTooHigh,
-            detail: format!(
-                "payments wait: a unit of gas costs {} now, and chain.max_fee_gwei allows {}. \
-                 Raise it, or wait",
-                words(wallet.base_fee + wallet.market.tip),
-                words(self.ceiling)
-            ),
-        }
-    }
 }
 
 impl Deliverer {
@@ -131,15 +67,22 @@ impl Deliverer {
             looked: None,
             is_done: false,
             short: None,
+            most_payments: usize::MAX,
+            prices: None,
             held: None,
             wallet: None,
             says,
         };
         let mut task = JoinSet::new();
         task.spawn(async move {
+            let mut shown = Instant::now();
             loop {
                 tokio::select! {
-                    changed = heads.changed() => if changed.is_err() { return },
+                    biased;
+                    changed = heads.changed() => match changed {
+                        Ok(()) => shown = Instant::now(),
+                        Err(_) => return,
+                    },
                     approval = inbox.recv() => match approval {
                         Some(approval) => worker.queue.take(approval),
                         None => return,
@@ -149,7 +92,7 @@ impl Deliverer {
                     worker.queue.take(approval);
                 }
                 let head = *heads.borrow_and_update();
-                if let Some(head) = head {
+                if let Some(head) = head.filter(|_| shown.elapsed() < FRESH) {
                     worker.turn(&head).await;
                 }
             }
@@ -161,35 +104,48 @@ impl Deliverer {
         }
     }
 
-    /// Delivers this, and sees to it that it arrives. The latest for a nonce counts; the
-    /// same again is harmless.
+    /// Delivers an approval, and sees to it that it arrives. The latest one for a nonce
+    /// counts, and the same one again is harmless.
     pub(super) fn deliver(&self, approval: Delivery) {
-        // The task ends with this only.
+        // The task only ends with this value.
         let _ = self.approvals.send(approval);
     }
 
-    /// The wallet, once it was looked at.
+    /// The wallet, once it has been read.
     pub(super) fn wallet(&self) -> Option<Wallet> {
         self.status.borrow().wallet.clone()
     }
 
-    /// What people should see to.
+    /// What an operator should see to.
     pub(super) fn troubles(&self) -> Vec<Trouble> {
         self.status.borrow().troubles.clone()
     }
+}
+
+/// A transaction that succeeded in a simulation.
+struct Offer {
+    bundle: Bundle,
+    /// The gas that each approval gets beside its floor.
+    extra: u64,
+    gas: u64,
+    fees: Fees,
 }
 
 struct Worker {
     terms: Terms,
     queue: Queue,
     books: Books,
-    /// The head at which the wallet was last looked at.
+    /// The head at which the wallet was last read.
     looked: Option<Head>,
     /// Nothing more can be done at that head.
     is_done: bool,
     /// How many payments the last transaction had, and how many its gas was enough for.
     short: Option<(u64, u64)>,
-    /// What keeps the next payment from going, and since which block.
+    /// The most payments in one bundle. A refusal halves it, because size may be the cause.
+    most_payments: usize,
+    /// The gas of a plain payment and its L1 fee, as last measured.
+    prices: Option<(u64, u128)>,
+    /// What keeps the next payment from going, and since which step.
     held: Option<(Trouble, u64)>,
     wallet: Option<Wallet>,
     says: watch::Sender<Status>,
@@ -199,10 +155,10 @@ impl Worker {
     async fn turn(&mut self, head: &Head) {
         self.queue.see(head);
         let is_new = self.looked != Some(*head);
-        let idle = self.looked.map(|seen| head.number.abs_diff(seen.number));
+        let idle = self.looked.map(|seen| head.step.abs_diff(seen.step));
         let wants = self.queue.is_busy(head)
             || self.books.has_doubts()
-            || idle.is_none_or(|blocks| blocks >= IDLE);
+            || idle.is_none_or(|steps| steps >= IDLE);
         if wants && (is_new || !self.is_done) {
             let held = match self.look(head).await {
                 Ok(held) => {
@@ -210,13 +166,13 @@ impl Worker {
                     self.is_done = self.waits(head) || self.queue.under_way().is_some();
                     held
                 }
-                // The next head comes when an endpoint answers again.
-                Err(error) => Some(blocked(format!(
-                    "payments wait, as nobody says how the wallet is: {error}"
+                Err(error) => Some(refused(format!(
+                    "payments wait, because this node cannot read its gas wallet or the fees: \
+                     {error}. If this lasts, add or switch to another endpoint"
                 ))),
             };
             let since = self.held.as_ref().map(|(_, since)| *since);
-            self.held = held.map(|trouble| (trouble, since.unwrap_or(head.number)));
+            self.held = held.map(|trouble| (trouble, since.unwrap_or(head.step)));
         }
         self.report(head);
     }
@@ -226,11 +182,19 @@ impl Worker {
         self.queue.free(head).next().is_some()
     }
 
-    /// Looks at the wallet, and does what there is to do; gives what keeps payments from
-    /// going.
+    fn simulator(&self, head: &Head) -> Simulator<'_> {
+        Simulator {
+            endpoints: &self.terms.wallet.endpoints,
+            network: head.network,
+            safe: &self.terms.safe,
+            from: self.terms.wallet.address(),
+            overrides: None,
+        }
+    }
+
+    /// Reads the wallet and does what there is to do. Returns what keeps payments from going.
     async fn look(&mut self, head: &Head) -> Result<Option<Trouble>, RpcError> {
-        let at = quantity(head.number);
-        let wallet = self.terms.wallet.standing(&at).await?;
+        let wallet = self.terms.wallet.standing(&quantity(head.number)).await?;
         let done = self.queue.settle(head, wallet.nonce);
         if let Some(done) = &done {
             let (from, until) = done.carries;
@@ -246,16 +210,25 @@ impl Worker {
         }
         self.books
             .enter(&self.terms.wallet, head, wallet.nonce, done)
-            .await?;
+            .await;
         let account = &self.terms.safe.account;
         if self.books.settle(&self.terms.wallet, head, account).await {
             self.queue.moved_nothing(head);
         }
         let is_lost = match self.queue.late(head) {
-            Some(sent) => self.terms.wallet.is_lost(&sent.signed.hash).await?,
+            Some(sent) => self.terms.wallet.is_lost(&sent.signed.hash).await,
             None => false,
         };
-        self.wallet = Some(self.terms.describe(&wallet));
+        if self.prices.is_none() && wallet.balance > 0 {
+            // Only the forecast depends on these. A delivery measures them again.
+            let plain = self.simulator(head).plain().await.unwrap_or(0);
+            let l1_fee = self.terms.wallet.l1_fee(PAYMENT_LEN).await.unwrap_or(0);
+            self.prices = Some((plain, l1_fee));
+        }
+        self.wallet = Some(
+            self.terms
+                .describe(&wallet, self.prices.unwrap_or_default()),
+        );
         Ok(
             match self.queue.next(head, &wallet, self.terms.ceiling, is_lost) {
                 Next::Wait => None,
@@ -264,11 +237,19 @@ impl Worker {
                     None
                 }
                 Next::TooDear => Some(self.terms.too_dear(&wallet)),
+                Next::Stuck(fees) => Some(trouble(
+                    TroubleKind::FeeTooHigh,
+                    format!(
+                        "payments wait: their transaction offers {} for a unit of gas and is in no \
+                     block, and chain.max_fee_gwei leaves no room to offer more. Raise it, or wait",
+                        words(fees.max)
+                    ),
+                )),
                 Next::Repeat => {
                     self.repeat(head).await;
                     None
                 }
-                Next::Send(fees) => self.send(head, &wallet, fees).await?,
+                Next::Send(fees) => self.send(head, &wallet, fees).await.err(),
             },
         )
     }
@@ -277,157 +258,158 @@ impl Worker {
         let Some(sent) = self.queue.under_way() else {
             return;
         };
+        let answer = self.terms.wallet.send(&sent.signed.raw).await;
+        tracing::info!(nonce = sent.nonce, ?answer, "chain.bundle_repeated");
         sent.is_repeated = true;
-        sent.since = head.number;
-        let (nonce, raw) = (sent.nonce, sent.signed.raw.clone());
-        let answer = self.terms.wallet.send(&raw).await;
-        tracing::info!(nonce, ?answer, "chain.bundle_repeated");
+        sent.since = head.step;
+        sent.refused = answer.err().map(|error| Refused::after(None, &error));
     }
 
-    /// Sends a bundle; gives what keeps it from going.
-    async fn send(
-        &mut self,
-        head: &Head,
-        wallet: &Standing,
-        fees: Fees,
-    ) -> Result<Option<Trouble>, RpcError> {
-        let whole = Bundle::new(&self.terms.safe.account, self.queue.free(head));
-        let (bundle, gas) = match self.fit(head, &whole, wallet, fees).await? {
-            Ok(fitting) => fitting,
-            Err(trouble) => return Ok(Some(trouble)),
-        };
+    /// Sends a bundle. An error is what keeps it from going.
+    async fn send(&mut self, head: &Head, wallet: &Standing, fees: Fees) -> Result<(), Trouble> {
+        let Offer {
+            bundle,
+            extra,
+            gas,
+            fees,
+        } = self.prepare(head, wallet, fees).await?;
         let call = Call {
             to: COURIER.address,
             data: bundle.data(),
         };
         let signed = self.terms.wallet.sign(wallet.nonce, fees, gas, call).await;
-        let signed = match signed {
-            Ok(signed) => signed,
-            Err(why) => {
-                let detail = format!("payments wait, as the wallet cannot sign: {why}");
-                return Ok(Some(blocked(detail)));
-            }
-        };
-        let before = self.queue.under_way().take();
-        let before = before.map(|sent| sent.hashes()).unwrap_or_default();
+        let signed = signed.map_err(|why| {
+            blocked(format!(
+                "payments wait, because the wallet cannot sign: {why}"
+            ))
+        })?;
         let (from, until) = (head.nonce, head.nonce + bundle.len() as u64);
         let answer = self.terms.wallet.send(&signed.raw).await;
-        let was_refused = matches!(answer, Err(RpcError::Refused { .. }));
         let (nonce, hash) = (wallet.nonce, hex::encode(signed.hash));
-        match answer {
-            Ok(()) => tracing::info!(nonce, from, until, gas, ?fees, hash, "chain.bundle_sent"),
-            // It may have been taken all the same: the next blocks show it.
+        match &answer {
+            Ok(()) => {
+                tracing::info!(nonce, from, until, gas, ?fees, hash, "chain.bundle_sent");
+                self.most_payments = self.most_payments.saturating_mul(2);
+            }
+            // It may have been taken all the same. The next blocks show that.
             Err(error) => {
                 tracing::warn!(nonce, from, until, gas, ?fees, hash, %error, "chain.bundle_refused");
+                let may_be_size = !matches!(
+                    Refusal::of(error),
+                    Refusal::Unanswered | Refusal::Underpriced
+                );
+                if may_be_size && bundle.len() > 1 {
+                    self.most_payments = bundle.len() / 2;
+                }
             }
         }
-        *self.queue.under_way() = Some(UnderWay {
-            nonce,
-            carries: (from, until),
-            fees,
-            signed,
-            before,
-            since: head.number,
-            was_refused,
-            is_repeated: false,
-            is_outdated: false,
-        });
-        Ok(None)
+        let sent = UnderWay::new(nonce, (from, until), (fees, extra), signed, head.step);
+        self.queue.sent(sent, answer.err().as_ref());
+        Ok(())
     }
 
-    /// As much of a bundle as a transaction can carry out and the wallet can pay for, and the
-    /// gas that it needs; or what keeps it from going.
-    async fn fit(
-        &self,
+    /// As many approvals as one transaction can carry and the wallet can pay for. An error is
+    /// what keeps the first one from going.
+    async fn prepare(
+        &mut self,
         head: &Head,
-        whole: &Bundle,
         wallet: &Standing,
         fees: Fees,
-    ) -> Result<Result<(Bundle, u64), Trouble>, RpcError> {
-        let affordable = u64::try_from(wallet.balance / fees.max.max(1)).unwrap_or(u64::MAX);
-        let most = affordable.min(courier::MAX_GAS);
-        let (mut good, mut bad, mut size) = (0, whole.len() + 1, whole.len());
-        let mut best = None;
-        while bad - good > 1 + good / 8 {
-            let part = whole.first(size);
-            match self.estimate(head, &part, most).await? {
-                Some(gas) => {
-                    good = size;
-                    best = Some((part, gas));
-                }
-                None => bad = size,
-            }
-            size = good.midpoint(bad);
-        }
-        if let Some(best) = best {
-            return Ok(Ok(best));
-        }
-        let first = whole.first(1);
-        let least = first.least_gas();
-        if least > most {
-            return Ok(Err(self.too_poor(wallet, least, fees)));
-        }
-        let why = self.why_refused(head, most).await?;
-        Ok(why.map_or(Ok((first, least)), Err))
-    }
-
-    /// The gas that a bundle needs, if that is no more than `most`. None also if something
-    /// in it cannot be carried out.
-    async fn estimate(
-        &self,
-        head: &Head,
-        bundle: &Bundle,
-        most: u64,
-    ) -> Result<Option<u64>, RpcError> {
-        let least = bundle.least_gas();
-        if least > most {
-            return Ok(None);
-        }
-        let call = Call {
-            to: COURIER.address,
-            data: &bundle.strict(),
-        };
-        let at = quantity(head.number);
-        match self.terms.wallet.estimate(call, most, &at).await {
-            // What was too little before is not believed again.
-            Ok(_) if self.short.is_some() => Ok(Some(most)),
-            Ok(gas) => Ok(Some(gas.clamp(least, most))),
-            Err(RpcError::Refused { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// What the account itself says of the first approval, if it would not carry it out.
-    async fn why_refused(&self, head: &Head, gas: u64) -> Result<Option<Trouble>, RpcError> {
+    ) -> Result<Offer, Trouble> {
         let Some(first) = self.queue.free(head).next() else {
-            return Ok(None);
+            return Err(blocked("no approval is ready".into()));
         };
-        let call = Call {
-            to: self.terms.safe.account,
-            data: &first.call,
+        let nonce = first.nonce;
+        let failed = |error: GasError| match error {
+            GasError::Endpoint(_) => refused(format!(
+                "the payment with nonce {nonce} and all behind it wait, because {error}. If this \
+                 lasts, add or switch to another endpoint"
+            )),
+            GasError::Refused(_) | GasError::TooLarge { .. } => blocked(format!(
+                "what was approved for the account's nonce {nonce} is not sent, and all payments \
+                 behind it wait, because {error}. To cancel it, {} operators run `quorate give-up`",
+                self.terms.threshold()
+            )),
         };
-        let at = quantity(head.number);
-        match self.terms.wallet.simulate(call, gas, &at).await {
-            Ok(()) => Ok(None),
-            Err(error @ RpcError::Refused { .. }) => Ok(Some(blocked(format!(
-                "the account refuses what was approved for its nonce {}, and all payments \
-                 behind it wait: {error}",
-                first.nonce
-            )))),
-            Err(error) => Err(error),
+        let terms = &self.terms;
+        if wallet.balance == 0 {
+            return Err(terms.too_poor(wallet, fees.cost(gas::least_for(first.gas))));
         }
+        let chain = self.simulator(head);
+        let shares = chain.shares(first).await.map_err(failed)?;
+        let bundle = |extra| {
+            let approvals = self.queue.bundle(head).take(self.most_payments);
+            Bundle::new(&terms.safe.account, approvals, extra, head.network.max_len)
+        };
+        // The simulation was wrong last time, so each further attempt gets much more gas.
+        let futile = self.queue.futile(head);
+        let extra = futile.map_or(shares.extra, |futile| {
+            shares
+                .extra
+                .max(futile.extra.saturating_mul(4))
+                .min(shares.room)
+        });
+        if let Some(futile) = futile.filter(|futile| extra <= futile.extra) {
+            return Err(blocked(format!(
+                "{} transactions of this node did not move the account's nonce {nonce}, although \
+                 they succeeded in the endpoint's simulation and the last one had all the gas that \
+                 is possible. This node sends no more for that nonce, and other nodes may still \
+                 deliver it. Switch to another endpoint and restart this node",
+                futile.times
+            )));
+        }
+        let whole = bundle(extra);
+        let l1_fee = terms.wallet.l1_fee(whole.data().len()).await;
+        let l1_fee = l1_fee.map_err(|error| failed(error.into()))?;
+        let least = whole.first(1).least_gas();
+        let fees = fees.within_cap(least, wallet.price());
+        let needs = fees.cost(least).saturating_add(l1_fee);
+        if wallet.balance < needs {
+            return Err(terms.too_poor(wallet, needs));
+        }
+        let affordable = fees.gas_for(wallet.balance - l1_fee);
+        let most = affordable
+            .min(fees.most_gas().max(least))
+            .min(head.network.max_gas);
+        let fitted = chain.fit(&whole, most).await;
+        let (bundle, gas) =
+            fitted.map_err(|error| match most == affordable && error.is_verdict() {
+                true => terms.too_poor(wallet, fees.cost(most.saturating_add(extra))),
+                false => failed(error.into()),
+            })?;
+        self.prices = Some((
+            shares.plain,
+            self.prices.map_or(l1_fee, |(_, l1_fee)| l1_fee),
+        ));
+        // The last estimate was too low, so this one is not trusted.
+        let gas = if self.short.is_some() { most } else { gas };
+        Ok(Offer {
+            bundle,
+            extra,
+            gas,
+            fees,
+        })
     }
 
-    /// Says what people should see to.
+    /// Publishes what an operator should see to.
     fn report(&self, head: &Head) {
         let mut troubles = Vec::new();
-        // What passes by itself until the next block is none.
+        // What passes by itself within one step is not worth telling.
         let waits = self.waits(head);
-        let is_told = |held: &&(Trouble, u64)| waits && held.1 < head.number;
+        let is_told = |held: &&(Trouble, u64)| waits && held.1 < head.step;
         let held = self.held.as_ref().filter(is_told);
         troubles.extend(held.map(|(trouble, _)| trouble.clone()));
+        if let Some(Refused { kind, words, times }) =
+            self.queue.refused().filter(|it| waits && it.times > 1)
+        {
+            troubles.push(refused(format!(
+                "the endpoint has not taken this node's last {times} transactions: {words}. The \
+                 node keeps trying, and other nodes deliver in their turn. {}",
+                kind.advice()
+            )));
+        }
         if let Some((nonce, since)) = self.queue.gap()
-            && head.number.saturating_sub(since) >= queue::PATIENCE
+            && head.step.saturating_sub(since) >= queue::PATIENCE
         {
             let t = self.terms.threshold();
             troubles.push(blocked(format!(
@@ -437,7 +419,15 @@ impl Worker {
                 self.queue.waiting(head)
             )));
         }
-        if let Some((all, gone)) = self.short.filter(|_| waits) {
+        if let Some(futile) = self.queue.futile(head).filter(|_| held.is_none()) {
+            troubles.push(blocked(format!(
+                "this node's last transaction did not move the account's nonce {}, although it \
+                 succeeded in the endpoint's simulation. The node tries again in {} blocks or \
+                 more, with more gas. If this recurs, switch to another endpoint",
+                head.nonce,
+                futile.until.saturating_sub(head.step)
+            )));
+        } else if let Some((all, gone @ 1..)) = self.short.filter(|_| waits) {
             troubles.push(blocked(format!(
                 "the last transaction had gas for {gone} of its {all} payments only, as an \
                  endpoint estimated: the next one gets more"
@@ -446,13 +436,12 @@ impl Worker {
         let is_empty = held.is_some_and(|(trouble, _)| trouble.kind == TroubleKind::WalletLow);
         troubles.extend(self.wallet.as_ref().filter(|_| !is_empty).and_then(low));
         if let Some(nonce) = self.books.unexpected(head) {
-            let kind = TroubleKind::WalletShared;
             let detail = format!(
                 "something else sends from the wallet {}: its transaction {nonce} is none of \
                  this node's. Give each node a wallet of its own",
                 self.terms.wallet.address()
             );
-            troubles.push(Trouble { kind, detail });
+            troubles.push(trouble(TroubleKind::WalletShared, detail));
         }
         self.says.send_replace(Status {
             head: Some(*head),
@@ -460,37 +449,14 @@ impl Worker {
             troubles,
         });
     }
-
-    fn too_poor(&self, wallet: &Standing, gas: u64, fees: Fees) -> Trouble {
-        Trouble {
-            kind: TroubleKind::WalletLow,
-            detail: format!(
-                "payments wait for another node's wallet: {} has {}, and the next one may take \
-                 {}. Send it some",
-                self.terms.wallet.address(),
-                Amount(wallet.balance),
-                Amount(fees.max.saturating_mul(gas.into()))
-            ),
-        }
-    }
-}
-
-/// What to say of a wallet that will soon be empty.
-pub(super) fn low(wallet: &Wallet) -> Option<Trouble> {
-    (wallet.payments < FEW).then(|| Trouble {
-        kind: TroubleKind::WalletLow,
-        detail: format!(
-            "the wallet {} has {} left, enough for {} payments at today's fee: send it some",
-            wallet.address,
-            Amount(wallet.balance),
-            wallet.payments
-        ),
-    })
 }
 
 fn blocked(detail: String) -> Trouble {
-    let kind = TroubleKind::NonceBlocked;
-    Trouble { kind, detail }
+    trouble(TroubleKind::NonceBlocked, detail)
+}
+
+fn refused(detail: String) -> Trouble {
+    trouble(TroubleKind::Refused, detail)
 }
 
 #[cfg(test)]

@@ -8,6 +8,10 @@ pub(super) const BLOCKS: u64 = 20;
 /// `miner.gasprice`).
 const LEAST_TIP: u128 = 1_000_000;
 
+/// geth and Reth refuse a transaction whose gas times its fee cap is above 1 ether, unless
+/// their operator has changed `--rpc.txfeecap`.
+const MOST_COST: u128 = 1_000_000_000_000_000_000;
+
 /// Both fields of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fees {
@@ -17,12 +21,13 @@ pub(super) struct Fees {
 
 impl Fees {
     /// What others pay: twice the base fee, so that it may rise for six blocks, and the
-    /// median of the tips.
-    pub(super) fn market(base_fee: u128, tips: &[u128]) -> Self {
+    /// median of the tips. The tip is at least the one that the endpoint suggests, because a
+    /// pool may want more than recent blocks paid.
+    pub(super) fn market(base_fee: u128, tips: &[u128], suggested: u128) -> Self {
         let mut tips = tips.to_vec();
         tips.sort_unstable();
         let tip = tips.get(tips.len() / 2).copied().unwrap_or_default();
-        let tip = tip.max(LEAST_TIP);
+        let tip = tip.max(LEAST_TIP).max(suggested);
         let max = base_fee.saturating_mul(2).saturating_add(tip);
         Self { max, tip }
     }
@@ -33,6 +38,28 @@ impl Fees {
             max: self.max.min(ceiling),
             tip: self.tip.min(ceiling),
         }
+    }
+
+    /// What the wallet must hold for a transaction with this gas limit.
+    pub(super) fn cost(self, gas: u64) -> u128 {
+        self.max.saturating_mul(gas.into())
+    }
+
+    /// The gas limit that this many wei are enough for.
+    pub(super) fn gas_for(self, wei: u128) -> u64 {
+        u64::try_from(wei / self.max.max(1)).unwrap_or(u64::MAX)
+    }
+
+    /// The highest gas limit that endpoints take at these fees.
+    pub(super) fn most_gas(self) -> u64 {
+        self.gas_for(MOST_COST)
+    }
+
+    /// Lowers the fees until endpoints take about this much gas at them, but not below `price`,
+    /// which is what a unit of gas costs now.
+    pub(super) fn within_cap(self, gas: u64, price: u128) -> Self {
+        let cap = MOST_COST / u128::from(gas + gas / 20).max(1);
+        if cap >= price { self.up_to(cap) } else { self }
     }
 
     /// What takes the place of a transaction that paid this: an eighth more in both fields,
@@ -83,11 +110,18 @@ mod tests {
         ] {
             let tips: Vec<_> = tips.into_iter().map(|tip| tip * GWEI).collect();
             let market = fees(market.max * GWEI, market.tip * GWEI);
-            assert_eq!(Fees::market(base_fee * GWEI, &tips), market);
+            assert_eq!(Fees::market(base_fee * GWEI, &tips, 0), market);
         }
-        assert_eq!(Fees::market(0, &[]), fees(LEAST_TIP, LEAST_TIP));
-        assert_eq!(Fees::market(7, &[0; 20]), fees(14 + LEAST_TIP, LEAST_TIP));
-        assert_eq!(Fees::market(u128::MAX, &[1]).max, u128::MAX);
+        assert_eq!(Fees::market(0, &[], 0), fees(LEAST_TIP, LEAST_TIP));
+        assert_eq!(
+            Fees::market(7, &[0; 20], 0),
+            fees(14 + LEAST_TIP, LEAST_TIP)
+        );
+        assert_eq!(Fees::market(u128::MAX, &[1], 0).max, u128::MAX);
+        assert_eq!(
+            Fees::market(GWEI, &[GWEI], 25 * GWEI),
+            fees(27 * GWEI, 25 * GWEI)
+        );
     }
 
     #[test]

@@ -1,85 +1,77 @@
-//! Follows the chain: one task, which asks for the latest block and, when that is another
-//! one, for the last final block, the account's nonce at both, and whether the account is
-//! as it must be.
+//! Follows the chain. One task reads the latest block and the last final block, the account's
+//! nonce at both, and whether the account is as the rules require. [`pace`] says how often.
 //!
 //! | the endpoints show | then |
 //! |-|-|
-//! | a final block above the believed one, which is still there | it is believed, once it is on disk |
-//! | an older one than was shown before | that endpoint is passed over |
-//! | another hash at the lowest of their final heights | nothing is observed until they agree |
-//! | another hash at the believed height | nothing is observed until people have looked |
-//! | no final block at all | that endpoint is passed over: without one, nothing is ever sure |
+//! | a final block above the accepted one, which is still in the chain | it is accepted, once it is on disk |
+//! | the same, but its state is pruned | the newest final block of the [`trail`] is accepted |
+//! | an older final block than before | that endpoint is skipped |
+//! | different hashes at the lowest of their final heights | nothing is observed until they agree |
+//! | another hash at the accepted height | nothing is observed until an operator has looked |
+//! | no final block at all | that endpoint is skipped, because nothing is ever certain without one |
+
+pub(super) mod pace;
+pub(super) mod trail;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use quorate_crypto::file::{self, PUBLIC};
-use quorate_protocol::evm::Word;
 use quorate_protocol::{Rules, evm::Safe};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use self::pace::{Demand, Steps};
+use self::trail::{Reading, Trail};
 use super::Head;
-use super::account::{self, nonce_slot, number_in};
-use super::blocks::{self, Header, LeftOut, away, trouble};
+use super::account::{self, NOT_FINAL, nonce_slot, number_in};
+use super::blocks::{self, Header, LeftOut, away, by_hash, trouble};
 use super::encoding::{Bytes, Quantity, data};
+use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
 use crate::Ownership;
 use crate::api::{Trouble, TroubleKind};
 
-/// The pause between two looks, beside half the time between two blocks.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(6));
+/// Finality is late after twice as many blocks as it usually takes, but never before this many
+/// blocks and seconds.
+const LATE: (u64, f64) = (16, 90.0);
 
-/// Finality is late after twice as many blocks as it takes, and never before so many.
-const LATE: u64 = 16;
+/// An account can only change by a transaction that moves its nonce. It is checked without
+/// such a transaction too, once in this many requests of the idle allowance: hourly by default.
+const RECHECK: u32 = 360;
 
-/// How many moves of the final nonce are remembered.
-const MOVES: usize = 64;
+/// The pause after a first failed look, so that one lost request raises no alert.
+const RETRY: Duration = Duration::from_secs(1);
 
-/// The file in a node's data directory that keeps the last final block it believed.
+/// The file in a node's data directory that holds the last final block that it accepted.
 const FILE: &str = "final-block.json";
-
-/// A final block that is believed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Final {
-    pub(super) number: u64,
-    #[serde(with = "hex::serde")]
-    pub(super) hash: Word,
-    /// In seconds since the Unix epoch.
-    pub(super) timestamp: u64,
-    /// The account's next nonce.
-    pub(super) nonce: u64,
-}
-
-impl Final {
-    /// For questions about the chain as it was then.
-    pub(super) fn at(&self) -> Value {
-        json!({"blockHash": data(&self.hash)})
-    }
-}
 
 /// What this node knows of the chain.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
-    /// At least one look is done.
-    pub(super) looked: bool,
+    /// When the last look ended.
+    pub(super) looked: Option<Instant>,
     pub(super) latest: Option<Header>,
     /// The account's next nonce at the latest block.
     pub(super) nonce: u64,
-    pub(super) last: Option<Final>,
-    /// Final blocks, and the account's next nonce there, where it had moved; oldest first.
-    pub(super) moves: Vec<(u64, u64)>,
+    /// The block that the endpoints call final.
+    pub(super) finalized: Option<Header>,
+    /// The newest final block at which the account's nonce is known.
+    pub(super) last: Option<Reading>,
+    /// Readings of final blocks, which are certain.
+    pub(super) finals: Trail,
+    /// Readings of latest blocks, which are closer together but may have been undone.
+    pub(super) recent: Trail,
     /// Why nothing is observed now.
     pub(super) unsure: Option<Trouble>,
     /// What is wrong with the account, once that is known.
     pub(super) account: Option<Result<(), String>>,
     pub(super) block_seconds: f64,
     pub(super) finality_seconds: f64,
-    /// What is in the account at the latest block, in wei.
+    /// The account's balance at the latest block, in wei.
     pub(super) balance: Option<u128>,
     /// What else is wrong.
     pub(super) troubles: Vec<Trouble>,
@@ -89,23 +81,34 @@ pub(super) struct Follower {
     endpoints: Arc<Endpoints>,
     owners: watch::Receiver<Ownership>,
     safe: Safe,
-    /// Where the last final block is kept.
+    /// Where the last final block is stored.
     file: Option<PathBuf>,
+    demand: Arc<Demand>,
+    /// The time in which the idle allowance pays for one request.
+    idle_gap: Duration,
     view: watch::Sender<View>,
     /// The highest final block that was shown before this look.
     highest: u64,
-    /// How many blocks it takes until one is final.
+    /// How many blocks it usually takes until one is final.
     depth: u64,
-    /// How far the last final block was back at most, in seconds and blocks, since it is
-    /// that.
+    /// The largest distance of the current final block from the latest, in seconds and blocks.
     age: (f64, u64),
-    /// At which final block the account was looked at.
-    checked: Option<u64>,
+    checked: Option<Checked>,
+    steps: Steps,
     heads: watch::Sender<Option<Head>>,
 }
 
-/// Forgets which final block a node in this directory believed, after people have looked at
-/// why it was undone. The node must not run.
+/// When the account was last checked.
+struct Checked {
+    at: Instant,
+    /// The height of the block, and the account's nonce there.
+    block: (u64, u64),
+    /// The endpoints had no state of the final block, so the latest was checked instead.
+    was_pruned: bool,
+}
+
+/// Forgets which final block the node in this directory accepted last. An operator does this
+/// after finding out why that block was undone. The node must not be running.
 ///
 /// # Errors
 /// When the file cannot be removed.
@@ -116,7 +119,7 @@ pub fn forget_final_block(data_dir: &Path) -> io::Result<()> {
     }
 }
 
-fn read(file: &Path) -> Result<Option<Final>, String> {
+fn read(file: &Path) -> Result<Option<Reading>, String> {
     let damaged = |error| {
         let file = file.display();
         format!("{file} is damaged ({error}): stop the node and run `quorate reconcile`")
@@ -129,30 +132,33 @@ fn read(file: &Path) -> Result<Option<Final>, String> {
 }
 
 impl Follower {
-    /// Goes on where this node stopped.
+    /// Continues where this node stopped.
     pub(super) fn new(
         endpoints: Arc<Endpoints>,
         owners: watch::Receiver<Ownership>,
         safe: Safe,
         data_dir: Option<&Path>,
+        (demand, idle_gap): (Arc<Demand>, Duration),
     ) -> Result<Self, String> {
         let file = data_dir.map(|dir| dir.join(FILE));
-        let last = file.as_deref().map(read).transpose()?.flatten();
-        let view = View {
-            last,
-            moves: last.iter().map(|last| (last.number, last.nonce)).collect(),
+        let mut view = View {
+            last: file.as_deref().map(read).transpose()?.flatten(),
             ..View::default()
         };
+        view.last.inspect(|last| view.finals.note(*last));
         Ok(Self {
             endpoints,
             owners,
             safe,
             file,
+            demand,
+            idle_gap,
+            highest: view.last.map_or(0, |last| last.number),
             view: watch::Sender::new(view),
-            highest: last.map_or(0, |last| last.number),
             depth: 0,
             age: (0.0, 0),
             checked: None,
+            steps: Steps::default(),
             heads: watch::Sender::new(None),
         })
     }
@@ -165,23 +171,56 @@ impl Follower {
         self.heads.subscribe()
     }
 
-    /// Looks for as long as it is let.
+    /// Follows the chain until the task is aborted.
     pub(super) async fn run(mut self) {
+        // The requests that earlier pauses have paid for, the deliverer's among them.
+        let mut paid = 0;
         loop {
             let before = self.view.borrow().clone();
             let mut view = before.clone();
             self.look(&mut view).await;
-            view.looked = true;
+            view.looked = Some(Instant::now());
             before.tell_change(&view);
-            let is_away = |unsure: &Trouble| unsure.kind == TroubleKind::Away;
-            if !view.unsure.as_ref().is_some_and(is_away) {
-                let head = view.head();
-                self.heads
-                    .send_if_modified(|known| std::mem::replace(known, head) != head);
+            if !view.is_away() {
+                let head = self.head(&view);
+                self.heads.send_replace(head);
             }
-            let pause = Duration::try_from_secs_f64(view.block_seconds / 2.0);
+            if view.nonces() != before.nonces() {
+                self.demand.hurry();
+            }
+            // The wait for a new account ends by itself, and its operator is watching.
+            if view
+                .account
+                .as_ref()
+                .is_some_and(|it| it.as_ref().is_err_and(|why| why.contains(NOT_FINAL)))
+            {
+                self.demand.want(None);
+            }
+            let is_first_failure = view.is_away() && !before.is_away();
+            let block_seconds = view.block_seconds;
             self.view.send_replace(view);
-            tokio::time::sleep(pause.unwrap_or(PAUSE.1).clamp(PAUSE.0, PAUSE.1)).await;
+            if is_first_failure {
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+            let sent: u64 = self.endpoints.requests().values().sum();
+            let requests = u32::try_from(sent - paid).unwrap_or(u32::MAX).max(1);
+            paid = sent;
+            self.pause(block_seconds, self.idle_gap.saturating_mul(requests))
+                .await;
+        }
+    }
+
+    /// Waits until the next look is due, which a new payment or new rules bring forward.
+    async fn pause(&mut self, block_seconds: f64, idle: Duration) {
+        let began = Instant::now();
+        loop {
+            let until = began + self.demand.pause(Instant::now(), block_seconds, idle);
+            tokio::select! {
+                () = tokio::time::sleep_until(until.into()) => return,
+                () = self.demand.changed.notified() => {}
+                Ok(()) = self.owners.changed() => return self.owners.mark_changed(),
+            }
         }
     }
 
@@ -191,7 +230,10 @@ impl Follower {
         }
         let mut left_out = BTreeMap::new();
         let unsure = match blocks::latest(&self.endpoints, &mut left_out).await {
-            Ok((_, latest)) if view.unsure.is_none() && self.is_known(view, &latest) => return,
+            Ok((_, latest)) if view.unsure.is_none() && self.is_known(view, &latest) => {
+                view.troubles.retain(|it| it.kind != TroubleKind::Stale);
+                return view.troubles.extend(blocks::stale(&latest));
+            }
             Ok((of, latest)) => self.take(view, of, latest, &mut left_out).await.err(),
             Err(why) => Some(why),
         };
@@ -202,16 +244,17 @@ impl Follower {
             let detail = format!("{host} is left out: {why}");
             trouble(TroubleKind::EndpointLeftOut, detail)
         });
-        view.troubles = left_out.chain(self.measure(view)).collect();
+        let stale = view.latest.as_ref().and_then(blocks::stale);
+        let stale = stale.filter(|_| !view.is_away());
+        view.troubles = left_out.chain(stale).chain(self.measure(view)).collect();
     }
 
-    /// Whether all was read that there is.
+    /// Whether there is nothing new to read.
     fn is_known(&self, view: &View, latest: &Header) -> bool {
-        view.latest.is_some_and(|known| known.hash == latest.hash)
-            && self.checked == view.last.map(|last| last.number)
+        view.latest.is_some_and(|known| known.hash == latest.hash) && self.checked.is_some()
     }
 
-    /// Reads what belongs to a new block.
+    /// Reads what belongs to a new latest block.
     async fn take(
         &mut self,
         view: &mut View,
@@ -219,83 +262,124 @@ impl Follower {
         latest: Header,
         left_out: &mut LeftOut,
     ) -> Result<(), Trouble> {
-        // By the tag: behind one address may be several nodes, some a block behind.
-        let params = json!([self.safe.account.to_lower(), data(&nonce_slot()), "latest"]);
-        let nonce = self
-            .endpoints
-            .ask_one(of, "eth_getStorageAt", &params)
-            .await;
-        let nonce: Bytes<32> = nonce.map_err(away)?;
-        view.nonce = number_in(&nonce.0).unwrap_or_default();
-        view.latest = Some(latest);
-        // For people only: no payment waits for it.
-        let params = json!([self.safe.account.to_lower(), "latest"]);
+        let account = self.safe.account.to_lower();
+        let nonce = async |at: Value| {
+            let params = json!([account, data(&nonce_slot()), at]);
+            let word = self
+                .endpoints
+                .ask_one(of, "eth_getStorageAt", &params)
+                .await;
+            word.map(|Bytes(word)| number_in(&word).unwrap_or_default())
+        };
+        let tip = nonce(by_hash(&latest.hash.0)).await.ok();
+        let tip = tip.map(|nonce| Reading::of(&latest, nonce));
+        view.nonce = match tip {
+            Some(tip) => tip.nonce,
+            // One address may lead to several nodes, of which some are a block behind.
+            None => nonce(json!("latest")).await.map_err(away)?,
+        };
+        tip.inspect(|tip| view.recent.note(*tip));
+        if let Some(before) = view.latest.replace(latest) {
+            view.block_seconds = block_seconds(&before, &latest).unwrap_or(view.block_seconds);
+        }
+        // The balance is only displayed, so no payment waits for it.
+        let params = json!([account, "latest"]);
         let balance = self.endpoints.ask_one(of, "eth_getBalance", &params).await;
         view.balance = balance.ok().map(|Quantity(wei)| wei);
         if view.is_broken() {
             return Ok(());
         }
-        if let Some((of, block)) =
-            blocks::last_final(&self.endpoints, &mut self.highest, left_out).await?
-        {
-            self.believe(view, of, &block).await?;
+        let shown = blocks::last_final(&self.endpoints, &mut self.highest, left_out).await?;
+        if let Some((of, block)) = shown {
+            self.accept(view, of, &block, tip).await?;
+            let before = view.finalized.replace(block);
+            if before.is_some_and(|before| before.number != block.number) {
+                (view.finality_seconds, self.depth) = std::mem::take(&mut self.age);
+            }
         }
-        if let Some(last) = view.last.filter(|last| self.checked != Some(last.number)) {
-            let check = async |at| self.check(&at).await;
-            let found = match check(last.at()).await {
-                // Endpoints forget old states, and finality may stand still.
-                Err(RpcError::Refused { .. }) if latest.number.0 > last.number => {
-                    check(json!("latest")).await
-                }
-                found => found,
-            };
-            view.account = found.map_err(away)?;
-            self.checked = Some(last.number);
+        self.check_account(view, &latest).await.map_err(away)
+    }
+
+    /// Checks the account at the final block, if anything about it can have changed.
+    async fn check_account(&mut self, view: &mut View, latest: &Header) -> Result<(), RpcError> {
+        let Some(finalized) = view.finalized else {
+            return Ok(());
+        };
+        let last = view.last.map_or(0, |last| last.nonce);
+        let block = |is_pruned: bool| match is_pruned {
+            true => (latest.number.0, view.nonce),
+            false => (finalized.number.0, last),
+        };
+        let is_due = self.checked.as_ref().is_none_or(|checked| {
+            let (number, nonce) = block(checked.was_pruned);
+            let is_old = checked.at.elapsed() >= self.idle_gap.saturating_mul(RECHECK);
+            let may_differ = nonce != checked.block.1 || is_old || view.account != Some(Ok(()));
+            number != checked.block.0 && may_differ
+        });
+        if !is_due {
+            return Ok(());
         }
+        let (found, was_pruned) = match self.check(&by_hash(&finalized.hash.0)).await {
+            Err(RpcError::Refused { .. }) if latest.number.0 > finalized.number.0 => {
+                (self.check(&json!("latest")).await?, true)
+            }
+            found => (found?, false),
+        };
+        self.checked = Some(Checked {
+            at: Instant::now(),
+            block: block(was_pruned),
+            was_pruned,
+        });
+        view.account = found;
         Ok(())
     }
 
-    /// Whether the account is as it must be; none while this node's endpoints still show the
-    /// owners of the epoch before, and their latest block those of this one.
-    async fn check(&self, at: &serde_json::Value) -> Result<Option<Result<(), String>>, RpcError> {
-        let Ownership { rules, next } = self.owners.borrow().clone();
-        let Some(why) = self.wrong(&rules, at).await? else {
+    /// Whether the account is as the rules require. Returns `None` while the chain and this
+    /// node's rules may simply be at different points of a change of owners.
+    async fn check(&self, at: &Value) -> Result<Option<Result<(), String>>, RpcError> {
+        let Ownership {
+            rules,
+            next,
+            is_current,
+        } = self.owners.borrow().clone();
+        let findings = account::check(&self.endpoints, &rules, at).await?;
+        let Some(why) = account::wrong(&findings) else {
             return Ok(Some(Ok(())));
         };
+        // A node that lost its disk knows only the genesis until it has read the log again.
+        if !is_current && account::differs_only_in_owners(&findings) {
+            return Ok(None);
+        }
         if let Some(next) = next
-            && self.wrong(&next, at).await?.is_none()
+            && self.fits(&next, at).await?
         {
             return Ok(Some(Ok(())));
         }
         if let Some(before) = rules.previous()
-            && self.wrong(before, at).await?.is_none()
-            && self.wrong(&rules, &json!("latest")).await?.is_none()
+            && self.fits(before, at).await?
+            && self.fits(&rules, &json!("latest")).await?
         {
             return Ok(None);
         }
         Ok(Some(Err(why)))
     }
 
-    async fn wrong(
-        &self,
-        rules: &Rules,
-        at: &serde_json::Value,
-    ) -> Result<Option<String>, RpcError> {
-        Ok(account::wrong(
-            &account::check(&self.endpoints, rules, at).await?,
-        ))
+    async fn fits(&self, rules: &Rules, at: &Value) -> Result<bool, RpcError> {
+        let findings = account::check(&self.endpoints, rules, at).await?;
+        Ok(account::wrong(&findings).is_none())
     }
 
-    /// Believes a final block, if the one before is still there.
-    async fn believe(&mut self, view: &mut View, of: usize, block: &Header) -> Result<(), Trouble> {
+    /// Accepts a final block, if the one that was accepted before is still in the chain. `tip`
+    /// is the reading of the latest block.
+    async fn accept(
+        &mut self,
+        view: &mut View,
+        of: usize,
+        block: &Header,
+        tip: Option<Reading>,
+    ) -> Result<(), Trouble> {
         if let Some(last) = view.last {
-            let there = match block.number.0 == last.number {
-                true => *block,
-                false => blocks::at(&self.endpoints, of, last.number)
-                    .await
-                    .map_err(away)?,
-            };
-            if there.hash.0 != last.hash {
+            if !self.is_in_chain(of, block, &last).await? {
                 let why = format!(
                     "block {} was final, and is another one now: nothing is observed, approved or sent. Compare with another endpoint and ask who runs yours; then stop the node and run `quorate reconcile`",
                     last.number
@@ -306,42 +390,77 @@ impl Follower {
                 return Ok(());
             }
         }
-        let mut next = Final {
-            number: block.number.0,
-            hash: block.hash.0,
-            timestamp: block.timestamp.0,
-            nonce: 0,
+        let Some(next) = self.read_final(view, of, block, tip).await? else {
+            return Ok(());
         };
-        let account = &self.safe.account;
-        let nonce = self
-            .endpoints
-            .storage(account, &nonce_slot(), &next.at())
-            .await;
-        next.nonce = number_in(&nonce.map_err(away)?).unwrap_or_default();
-        // Before anything is said that rests on it.
-        self.keep(next)
-            .await
-            .map_err(|why| trouble(TroubleKind::Away, why))?;
-        if view
-            .moves
-            .last()
-            .is_none_or(|(_, nonce)| *nonce != next.nonce)
-        {
-            view.moves.push((next.number, next.nonce));
-            let old = view.moves.len().saturating_sub(MOVES);
-            view.moves.drain(..old);
-        } else if let Some((number, _)) = view.moves.last_mut() {
-            *number = next.number;
-        }
-        if view.last.is_some() {
-            (view.finality_seconds, self.depth) = std::mem::take(&mut self.age);
-        }
+        // The block must be on disk before anything is signed that depends on it.
+        let kept = self.keep(next).await;
+        kept.map_err(|why| trouble(TroubleKind::Away, why))?;
+        view.finals.note(next);
         view.last = Some(next);
         self.endpoints.doubt();
         Ok(())
     }
 
-    async fn keep(&self, last: Final) -> Result<(), String> {
+    /// Whether a reading is of the final block `block`, or of one of its ancestors.
+    async fn is_in_chain(
+        &self,
+        of: usize,
+        block: &Header,
+        reading: &Reading,
+    ) -> Result<bool, Trouble> {
+        let there = match block.number.0 == reading.number {
+            true => *block,
+            false => blocks::at(&self.endpoints, of, reading.number)
+                .await
+                .map_err(away)?,
+        };
+        Ok(there.hash.0 == reading.hash)
+    }
+
+    /// The newest final block whose nonce can be found out, if it is a new one.
+    async fn read_final(
+        &self,
+        view: &mut View,
+        of: usize,
+        block: &Header,
+        tip: Option<Reading>,
+    ) -> Result<Option<Reading>, Trouble> {
+        // A nonce never falls. If it is the same before and after a block, it is the same there.
+        let tip = tip.filter(|tip| tip.number >= block.number.0);
+        let is_unchanged = |nonce: u64| tip.is_some_and(|tip| tip.nonce == nonce);
+        let (height, least) = view.last.map_or((0, 0), |last| (last.number, last.nonce));
+        if is_unchanged(least) {
+            return Ok(Some(Reading::of(block, least)));
+        }
+        let at = by_hash(&block.hash.0);
+        let error = match account::nonce(&self.endpoints, &self.safe.account, &at).await {
+            Ok(nonce) if nonce >= least => return Ok(Some(Reading::of(block, nonce))),
+            // Some clients answer 0 for a state that they have pruned.
+            Ok(_) => None,
+            Err(error) => Some(error),
+        };
+        while let Some(reading) = view
+            .recent
+            .at_most(block.number.0)
+            .filter(|it| it.number > height)
+        {
+            if self.is_in_chain(of, block, &reading).await? {
+                return Ok(Some(match is_unchanged(reading.nonce) {
+                    true => Reading::of(block, reading.nonce),
+                    false => reading,
+                }));
+            }
+            view.recent.forget(&reading);
+        }
+        match error {
+            Some(error @ RpcError::Unavailable(_)) => Err(away(error)),
+            // The block that this look has read will be final within the usual time.
+            _ => Ok(None),
+        }
+    }
+
+    async fn keep(&self, last: Reading) -> Result<(), String> {
         let Some(file) = self.file.clone() else {
             return Ok(());
         };
@@ -352,19 +471,18 @@ impl Follower {
         written.await.map_err(|error| error.to_string())?
     }
 
-    /// Measures the chain's pace by its own time; says when finality is late.
+    /// Measures the chain's pace by its own timestamps, and says when finality is late.
     fn measure(&mut self, view: &mut View) -> Option<Trouble> {
-        let (latest, last) = (view.latest?, view.last?);
-        let seconds = latest.timestamp.0.saturating_sub(last.timestamp) as f64;
-        let blocks = latest.number.0.saturating_sub(last.number);
-        if blocks > 0 {
-            view.block_seconds = seconds / blocks as f64;
-        }
+        // The timestamp of a genesis is often 0, and says nothing about the pace.
+        let (latest, last) = (view.latest?, view.finalized.filter(|it| it.number.0 > 0)?);
+        let seconds = latest.timestamp.0.saturating_sub(last.timestamp.0) as f64;
+        let blocks = latest.number.0.saturating_sub(last.number.0);
+        view.block_seconds = block_seconds(&last, &latest).unwrap_or(view.block_seconds);
         self.age = (self.age.0.max(seconds), self.age.1.max(blocks));
         if self.depth == 0 {
             self.depth = blocks;
         }
-        let late = blocks > LATE.max(2 * self.depth);
+        let late = blocks > LATE.0.max(2 * self.depth) && seconds > LATE.1;
         late.then(|| {
             let detail = format!(
                 "the last {blocks} blocks are not final, where {} are usual: payments go on, and end later",
@@ -373,32 +491,45 @@ impl Follower {
             trouble(TroubleKind::FinalityLate, detail)
         })
     }
+
+    /// What the deliverer needs, or `None` while nothing may be sent.
+    fn head(&mut self, view: &View) -> Option<Head> {
+        let latest = view.latest?;
+        let step = self.steps.at(Instant::now(), latest.number.0);
+        let may_send = view.unsure.is_none() && view.account == Some(Ok(()));
+        may_send.then(|| Head {
+            number: latest.number.0,
+            step,
+            network: Network::of(self.safe.chain_id, &latest),
+            nonce: view.nonce,
+            final_nonce: view.last.map_or(0, |last| last.nonce),
+        })
+    }
+}
+
+/// The mean time between the blocks from one header to a later one.
+fn block_seconds(from: &Header, to: &Header) -> Option<f64> {
+    let blocks = to.number.0.saturating_sub(from.number.0);
+    let seconds = to.timestamp.0.saturating_sub(from.timestamp.0);
+    (blocks > 0 && from.number.0 > 0).then(|| seconds as f64 / blocks as f64)
 }
 
 impl View {
-    /// At which final block a nonce was not used yet, if that is known.
-    pub(super) fn since(&self, nonce: u64) -> Option<u64> {
-        let before = self.moves.iter().rev().find(|(_, next)| *next <= nonce);
-        before.map(|(number, _)| *number)
+    fn is_unsure(&self, kind: TroubleKind) -> bool {
+        self.unsure.as_ref().is_some_and(|it| it.kind == kind)
+    }
+
+    fn is_away(&self) -> bool {
+        self.is_unsure(TroubleKind::Away)
     }
 
     fn is_broken(&self) -> bool {
-        let is_broken = |unsure: &Trouble| unsure.kind == TroubleKind::FinalityBroken;
-        self.unsure.as_ref().is_some_and(is_broken)
+        self.is_unsure(TroubleKind::FinalityBroken)
     }
 
-    /// What the deliverer needs; none while nothing may be sent.
-    fn head(&self) -> Option<Head> {
-        let (latest, last) = (self.latest?, self.last?);
-        let may_send = self.unsure.is_none() && self.account == Some(Ok(()));
-        may_send.then_some(Head {
-            number: latest.number.0,
-            timestamp: latest.timestamp.0,
-            base_fee: latest.base_fee_per_gas.map_or(0, |fee| fee.0),
-            nonce: self.nonce,
-            final_number: last.number,
-            final_nonce: last.nonce,
-        })
+    /// The account's next nonce at the latest block and at the final one.
+    fn nonces(&self) -> (u64, Option<u64>) {
+        (self.nonce, self.last.map(|last| last.nonce))
     }
 
     fn tell_change(&self, now: &Self) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -20,7 +20,11 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
+use super::endpoint::Endpoint;
 use crate::api::ChainError;
+
+/// Some firewalls answer 403 to a request without a `User-Agent`.
+const AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 
 /// How long one answer may take. The engine waits 10 s, and there may be a second endpoint
 /// to ask.
@@ -47,10 +51,13 @@ impl Http {
         let mut roots = RootCertStore::empty();
         match ca_path {
             Some(path) => {
-                let bad = |why: String| ChainError::Settings(format!("chain.ca_path: {why}"));
+                let bad = |why: String| {
+                    ChainError::Settings(format!("chain.ca_path or --rpc-ca-path: {why}"))
+                };
                 for ca in pem::certificates(path).map_err(|error| bad(error.to_string()))? {
                     let added = roots.add(ca);
-                    added.map_err(|_| bad(format!("{} is no CA certificate", path.display())))?;
+                    added
+                        .map_err(|_| bad(format!("{} is not a CA certificate", path.display())))?;
                 }
             }
             // Those that cannot be read are missed when a server needs them.
@@ -75,23 +82,37 @@ impl Http {
         Ok(Self(client))
     }
 
-    /// Posts JSON. What went wrong is said without the URL, for paths hold keys.
-    pub(super) async fn post(&self, url: &Uri, json: String) -> Result<Answer, String> {
-        self.ask(Method::POST, url, json).await
+    /// Posts JSON with an endpoint's credentials. An error never repeats the URL, because
+    /// its path may hold a key.
+    pub(super) async fn post(
+        &self,
+        to: &Endpoint,
+        url: &Uri,
+        json: String,
+    ) -> Result<Answer, String> {
+        self.ask(Method::POST, to, url, json).await
     }
 
-    /// Gets what is at a URL, likewise.
-    pub(super) async fn get(&self, url: &Uri) -> Result<Answer, String> {
-        self.ask(Method::GET, url, String::new()).await
+    /// Gets what is at a URL, in the same way.
+    pub(super) async fn get(&self, from: &Endpoint, url: &Uri) -> Result<Answer, String> {
+        self.ask(Method::GET, from, url, String::new()).await
     }
 
-    async fn ask(&self, method: Method, url: &Uri, json: String) -> Result<Answer, String> {
-        let request = Request::builder()
+    async fn ask(
+        &self,
+        method: Method,
+        endpoint: &Endpoint,
+        url: &Uri,
+        json: String,
+    ) -> Result<Answer, String> {
+        let mut request = Request::builder()
             .method(method)
             .uri(url)
             .header(CONTENT_TYPE, "application/json")
+            .header(USER_AGENT, AGENT)
             .body(Full::from(json))
             .map_err(|error| error.to_string())?;
+        request.headers_mut().extend(endpoint.headers().clone());
         let answered = async {
             let response = self.0.request(request).await.map_err(|e| words(&e))?;
             let (head, body) = response.into_parts();
@@ -135,7 +156,9 @@ fn tls_words(error: &rustls::Error) -> String {
     use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
     match error {
         InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "its certificate is of no CA that is trusted here: name the CA's with chain.ca_path"
+            "its TLS certificate is not signed by a CA that is trusted here. Name the CA's \
+             certificate with chain.ca_path in a node's configuration, or with --rpc-ca-path on \
+             the command line"
                 .into()
         }
         PeerIncompatible(_) | AlertReceived(rustls::AlertDescription::ProtocolVersion) => {

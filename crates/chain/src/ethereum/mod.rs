@@ -1,10 +1,14 @@
 //! Ethereum: decided ballots are paid from a Safe that the trustees own.
 //!
-//! `rpc` asks endpoints, over `http`. `blocks` is which blocks they show, `follower`
-//! believes final ones and has `account` looked at there, and `outcome` is what became
-//! of a payment. `check` is all of that once, for people. `deliverer` sends what is
-//! approved, in bundles for the `courier`, and pays `fees` from its `wallet`.
-//! `signer` is who signs, and `creation` makes accounts.
+//! | module | job |
+//! |-|-|
+//! | `endpoint`, `http`, `rpc` | talk to Ethereum nodes, within their rate limits |
+//! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
+//! | `outcome`, `events` | find out what became of a payment |
+//! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
+//! | `network` | what differs between networks |
+//! | `check`, `simulation`, `creation` | what commands do before a payment |
+//! | `signer` | keys in files and in Web3Signer |
 
 mod account;
 mod blocks;
@@ -13,22 +17,29 @@ mod courier;
 mod creation;
 mod deliverer;
 pub mod encoding;
+mod endpoint;
+mod events;
 mod fees;
 mod follower;
+mod gas;
 mod http;
+mod network;
 mod outcome;
+mod refusal;
 mod rpc;
 mod signer;
+mod simulation;
 #[cfg(test)]
 mod tests;
 mod wallet;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome, Sighting};
-use quorate_protocol::evm::Safe;
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, SendOutcome, Sighting};
+use quorate_protocol::evm::{Call, Safe, Word};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{NodeId, Rules};
 use serde_json::json;
@@ -36,23 +47,70 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use account::Finding;
-pub use check::{chain_for_accounts, check_chain};
+pub use check::{check_chain, check_network};
 pub use creation::{CreateError, Created, Step, create_account, creation_calls};
+pub use endpoint::{BadEndpoint, Endpoint};
 pub use follower::forget_final_block;
-pub use rpc::{BadEndpoint, Endpoint, Endpoints, RpcError};
+pub use gas::GasError;
+pub use network::{network_name, unsupported};
+pub use rpc::{Endpoints, RpcError};
 pub use signer::{Signer, Web3Signer};
+pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
 
 use self::blocks::{Header, trouble};
-use self::deliverer::{Deliverer, Terms};
+use self::deliverer::Deliverer;
+use self::deliverer::terms::Terms;
 use self::encoding::Quantity;
+use self::follower::pace::{Demand, SLOW};
 use self::follower::{Follower, View};
-use self::outcome::Outcomes;
+use self::network::Network;
+use self::outcome::{Outcomes, Question};
 use self::wallet::GasWallet;
 use crate::Ownership;
-use crate::api::{Block, Chain, ChainError, Report, TroubleKind};
+use crate::api::{Block, Chain, ChainError, ChainTransaction, Doubt, Report, TroubleKind};
 
 /// In wei.
 const GWEI: u128 = 1_000_000_000;
+
+/// How long a node waits for an endpoint that answers nothing but a rate limit. It is more than
+/// a minute, because some limits count by the minute.
+const PATIENCE: Duration = Duration::from_secs(75);
+
+/// How long an approval waits for an idle node to read the chain again.
+const WAKING: Duration = Duration::from_secs(4);
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// How many requests a node may make to all its endpoints together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Requests {
+    /// The most in any 24 hours. Further requests wait.
+    pub max_per_day: Option<u64>,
+    /// The most in a day without an open payment.
+    pub idle_per_day: u64,
+}
+
+impl Default for Requests {
+    /// No limit while payments are open, and otherwise one request in ten seconds.
+    fn default() -> Self {
+        Self {
+            max_per_day: None,
+            idle_per_day: 8_640,
+        }
+    }
+}
+
+impl Requests {
+    /// The time for each request of an idle node, which leaves half of a budget for payments.
+    fn idle_gap(self) -> Duration {
+        let per_day = self
+            .idle_per_day
+            .min(self.max_per_day.unwrap_or(u64::MAX) / 2);
+        Duration::from_secs(86_400).div_f64(per_day.max(1) as f64)
+    }
+}
 
 /// What a node needs to read the chain, to approve payments, and to deliver them.
 pub struct Options {
@@ -64,8 +122,7 @@ pub struct Options {
     pub endpoints: Vec<Endpoint>,
     /// CA certificates of the endpoints; the system's without it.
     pub ca_path: Option<PathBuf>,
-    /// Where the last final block that was believed is kept; nowhere for a look that is
-    /// none of the node's own.
+    /// Where the last accepted final block is stored. A command that only looks has none.
     pub data_dir: Option<PathBuf>,
     /// This trustee's chain key; without one nothing is approved.
     pub approver: Option<Arc<dyn Signer>>,
@@ -73,23 +130,22 @@ pub struct Options {
     pub wallet: Option<Arc<dyn Signer>>,
     /// The most that a unit of gas may cost, in gwei.
     pub max_fee_gwei: u64,
+    /// How many requests the node may make.
+    pub requests: Requests,
 }
 
-/// The chain as the deliverer needs it, at the latest block and at the final one.
+/// The chain as the deliverer needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
-    /// Height of the latest block.
-    pub number: u64,
-    /// Its time, in seconds since the Unix epoch.
-    pub timestamp: u64,
-    /// Its base fee, in wei for a unit of gas.
-    pub base_fee: u128,
-    /// The paying account's next nonce there.
-    pub nonce: u64,
-    /// Height of the last final block.
-    pub final_number: u64,
-    /// The paying account's next nonce there.
-    pub final_nonce: u64,
+struct Head {
+    /// The height of the latest block.
+    number: u64,
+    /// The clock that waits are counted by: see [`follower::pace`].
+    step: u64,
+    network: Network,
+    /// The paying account's next nonce at the latest block.
+    nonce: u64,
+    /// Its next nonce at the last final block.
+    final_nonce: u64,
 }
 
 /// The chain, as one node reads it and pays on it.
@@ -98,6 +154,9 @@ pub struct Ethereum {
     safe: Safe,
     approver: Option<Arc<dyn Signer>>,
     outcomes: Outcomes,
+    demand: Arc<Demand>,
+    /// It was opened by a command that only looks, and not by a node.
+    is_command: bool,
     owners: watch::Sender<Ownership>,
     view: watch::Receiver<View>,
     /// None without a wallet.
@@ -126,6 +185,9 @@ impl Ethereum {
             options.wallet.as_deref(),
         )?;
         let endpoints = Endpoints::new(options.endpoints, options.ca_path.as_deref())?;
+        let endpoints = endpoints.with_budget(options.requests.max_per_day);
+        // A rate limit must not delay the start.
+        let endpoints = endpoints.with_patience(Duration::ZERO);
         for (host, answer) in endpoints
             .ask_each::<Quantity>("eth_chainId", json!([]))
             .await
@@ -141,14 +203,13 @@ impl Ethereum {
                 Err(why) => tracing::warn!(host, %why, "chain.endpoint_away: it is asked again"),
             }
         }
-        let endpoints = Arc::new(endpoints.of_chain(safe.chain_id));
-        let owners = watch::Sender::new(Ownership::from(rules));
+        let endpoints = Arc::new(endpoints.of_chain(safe.chain_id).with_patience(PATIENCE));
+        let owners = watch::Sender::new(Ownership {
+            is_current: false,
+            ..Ownership::from(rules)
+        });
         let terms = options.wallet.map(|signer| {
-            let wallet = GasWallet {
-                endpoints: endpoints.clone(),
-                signer,
-                chain_id: safe.chain_id,
-            };
+            let wallet = GasWallet::new(endpoints.clone(), signer, safe.chain_id);
             Terms::new(
                 owners.subscribe(),
                 &options.node_id,
@@ -158,47 +219,69 @@ impl Ethereum {
             )
         });
         let (ours, dir) = (endpoints.clone(), options.data_dir.as_deref());
-        let follower = Follower::new(ours, owners.subscribe(), safe.clone(), dir)
+        let demand = Arc::new(Demand::default());
+        let pace = (demand.clone(), options.requests.idle_gap());
+        let follower = Follower::new(ours, owners.subscribe(), safe.clone(), dir, pace)
             .map_err(ChainError::Settings)?;
         let view = follower.view();
         let deliverer = terms.map(|terms| Deliverer::spawn(terms, follower.heads()));
         let mut tasks = JoinSet::new();
         tasks.spawn(follower.run());
         Ok(Self {
+            outcomes: Outcomes::new(endpoints.clone(), safe.clone()),
             endpoints,
             safe,
             approver: options.approver,
             owners,
-            outcomes: Outcomes::default(),
+            demand,
+            is_command: options.data_dir.is_none(),
             view,
             deliverer,
             _tasks: tasks,
         })
     }
 
-    /// What is known, as soon as anything is.
-    async fn view(&self) -> Result<View, ChainError> {
+    /// Reads the view, as soon as the chain was looked at.
+    async fn view<T>(&self, read: impl FnOnce(&View) -> T) -> Result<T, ChainError> {
         let mut view = self.view.clone();
-        let looked = view.wait_for(|view| view.looked).await;
-        let looked = looked.map(|view| view.clone());
+        let looked = view.wait_for(|view| view.looked.is_some()).await;
+        let looked = looked.map(|view| read(&view));
         looked.map_err(|_| ChainError::Unavailable("the node is stopping".into()))
     }
 
-    async fn look(&self, reservation: &Reservation) -> Result<Sighting, String> {
-        let view = self.view().await.map_err(|error| error.to_string())?;
-        if let Some(why) = view.unsure {
-            return Err(why.detail);
-        }
-        let last = view.last.ok_or("no final block is known yet")?;
-        if reservation.nonce >= last.nonce {
-            let final_block = last.number;
+    async fn look(&self, reservation: Reservation, hint: LookHint) -> Result<Sighting, String> {
+        let nonce = reservation.nonce;
+        let question = self.view(|view| {
+            let is_open = view.last.is_none_or(|last| nonce >= last.nonce);
+            if is_open {
+                self.demand.want(Some(nonce));
+            }
+            if let Some(why) = &view.unsure {
+                return Err(why.detail.clone());
+            }
+            // A command cannot wait for a pruned node's readings to become final. It signs nothing.
+            let newest = view.recent.at_most(u64::MAX).filter(|_| self.is_command);
+            let (last, latest) = view
+                .last
+                .or(newest)
+                .zip(view.latest)
+                .ok_or("no final block is known yet")?;
+            Ok(Question {
+                reservation,
+                hint,
+                last,
+                is_arbitrum: Network::of(self.safe.chain_id, &latest).is_arbitrum,
+                certain: view.finals.around(nonce),
+                likely: view.recent.around(nonce),
+            })
+        });
+        let question = question.await.map_err(|error| error.to_string())??;
+        if nonce >= question.last.nonce {
+            let final_block = question.last.number;
             return Ok(Sighting::Unused { final_block });
         }
-        let since = view.since(reservation.nonce);
-        let outcome = self
-            .outcomes
-            .of(&self.endpoints, &self.safe, &last, since, reservation);
-        outcome.await.map_err(|error| error.to_string())
+        let outcome = self.outcomes.of(question).await;
+        outcome.map_err(|error| error.to_string())
     }
 }
 
@@ -239,12 +322,14 @@ fn check_keys(
 impl Chain for Ethereum {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
         let why = match ask {
-            ChainAsk::Look { reservation } => match self.look(&reservation).await {
+            ChainAsk::Look { reservation, hint } => match self.look(reservation, hint).await {
                 Ok(sighting) => return ChainAnswer::Seen(sighting),
                 Err(why) => why,
             },
             ChainAsk::Deliver(approval) => match &self.deliverer {
                 Some(deliverer) => {
+                    self.demand.want(Some(approval.nonce));
+                    self.demand.hurry();
                     deliverer.deliver(approval);
                     return ChainAnswer::Sent(SendOutcome::Accepted);
                 }
@@ -260,8 +345,7 @@ impl Chain for Ethereum {
     /// The latest block, without its transactions: they are thousands, and none of them is
     /// the account's own.
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
-        let view = self.view().await?;
-        match (view.unsure, view.latest) {
+        match self.view(|view| (view.unsure.clone(), view.latest)).await? {
             (Some(why), _) if why.kind == TroubleKind::Away => {
                 Err(ChainError::Unavailable(why.detail))
             }
@@ -280,9 +364,16 @@ impl Chain for Ethereum {
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
         let none = || ChainError::Key("this node has none: see keys.chain_key_path".into());
         let approver = self.approver.as_ref().ok_or_else(none)?;
-        let view = self.view().await?;
-        // An endpoint that is away for a while changes nothing about the account.
-        match (view.unsure, view.account) {
+        self.demand.want(None);
+        let mut view = self.view.clone();
+        let is_fresh = |view: &View| view.looked.is_some_and(|at| at.elapsed() <= SLOW);
+        // If that takes longer, the last check of the account counts.
+        let _ = tokio::time::timeout(WAKING, async { view.wait_for(is_fresh).await.is_ok() }).await;
+        // An endpoint that is unavailable for a while changes nothing about the account.
+        match self
+            .view(|view| (view.unsure.clone(), view.account.clone()))
+            .await?
+        {
             (Some(why), _) if why.kind != TroubleKind::Away => {
                 Err(ChainError::Unavailable(why.detail))
             }
@@ -306,7 +397,7 @@ impl Chain for Ethereum {
             .and_then(|account| account.as_ref().err());
         let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
         // Nobody may take a node for ready that knows nothing of its account.
-        let unread = (!view.looked).then(|| {
+        let unread = view.looked.is_none().then(|| {
             let why = "the chain was not read since this node started: wait";
             trouble(TroubleKind::Away, why.into())
         });
@@ -314,12 +405,15 @@ impl Chain for Ethereum {
         let mut troubles: Vec<_> = troubles.chain(view.troubles.clone()).collect();
         let deliverer = self.deliverer.as_ref();
         troubles.extend(deliverer.into_iter().flat_map(Deliverer::troubles));
+        troubles.extend(self.outcomes.trouble());
+        let limits = self.endpoints.limits().into_iter();
+        troubles.extend(limits.map(|limit| trouble(TroubleKind::RateLimited, limit)));
         troubles.sort_by_key(|trouble| trouble.kind);
         let latest = view.latest.as_ref();
         Some(Report {
             latest_block: latest.map_or(0, |latest| latest.number.0),
             latest_seconds: latest.map_or(0, |latest| latest.timestamp.0),
-            final_block: view.last.map_or(0, |last| last.number),
+            final_block: view.finalized.map_or(0, |last| last.number.0),
             next_nonce: view.nonce,
             balance: view.balance,
             block_seconds: view.block_seconds,
@@ -329,11 +423,35 @@ impl Chain for Ethereum {
                 .map_or(0, |fee| fee.0),
             wallet: deliverer.and_then(Deliverer::wallet),
             troubles,
+            requests: self.endpoints.requests(),
         })
     }
 
+    async fn transaction(&self, tx_hash: &Word, block: u64) -> Option<Word> {
+        self.outcomes
+            .events()
+            .peek(tx_hash, block)
+            .await?
+            .transaction
+    }
+
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        self.outcomes.events().take_unrecorded()
+    }
+
+    async fn simulate(&self, call: &Call) -> Result<Option<Doubt>, ChainError> {
+        let simulated = simulate_call(&self.endpoints, &self.safe, call).await;
+        simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
+    async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
+        let gas = gas_to_send(&self.endpoints, &self.safe, approval).await;
+        gas.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
     fn expect_owners(&self, owners: Ownership) {
-        self.owners.send_replace(owners);
+        self.owners
+            .send_if_modified(|known| std::mem::replace(known, owners) != *known);
     }
 
     fn kind(&self) -> &'static str {

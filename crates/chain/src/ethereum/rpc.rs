@@ -1,138 +1,111 @@
-//! Asks Ethereum nodes by JSON-RPC: one after the other until one answers, or all at once.
+//! A JSON-RPC client for several endpoints of one chain. It asks one after the other until
+//! one answers, or all of them at once.
 //!
 //! | an endpoint | then |
 //! |-|-|
-//! | is away, slow, or answers what was not asked | the next one is asked, and it comes last for a while |
-//! | answers 429, or names a time in `Retry-After` | the next one, and it is left alone until then |
-//! | is of another chain | the next one; it is never believed |
-//! | refuses the question | the next one: its words may mean anything |
+//! | is unreachable, slow, or answers something else | the next one is asked, and this one comes last for a while |
+//! | has a rate limit | the next one is asked; if there is none, the request waits and is sent again |
+//! | serves another chain | the next one is asked, and its answers are never used |
+//! | refuses the request, or lacks the block | the next one is asked |
 
-use std::fmt;
-use std::net::IpAddr;
+mod reply;
+mod throttle;
+
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::str::FromStr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use http::{StatusCode, Uri};
 use quorate_protocol::evm::{ChainAddress, Word};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
+use self::reply::Reply;
+pub(super) use self::reply::mentions;
+use self::throttle::{Budget, Throttle};
 use super::encoding::{Bytes, Data, Quantity, data};
-use super::http::{Answer, Http};
+use super::endpoint::Endpoint;
+use super::http::Http;
+use super::locked;
 use crate::api::ChainError;
 
 /// How long an endpoint that failed is asked after the others.
 const LAST: Duration = Duration::from_secs(30);
 
-/// How long an endpoint is left alone that wants fewer questions and names no time; and the
-/// longest.
-const PAUSE: Duration = Duration::from_secs(5);
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+/// How long a command waits for an endpoint that answers nothing but a rate limit.
+const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The most questions that are open at once.
-const AT_ONCE: usize = 16;
+/// How often one request may be sent and meet a rate limit. Other requests may succeed
+/// meanwhile, because some providers limit each method separately.
+const TRIES: u32 = 7;
 
-/// The most characters of an endpoint's words that are repeated, and of what comes with
-/// them.
-const WORDS: usize = 300;
-const DATA: usize = 4096;
+/// The most requests that are open at once.
+const AT_ONCE: usize = 8;
 
-/// Where an Ethereum node answers. Shown by its host only: paths hold API keys.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Endpoint(Uri);
-
-/// Why a text is no endpoint. The text itself is not repeated: it may hold a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadEndpoint {
-    /// No URL, or one without a host.
-    #[error("an endpoint is a URL, such as https://ethereum.example/KEY")]
-    Form,
-    /// Others could read and change what is said.
-    #[error("an endpoint on another machine must begin with https://")]
-    Plain,
-    /// A name or password before the host.
-    #[error("an endpoint's URL cannot hold a user name: take one with its key in the path")]
-    User,
-}
-
-impl FromStr for Endpoint {
-    type Err = BadEndpoint;
-
-    fn from_str(text: &str) -> Result<Self, BadEndpoint> {
-        let uri: Uri = text.trim().parse().map_err(|_| BadEndpoint::Form)?;
-        let authority = uri.authority().ok_or(BadEndpoint::Form)?;
-        if authority.as_str().contains('@') {
-            return Err(BadEndpoint::User);
-        }
-        let host = authority.host();
-        let bare = host.trim_start_matches('[').trim_end_matches(']');
-        let here = host == "localhost" || bare.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        match uri.scheme_str() {
-            _ if host.is_empty() => Err(BadEndpoint::Form),
-            Some("https") => Ok(Self(uri)),
-            Some("http") if here => Ok(Self(uri)),
-            Some("http") => Err(BadEndpoint::Plain),
-            _ => Err(BadEndpoint::Form),
-        }
-    }
-}
-
-impl Endpoint {
-    /// The whole URL, with whatever key is in it.
-    pub(super) fn uri(&self) -> &Uri {
-        &self.0
-    }
-}
-
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            self.0
-                .authority()
-                .map_or("", |authority| authority.as_str()),
-        )
-    }
-}
-
-impl fmt::Debug for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-/// Why a question had no answer.
+/// Why a request has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RpcError {
-    /// No endpoint could be asked.
+    /// No endpoint could answer now. This says nothing about the request.
     #[error("{0}")]
     Unavailable(String),
-    /// An endpoint answered with an error. What its words mean differs from one to the
-    /// other: only what the chain shows afterwards counts.
+    /// An endpoint understood the request and answered with an error.
     #[error("refused with code {code}: {message}")]
     Refused {
-        /// The code.
+        /// The error's code.
         code: i64,
-        /// Its words.
+        /// The endpoint's own words.
         message: String,
-        /// What came with them, such as the reason of a call that reverts.
+        /// The data of the error, such as the reason of a revert.
         data: Option<String>,
     },
 }
 
 impl RpcError {
-    /// Of the errors of several endpoints, the one that says most is told.
-    fn tells(&self) -> u8 {
-        match self {
-            Self::Unavailable(_) => 0,
-            Self::Refused { data: None, .. } => 1,
-            Self::Refused { data: Some(_), .. } => 2,
+    /// Whether a simulated call was executed and failed. Every other refusal is about the
+    /// endpoint, and not about the call.
+    pub fn is_verdict(&self) -> bool {
+        matches!(self, Self::Refused { code, message, .. } if reply::is_verdict(*code, message))
+    }
+
+    /// Of the errors of several endpoints, the one with the highest rank is reported.
+    fn rank(&self) -> (bool, bool) {
+        let has_data = matches!(self, Self::Refused { data: Some(_), .. });
+        (self.is_verdict(), has_data)
+    }
+}
+
+/// Why one attempt at one endpoint has no result.
+struct Miss {
+    error: RpcError,
+    /// When to try again, if a rate limit was the cause and waiting is worth it.
+    again: Option<Instant>,
+    /// The request was sent, and not only held back by a pause.
+    was_sent: bool,
+}
+
+impl From<RpcError> for Miss {
+    fn from(error: RpcError) -> Self {
+        Self {
+            error,
+            again: None,
+            was_sent: true,
         }
     }
+}
+
+/// Waits until the first of these rate limits ends. Returns false if there is none to wait for.
+async fn waited<'a>(misses: impl Iterator<Item = &'a Miss>, tries: &mut u32) -> bool {
+    let limited = misses.filter_map(|miss| Some((miss.again?, miss.was_sent)));
+    let Some((again, was_sent)) = limited.min() else {
+        return false;
+    };
+    *tries += u32::from(was_sent);
+    if *tries < TRIES {
+        tokio::time::sleep_until(again.into()).await;
+    }
+    *tries < TRIES
 }
 
 /// Several endpoints of one chain.
@@ -141,6 +114,9 @@ pub struct Endpoints {
     all: Vec<Asked>,
     chain_id: Option<u64>,
     turns: Semaphore,
+    patience: Duration,
+    budget: Option<Mutex<Budget>>,
+    requests: Mutex<BTreeMap<String, u64>>,
 }
 
 struct Asked {
@@ -150,36 +126,20 @@ struct Asked {
 
 #[derive(Default)]
 struct Standing {
-    /// It was asked for its chain since it last failed.
+    /// Its chain id was verified since it last failed.
     is_known: bool,
-    /// Asked after the others until then.
+    /// It is asked after the others until then.
     last_until: Option<Instant>,
-    /// Not asked until then.
-    alone_until: Option<Instant>,
     /// Why it failed last, if that is why it comes last.
     failed: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Reply {
-    #[serde(default)]
-    result: Value,
-    error: Option<Failure>,
-}
-
-#[derive(Deserialize)]
-struct Failure {
-    code: i64,
-    #[serde(default)]
-    message: String,
-    data: Option<Value>,
+    throttle: Throttle,
 }
 
 impl Endpoints {
-    /// With the CA certificates in a file, or the system's.
+    /// Trusts the CA certificates in a file, or those of the system.
     ///
     /// # Errors
-    /// [`ChainError::Settings`] when there is no endpoint, or no CA in the file.
+    /// [`ChainError::Settings`] when there is no endpoint, or no CA certificate in the file.
     pub fn new(all: Vec<Endpoint>, ca_path: Option<&Path>) -> Result<Self, ChainError> {
         if all.is_empty() {
             let why = "no endpoint is named: see chain.endpoints_path";
@@ -194,110 +154,190 @@ impl Endpoints {
             all: all.into_iter().map(asked).collect(),
             chain_id: None,
             turns: Semaphore::new(AT_ONCE),
+            patience: PATIENCE,
+            budget: None,
+            requests: Mutex::default(),
         })
     }
 
-    /// Believes those only that are of this chain.
+    /// Uses only the endpoints that serve this chain.
     #[must_use]
     pub fn of_chain(self, chain_id: u64) -> Self {
-        Self {
-            chain_id: Some(chain_id),
-            ..self
-        }
+        let chain_id = Some(chain_id);
+        Self { chain_id, ..self }
+    }
+
+    /// Waits this long for an endpoint that answers nothing but a rate limit.
+    #[must_use]
+    pub(super) fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
+    }
+
+    /// Delays requests so that no more than this many are sent in any 24 hours.
+    #[must_use]
+    pub(super) fn with_budget(self, per_day: Option<u64>) -> Self {
+        let budget = per_day.map(|per_day| Mutex::new(Budget::new(per_day)));
+        Self { budget, ..self }
     }
 
     /// Asks one endpoint after the other until one answers.
     ///
     /// # Errors
-    /// [`RpcError`]: of several, the one that says most.
+    /// [`RpcError`]. Of several, the one that says most is returned.
     pub async fn ask<T: DeserializeOwned>(
         &self,
         method: &str,
         params: Value,
     ) -> Result<T, RpcError> {
-        let now = Instant::now();
-        let mut order: Vec<_> = (0..self.all.len()).collect();
-        order.sort_by_key(|of| self.all[*of].standing().last_until.is_some_and(|t| t > now));
-        let mut away = Vec::new();
-        let mut refused: Option<RpcError> = None;
-        for of in order {
-            match self.ask_one(of, method, &params).await {
-                Ok(answer) => return Ok(answer),
-                Err(RpcError::Unavailable(why)) => away.push(format!("{}: {why}", self.name(of))),
-                Err(error) if refused.as_ref().is_none_or(|r| r.tells() < error.tells()) => {
-                    refused = Some(error);
-                }
-                Err(_) => {}
-            }
-        }
-        Err(refused.unwrap_or_else(|| RpcError::Unavailable(away.join("; "))))
+        self.ask_among(self.order(), method, &params, 0).await
     }
 
-    /// Asks all endpoints at once; gives each one's host and answer, in their order. One
-    /// that failed a moment ago keeps nobody waiting: its failure is given again.
-    pub async fn ask_each<T: DeserializeOwned>(
+    /// The same without waiting for a rate limit, for a request that is soon out of date.
+    pub(super) async fn ask_now<T: DeserializeOwned>(
         &self,
         method: &str,
         params: Value,
-    ) -> Vec<(String, Result<T, RpcError>)> {
-        let now = Instant::now();
-        let mut failed: Vec<_> = self
-            .all
-            .iter()
-            .map(|of| of.standing().failed(now))
-            .collect();
-        if failed.iter().all(Option::is_some) {
-            failed.fill(None);
-        }
-        let each = failed
-            .into_iter()
-            .enumerate()
-            .map(async |(of, failed)| match failed {
-                Some(why) => Err(RpcError::Unavailable(why)),
-                None => self.ask_one(of, method, &params).await,
-            });
-        let answers = join_all(each).await;
-        let names = (0..self.all.len()).map(|of| self.name(of));
-        names.zip(answers).collect()
+    ) -> Result<T, RpcError> {
+        self.ask_among(self.order(), method, &params, TRIES).await
     }
 
-    /// The host of one of them, by its place.
-    pub(super) fn name(&self, of: usize) -> String {
-        self.all[of].endpoint.to_string()
-    }
-
-    /// Asks one of them, by its place.
+    /// Asks one endpoint, by its index.
     pub(super) async fn ask_one<T: DeserializeOwned>(
         &self,
         of: usize,
         method: &str,
         params: &Value,
     ) -> Result<T, RpcError> {
-        let asked = &self.all[of];
-        let is_known = asked.standing().is_known;
-        if let Some(expected) = self.chain_id.filter(|_| !is_known) {
-            let Quantity::<u64>(found) = self.post(asked, "eth_chainId", &json!([])).await?;
-            if found != expected {
-                let why = format!("it is of chain {found}, not {expected}: name another endpoint");
-                return Err(RpcError::Unavailable(why));
-            }
-            asked.standing().is_known = true;
-        }
-        self.post(asked, method, params).await
+        self.ask_among(vec![of], method, params, 0).await
     }
 
-    /// Asks all for their chain again before they are believed.
+    fn order(&self) -> Vec<usize> {
+        let now = Instant::now();
+        let is_last = |of: &usize| {
+            let last_until = locked(&self.all[*of].standing).last_until;
+            last_until.is_some_and(|until| until > now)
+        };
+        let mut order: Vec<_> = (0..self.all.len()).collect();
+        order.sort_by_cached_key(is_last);
+        order
+    }
+
+    async fn ask_among<T: DeserializeOwned>(
+        &self,
+        order: Vec<usize>,
+        method: &str,
+        params: &Value,
+        mut tries: u32,
+    ) -> Result<T, RpcError> {
+        loop {
+            let mut misses = Vec::new();
+            for of in &order {
+                match self.attempt(*of, method, params).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(miss) => misses.push(miss),
+                }
+            }
+            let errors = misses.iter().map(|miss| &miss.error);
+            let refusals = errors.filter(|error| matches!(error, RpcError::Refused { .. }));
+            if let Some(refusal) = refusals.rev().max_by_key(|error| error.rank()) {
+                return Err(refusal.clone());
+            }
+            if !waited(misses.iter(), &mut tries).await {
+                let each = order.iter().zip(misses);
+                let each = each.map(|(of, miss)| format!("{}: {}", self.name(*of), miss.error));
+                return Err(RpcError::Unavailable(each.collect::<Vec<_>>().join("; ")));
+            }
+        }
+    }
+
+    /// Asks all endpoints at once, and returns each one's host and answer in their order. An
+    /// endpoint that failed a moment ago is not asked again while another one works.
+    pub async fn ask_each<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        params: Value,
+    ) -> Vec<(String, Result<T, RpcError>)> {
+        let mut tries = 0;
+        loop {
+            let now = Instant::now();
+            let failed = self.all.iter().map(|of| locked(&of.standing).failed(now));
+            let mut failed: Vec<_> = failed.collect();
+            if failed.iter().all(Option::is_some) {
+                failed.fill(None);
+            }
+            let each = failed.into_iter().enumerate();
+            let each = each.map(async |(of, failed)| match failed {
+                Some(why) => Err(RpcError::Unavailable(why).into()),
+                None => self.attempt(of, method, &params).await,
+            });
+            let answers: Vec<Result<T, Miss>> = join_all(each).await;
+            if answers.iter().all(Result::is_err) {
+                let misses: Vec<_> = answers.into_iter().filter_map(Result::err).collect();
+                if waited(misses.iter(), &mut tries).await {
+                    continue;
+                }
+                return self.named(misses.into_iter().map(Err));
+            }
+            return self.named(answers.into_iter());
+        }
+    }
+
+    fn named<T>(
+        &self,
+        answers: impl Iterator<Item = Result<T, Miss>>,
+    ) -> Vec<(String, Result<T, RpcError>)> {
+        let name = |(of, answer): (usize, Result<T, Miss>)| {
+            (self.name(of), answer.map_err(|miss| miss.error))
+        };
+        answers.enumerate().map(name).collect()
+    }
+
+    /// The host of an endpoint, by its index.
+    pub(super) fn name(&self, of: usize) -> String {
+        self.all[of].endpoint.to_string()
+    }
+
+    /// Verifies the chain id of every endpoint again before its next answer is used.
     pub(super) fn doubt(&self) {
         for asked in &self.all {
-            asked.standing().is_known = false;
+            locked(&asked.standing).is_known = false;
         }
     }
 
-    /// Asks one of them after the others for a while, though it answers.
+    /// Asks an endpoint after the others for a while, although it answers.
     pub(super) fn put_last(&self, of: usize) {
-        let mut standing = self.all[of].standing();
+        let mut standing = locked(&self.all[of].standing);
         standing.last_until = Some(Instant::now() + LAST);
         standing.failed = None;
+    }
+
+    /// How many requests were sent so far, by method.
+    pub(super) fn requests(&self) -> BTreeMap<String, u64> {
+        locked(&self.requests).clone()
+    }
+
+    /// The rate limits that have delayed requests lately, and what to do about each.
+    pub(super) fn limits(&self) -> Vec<String> {
+        let now = Instant::now();
+        let limits = self.all.iter().filter_map(|asked| {
+            let standing = locked(&asked.standing);
+            Some(format!(
+                "{} limits this node's requests: {}. Payments are slower while this lasts. Add \
+                 another endpoint, or move to a larger plan",
+                asked.endpoint,
+                standing.throttle.complaint(now)?
+            ))
+        });
+        let budget = self.budget.as_ref().map(locked);
+        let budget = budget.filter(|budget| budget.is_used_up(now));
+        let budget = budget.map(|budget| {
+            format!(
+                "chain.max_requests_per_day ({}) is used up, so requests wait and payments are \
+                 slower. Raise it if your provider's plan allows more",
+                budget.per_day
+            )
+        });
+        limits.chain(budget).collect()
     }
 
     /// A word of a contract's storage, at a block: a tag, or `{"blockHash": …}`.
@@ -315,15 +355,33 @@ impl Endpoints {
         Ok(word)
     }
 
-    /// The code at an address, at a block; empty where there is none.
+    /// The code at an address, at a block. It is empty where there is no contract.
     ///
     /// # Errors
     /// [`RpcError`].
     pub async fn code(&self, address: &ChainAddress, at: &Value) -> Result<Vec<u8>, RpcError> {
-        let Data(code) = self
-            .ask("eth_getCode", json!([address.to_lower(), at]))
-            .await?;
+        let params = json!([address.to_lower(), at]);
+        let Data(code) = self.ask("eth_getCode", params).await?;
         Ok(code)
+    }
+
+    async fn attempt<T: DeserializeOwned>(
+        &self,
+        of: usize,
+        method: &str,
+        params: &Value,
+    ) -> Result<T, Miss> {
+        let asked = &self.all[of];
+        let is_known = locked(&asked.standing).is_known;
+        if let Some(expected) = self.chain_id.filter(|_| !is_known) {
+            let Quantity::<u64>(found) = self.post(asked, "eth_chainId", &json!([])).await?;
+            if found != expected {
+                let why = format!("it is of chain {found}, not {expected}: name another endpoint");
+                return Err(RpcError::Unavailable(why).into());
+            }
+            locked(&asked.standing).is_known = true;
+        }
+        self.post(asked, method, params).await
     }
 
     async fn post<T: DeserializeOwned>(
@@ -331,98 +389,83 @@ impl Endpoints {
         asked: &Asked,
         method: &str,
         params: &Value,
-    ) -> Result<T, RpcError> {
+    ) -> Result<T, Miss> {
         let _turn = self.turns.acquire().await;
-        let alone = asked.standing().alone_until;
-        let alone = alone.and_then(|until| until.checked_duration_since(Instant::now()));
-        if let Some(left) = alone {
-            let seconds = left.as_secs() + 1;
-            let why = format!("it wants no questions for another {seconds} s");
-            return Err(RpcError::Unavailable(why));
-        }
-        let question = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+        self.wait_for_turn(asked).await?;
+        *locked(&self.requests).entry(method.to_owned()).or_default() += 1;
+        let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+        let endpoint = &asked.endpoint;
         let answer = self
             .http
-            .post(&asked.endpoint.0, question.to_string())
-            .await;
-        let read = answer.map_err(RpcError::Unavailable).and_then(|answer| {
-            asked.heed(&answer);
-            asked.endpoint.read(&answer)
-        });
-        let mut standing = asked.standing();
-        if let Err(RpcError::Unavailable(why)) = &read {
-            standing.is_known = false;
-            standing.last_until = Some(Instant::now() + LAST);
-            standing.failed = Some(why.clone());
-        } else if standing.failed.take().is_some() {
+            .post(endpoint, endpoint.uri(), request.to_string());
+        let reply = match answer.await {
+            Ok(answer) => Reply::of(endpoint, &answer),
+            Err(why) => Reply::Failed(why),
+        };
+        let now = Instant::now();
+        let mut standing = locked(&asked.standing);
+        let result = match reply {
+            Reply::Limited(said, wish) => {
+                let until = standing.throttle.limited(now, &said, wish);
+                standing.fail(now, &said);
+                return Err(self.limited(&standing, (until, said), true));
+            }
+            Reply::Failed(why) => {
+                standing.is_known = false;
+                standing.fail(now, &why);
+                return Err(RpcError::Unavailable(why).into());
+            }
+            Reply::Lags(said) => Err(RpcError::Unavailable(said)),
+            Reply::Refused(error) => Err(error),
+            Reply::Result(result) => Ok(result),
+        };
+        standing.throttle.answered();
+        if standing.failed.take().is_some() {
             standing.last_until = None;
         }
         drop(standing);
         let none = |_| RpcError::Unavailable(format!("it has no answer to {method}"));
-        serde_json::from_value(read?).map_err(none)
+        Ok(serde_json::from_value(result?).map_err(none)?)
+    }
+
+    /// Waits until the endpoint's rate limit and the budget allow one more request.
+    async fn wait_for_turn(&self, asked: &Asked) -> Result<(), Miss> {
+        let now = Instant::now();
+        let turn = {
+            let mut standing = locked(&asked.standing);
+            if let Some(pause) = standing.throttle.paused(now) {
+                return Err(self.limited(&standing, pause, false));
+            }
+            standing.throttle.turn(now)
+        };
+        let budget = self.budget.as_ref().map(|budget| locked(budget).turn(now));
+        let turn = budget.map_or(turn, |budget| budget.max(turn));
+        if turn > now {
+            tokio::time::sleep_until(turn.into()).await;
+        }
+        Ok(())
+    }
+
+    fn limited(&self, standing: &Standing, pause: (Instant, String), was_sent: bool) -> Miss {
+        let (until, said) = pause;
+        let since = standing.throttle.limited_since();
+        let since = since.unwrap_or_else(Instant::now);
+        Miss {
+            error: RpcError::Unavailable(said),
+            again: (until <= since + self.patience).then_some(until),
+            was_sent,
+        }
     }
 }
 
 impl Standing {
+    fn fail(&mut self, now: Instant, why: &str) {
+        self.last_until = Some(now + LAST);
+        self.failed = Some(why.to_owned());
+    }
+
     fn failed(&self, now: Instant) -> Option<String> {
-        self.failed
-            .clone()
-            .filter(|_| self.last_until.is_some_and(|until| until > now))
-    }
-}
-
-impl Asked {
-    fn standing(&self) -> MutexGuard<'_, Standing> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Leaves it alone for as long as it asks for.
-    fn heed(&self, answer: &Answer) {
-        let too_many = answer.status == StatusCode::TOO_MANY_REQUESTS;
-        let pause = match answer.retry_after {
-            None if too_many => PAUSE,
-            Some(pause) if !answer.status.is_success() => pause.min(LONGEST_PAUSE),
-            _ => return,
-        };
-        self.standing().alone_until = Some(Instant::now() + pause);
-    }
-}
-
-impl Endpoint {
-    fn read(&self, answer: &Answer) -> Result<Value, RpcError> {
-        let status = answer.status;
-        // Some send what they refuse with another status than 200.
-        let reply: Option<Reply> = serde_json::from_slice(&answer.body).ok();
-        let why = match reply {
-            _ if status == StatusCode::TOO_MANY_REQUESTS => "it wants fewer questions (429)".into(),
-            Some(Reply {
-                error: Some(failure),
-                ..
-            }) => {
-                let data = failure.data.map(|data| match data {
-                    Value::String(text) => text,
-                    other => other.to_string(),
-                });
-                return Err(RpcError::Refused {
-                    code: failure.code,
-                    message: self.hide(&failure.message, WORDS),
-                    data: data.map(|data| self.hide(&data, DATA)),
-                });
-            }
-            Some(Reply { result, .. }) if status.is_success() => return Ok(result),
-            _ if status.is_success() => "its answer is no JSON-RPC: check its URL".into(),
-            _ => format!("it answered {status}: check its URL and key"),
-        };
-        Err(RpcError::Unavailable(why))
-    }
-
-    /// An endpoint's words without what in its URL may be a key.
-    fn hide(&self, words: &str, most: usize) -> String {
-        let parts = self.0.path_and_query().map_or("", |path| path.as_str());
-        let parts = parts
-            .split(['/', '?', '&', '='])
-            .filter(|part| part.len() > 5);
-        let hidden = parts.fold(words.to_owned(), |words, part| words.replace(part, "…"));
-        hidden.chars().take(most).collect()
+        let is_recent = self.last_until.is_some_and(|until| until > now);
+        self.failed.clone().filter(|_| is_recent)
     }
 }

@@ -11,8 +11,8 @@ use serde_json::json;
 use tokio::sync::OnceCell;
 
 use super::encoding::{Bytes, data};
+use super::endpoint::Endpoint;
 use super::http::{Answer, Http};
-use super::rpc::Endpoint;
 use crate::api::ChainError;
 
 /// Signs in the name of one address on the chain.
@@ -79,7 +79,7 @@ impl Web3Signer {
         if let Some(url) = self.signs_at.get() {
             return Ok(Some(url));
         }
-        let answer = self.http.get(&self.url("publicKeys")?).await;
+        let answer = self.http.get(&self.at, &self.url("publicKeys")?).await;
         let keys: Vec<Bytes<64>> = serde_json::from_slice(&self.read(answer)?)
             .map_err(|_| self.failed("its list of keys is none: check its URL"))?;
         let is_ours = |Bytes(key): &&Bytes<64>| keccak(&[key])[12..] == self.address.0;
@@ -122,7 +122,7 @@ impl Signer for Web3Signer {
             return Err(self.failed(&format!("it has no key for {address}")));
         };
         let question = json!({ "data": data(message) });
-        let answer = self.read(self.http.post(url, question.to_string()).await)?;
+        let answer = self.read(self.http.post(&self.at, url, question.to_string()).await)?;
         // It is text, and with some versions JSON.
         let text = String::from_utf8_lossy(&answer);
         let digits = text.trim().trim_matches('"').trim_start_matches("0x");

@@ -1,19 +1,27 @@
 //! The wallet that pays for gas: its transactions (EIP-1559), and what the chain shows of it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use alloy_rlp::{Encodable, encode_list};
+use quorate_protocol::evm::abi::{self, Arg};
 use quorate_protocol::evm::{ChainAddress, Word, keccak};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::encoding::{Bytes, Quantity, data, quantity};
+use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::fees::{self, Fees};
 use super::rpc::{Endpoints, RpcError};
 use super::signer::Signer;
 
 /// What makes a transaction one of EIP-1559.
 const KIND: u8 = 2;
+
+/// The `GasPriceOracle` of OP-stack networks, which knows the L1 fee.
+const L1_ORACLE: &str = "0x420000000000000000000000000000000000000f";
+
+/// The most bytes that an unsigned transaction has beside its data.
+const ENVELOPE_LEN: usize = 100;
 
 /// A call of a contract.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +47,13 @@ pub(super) struct Standing {
     /// The next block's base fee.
     pub(super) base_fee: u128,
     pub(super) market: Fees,
+}
+
+impl Standing {
+    /// What a unit of gas costs in the next block, in wei.
+    pub(super) fn price(&self) -> u128 {
+        self.base_fee.saturating_add(self.market.tip)
+    }
 }
 
 /// What became of a transaction in a block.
@@ -76,14 +91,24 @@ struct History {
 }
 
 /// One key's account on the chain.
-#[derive(Clone)]
 pub(super) struct GasWallet {
     pub(super) endpoints: Arc<Endpoints>,
     pub(super) signer: Arc<dyn Signer>,
     pub(super) chain_id: u64,
+    /// The network has shown that it charges no L1 fee.
+    has_no_oracle: AtomicBool,
 }
 
 impl GasWallet {
+    pub(super) fn new(endpoints: Arc<Endpoints>, signer: Arc<dyn Signer>, chain_id: u64) -> Self {
+        Self {
+            endpoints,
+            signer,
+            chain_id,
+            has_no_oracle: AtomicBool::new(false),
+        }
+    }
+
     pub(super) fn address(&self) -> ChainAddress {
         self.signer.address()
     }
@@ -98,6 +123,12 @@ impl GasWallet {
             self.endpoints.ask::<Quantity<u128>>("eth_getBalance", of),
             self.endpoints.ask::<History>("eth_feeHistory", blocks),
         )?;
+        // Not every endpoint has this method, and the history is enough for most networks.
+        let suggested = self
+            .endpoints
+            .ask("eth_maxPriorityFeePerGas", json!([]))
+            .await;
+        let suggested = suggested.map_or(0, |Quantity(tip)| tip);
         let tips = history.reward.unwrap_or_default();
         let tips: Vec<_> = tips.iter().flatten().map(|tip| tip.0).collect();
         let base_fee = history.base_fee_per_gas.last().map_or(0, |fee| fee.0);
@@ -105,11 +136,32 @@ impl GasWallet {
             nonce,
             balance,
             base_fee,
-            market: Fees::market(base_fee, &tips),
+            market: Fees::market(base_fee, &tips, suggested),
         })
     }
 
-    /// The same with what is not in a block yet, as far as the endpoint knows.
+    /// The most that an OP-stack network charges beside gas for this much data, in wei. It is 0
+    /// on every other network.
+    pub(super) async fn l1_fee(&self, len: usize) -> Result<u128, RpcError> {
+        if self.has_no_oracle.load(Ordering::Relaxed) {
+            return Ok(0);
+        }
+        let len = Arg::Word(abi::number((len + ENVELOPE_LEN) as u64));
+        let input = abi::call("getL1FeeUpperBound(uint256)", &[len]);
+        let call = json!([{"to": L1_ORACLE, "data": data(&input)}, "latest"]);
+        let returned = match self.endpoints.ask("eth_call", call).await {
+            Ok(Data(returned)) => returned,
+            Err(error) if error.is_verdict() => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        self.has_no_oracle
+            .store(returned.is_empty(), Ordering::Relaxed);
+        Ok(returned
+            .last_chunk()
+            .map_or(0, |fee| u128::from_be_bytes(*fee)))
+    }
+
+    /// The wallet's next nonce after the transactions in the endpoint's pool.
     pub(super) async fn pending_nonce(&self) -> Result<u64, RpcError> {
         let of = json!([self.address().to_lower(), "pending"]);
         let nonce = self.endpoints.ask("eth_getTransactionCount", of);
@@ -117,14 +169,13 @@ impl GasWallet {
         Ok(nonce)
     }
 
-    /// Whether the endpoint has forgotten a transaction, or never had it.
-    pub(super) async fn is_lost(&self, hash: &Word) -> Result<bool, RpcError> {
-        let params = json!([data(hash)]);
-        let found: Value = self
+    /// Whether the endpoint has forgotten a transaction, or never had it. One that does not
+    /// say counts as having forgotten it, because sending it again does no harm.
+    pub(super) async fn is_lost(&self, hash: &Word) -> bool {
+        let found = self
             .endpoints
-            .ask("eth_getTransactionByHash", params)
-            .await?;
-        Ok(found.is_null())
+            .ask::<Value>("eth_getTransactionByHash", json!([data(hash)]));
+        !found.await.is_ok_and(|found| !found.is_null())
     }
 
     /// Signs a call with so much gas.
@@ -146,7 +197,10 @@ impl GasWallet {
     /// Hands signed bytes to an endpoint. Only the chain shows what comes of it.
     pub(super) async fn send(&self, raw: &[u8]) -> Result<(), RpcError> {
         let params = json!([data(raw)]);
-        let _: Value = self.endpoints.ask("eth_sendRawTransaction", params).await?;
+        let _: Value = self
+            .endpoints
+            .ask_now("eth_sendRawTransaction", params)
+            .await?;
         Ok(())
     }
 
@@ -169,30 +223,15 @@ impl GasWallet {
         most: u64,
         at: &Value,
     ) -> Result<u64, RpcError> {
-        let params = json!([self.described(call, most), at]);
-        let Quantity(gas) = self.endpoints.ask("eth_estimateGas", params).await?;
-        Ok(gas)
-    }
-
-    /// Makes a call for trial.
-    pub(super) async fn simulate(
-        &self,
-        call: Call<'_>,
-        gas: u64,
-        at: &Value,
-    ) -> Result<(), RpcError> {
-        let params = json!([self.described(call, gas), at]);
-        let _: Value = self.endpoints.ask("eth_call", params).await?;
-        Ok(())
-    }
-
-    fn described(&self, call: Call<'_>, gas: u64) -> Value {
-        json!({
+        let call = json!({
             "from": self.address().to_lower(),
             "to": call.to.to_lower(),
-            "gas": quantity(gas),
+            "gas": quantity(most),
             "data": data(call.data),
-        })
+        });
+        let params = json!([call, at]);
+        let Quantity(gas) = self.endpoints.ask("eth_estimateGas", params).await?;
+        Ok(gas)
     }
 }
 

@@ -236,7 +236,7 @@ impl Ledger {
             false => connection.transaction().map_err(away)?,
         };
         let answers = asks.iter().map(|ask| match ask {
-            ChainAsk::Look { reservation } => {
+            ChainAsk::Look { reservation, .. } => {
                 store::look(&all, &reservation.account, reservation.nonce).map(ChainAnswer::Seen)
             }
             ChainAsk::Prepare {

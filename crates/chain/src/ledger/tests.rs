@@ -99,7 +99,13 @@ async fn look(ledger: &Ledger, nonce: u64) -> Sighting {
         nonce,
         payload: Vec::new(),
     };
-    match ledger.ask(ChainAsk::Look { reservation }).await {
+    match ledger
+        .ask(ChainAsk::Look {
+            reservation,
+            hint: Default::default(),
+        })
+        .await
+    {
         ChainAnswer::Seen(seen) => seen,
         other => panic!("{other:?}"),
     }

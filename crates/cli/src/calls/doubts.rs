@@ -2,12 +2,12 @@
 
 use std::io::{IsTerminal as _, stdin};
 
-use quorate_chain::ethereum::encoding::{Data, data, quantity};
-use quorate_chain::ethereum::{Endpoint, Endpoints, RpcError};
-use quorate_protocol::evm::{Call, Safe, abi};
+use quorate_chain::ethereum::{Endpoints, simulate_call};
+use quorate_protocol::evm::{Call, Safe};
 use quorate_protocol::{TxId, Value};
-use quorate_wire::v1::{Ballot, ListRequest};
-use serde_json::json;
+use quorate_wire::v1::simulate_request::Subject;
+use quorate_wire::v1::{Ballot, Choice, ListRequest, choice};
+use tonic::Code;
 
 use super::is_lost;
 use crate::client::Client;
@@ -18,22 +18,18 @@ use crate::output::{Out, state_word};
 const PAGES: usize = 5;
 const PAGE: u32 = 200;
 
-/// What tokens answer with true or false. Some false ones are not worth a failure to them.
-const ANSWER_BOOL: [&str; 3] = [
-    "transfer(address,uint256)",
-    "transferFrom(address,address,uint256)",
-    "approve(address,uint256)",
-];
+const NOT_SIMULATED: &str = "NOT_SIMULATED";
 
 /// Something that looks wrong, with a name for machines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Doubt {
-    reason: &'static str,
+    reason: String,
     text: String,
 }
 
 impl Doubt {
-    pub(super) fn new(reason: &'static str, text: String) -> Self {
+    pub(super) fn new(reason: &str, text: String) -> Self {
+        let reason = reason.to_owned();
         Self { reason, text }
     }
 }
@@ -44,11 +40,21 @@ impl Doubt {
 /// A no; and a doubt where nobody can be asked.
 pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
     let Some(first) = doubts.first().filter(|_| !yes) else {
+        for doubt in doubts {
+            out.note(format!("warning: {}", doubt.text));
+        }
         return Ok(());
     };
     if !stdin().is_terminal() {
         let all: Vec<_> = doubts.iter().map(|doubt| &*doubt.text).collect();
-        return Err(Failure::named(first.reason, all.join("; "))
+        // An endpoint that is unavailable now may answer when the command is repeated.
+        let exit = if first.reason == NOT_SIMULATED {
+            Exit::Unavailable
+        } else {
+            Exit::Usage
+        };
+        return Err(Failure::named(&first.reason, all.join("; "))
+            .ending(exit)
             .hint("nothing was signed; --yes votes for it all the same"));
     }
     for doubt in doubts {
@@ -64,17 +70,12 @@ pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
     }
 }
 
-/// What other ballots, and the votes in this one, say against it.
+/// What other ballots say against it.
 ///
 /// # Errors
 /// When the node does not answer.
 pub(super) async fn in_ballots(client: &Client, tx_id: &TxId, call: &Call) -> Outcome<Vec<Doubt>> {
     let mut doubts = Vec::new();
-    match client.status(tx_id.as_str()).await {
-        Err(failure) if failure.exit() == Exit::NotFound => {}
-        Err(failure) => return Err(failure),
-        Ok(ballot) => doubts.extend(dissent(&ballot, call)),
-    }
     let mut request = ListRequest {
         page_size: PAGE,
         ..ListRequest::default()
@@ -141,64 +142,44 @@ pub(super) fn same_call(
         .then(|| (ballot.tx_id.clone(), state_word(ballot.state()).0))
 }
 
-/// What the chain says to the call, were it made now.
+/// What a simulation says against the call. It runs at `endpoint` if there is one, and else at
+/// the node's endpoints. A call that cannot be simulated is a doubt too.
 pub(super) async fn on_chain(
-    endpoint: Option<Endpoint>,
+    endpoint: Option<Endpoints>,
+    client: &Client,
     safe: &Safe,
     call: &Call,
     out: Out,
 ) -> Option<Doubt> {
-    let Some(endpoint) = endpoint else {
-        if !call.data.is_empty() {
-            out.note("the call was not tried out: that needs --rpc-url");
+    let simulated = match endpoint {
+        Some(endpoint) => {
+            let doubt = simulate_call(&endpoint, safe, call).await;
+            doubt
+                .map(|doubt| doubt.map(|it| (it.reason, it.detail)))
+                .map_err(|error| error.to_string())
         }
-        return None;
+        None => {
+            let kind = Some(choice::Kind::Data(call.to_value()));
+            match client.simulate(Subject::Value(Choice { kind })).await {
+                Ok(answer) => {
+                    Ok(Some((answer.doubt, answer.detail)).filter(|(doubt, _)| !doubt.is_empty()))
+                }
+                // A node from before this method existed.
+                Err(failure) if failure.code() == Some(Code::Unimplemented) => {
+                    out.note(
+                        "warning: the call was not simulated. Upgrade the node, or give --rpc-url",
+                    );
+                    Ok(None)
+                }
+                Err(failure) => Err(failure.message().to_owned()),
+            }
+        }
     };
-    match try_out(endpoint, safe, call).await {
-        Ok(doubt) => doubt,
-        Err(error) => {
-            out.note(format!("the call was not tried out: {error}"));
-            None
-        }
+    match simulated {
+        Ok(doubt) => doubt.map(|(reason, text)| Doubt { reason, text }),
+        Err(why) => Some(Doubt::new(
+            NOT_SIMULATED,
+            format!("the call could not be simulated: {why}"),
+        )),
     }
-}
-
-async fn try_out(endpoint: Endpoint, safe: &Safe, call: &Call) -> Result<Option<Doubt>, String> {
-    let chain = Endpoints::new(vec![endpoint], None).map_err(|error| error.to_string())?;
-    let chain = chain.of_chain(safe.chain_id);
-    let latest = json!("latest");
-    let code = chain.code(&call.to, &latest).await;
-    if !call.data.is_empty() && code.map_err(|error| error.to_string())?.is_empty() {
-        let text = format!(
-            "there is no contract at {}: the call would do nothing",
-            call.to
-        );
-        return Ok(Some(Doubt::new("NO_CONTRACT", text)));
-    }
-    let made = json!({
-        "from": safe.account.to_lower(),
-        "to": call.to.to_lower(),
-        "value": quantity(call.amount.0),
-        "data": data(&call.data),
-        "gas": quantity(safe.call_gas),
-    });
-    match chain.ask("eth_call", json!([made, latest])).await {
-        Ok(Data(answer)) if is_false(call, &answer) => {
-            let text = format!("{} answers \"false\": nothing would be paid", call.to);
-            Ok(Some(Doubt::new("ANSWERS_FALSE", text)))
-        }
-        Ok(_) => Ok(None),
-        Err(RpcError::Refused { message, .. }) => {
-            let text = format!("made now, it would fail: {message}");
-            Ok(Some(Doubt::new("WOULD_FAIL", text)))
-        }
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn is_false(call: &Call, answer: &[u8]) -> bool {
-    let asked = ANSWER_BOOL
-        .iter()
-        .any(|function| call.data.starts_with(&abi::selector(function)));
-    asked && answer == [0; 32]
 }

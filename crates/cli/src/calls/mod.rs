@@ -6,6 +6,7 @@
 
 mod abi;
 mod doubts;
+mod rpc;
 mod sendable;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
 use typed::Typed;
 
+pub(crate) use rpc::RpcArgs;
 pub(crate) use sendable::Sendable;
 pub(crate) use typed::{CallArgs, payee};
 
@@ -49,8 +51,12 @@ pub(crate) async fn wanted(
 ) -> Outcome<(Wanted, Vec<Target>)> {
     // Before anything else is looked for: the quickest answer to a typing error.
     let typed = args.read()?;
+    let named = args.rpc.open()?;
     let targets = remote.targets()?;
-    let endpoint = args.endpoint(&targets)?;
+    let endpoint = match targets.iter().find_map(|t| t.context.rpc_url.as_ref()) {
+        Some(url) if named.is_none() => Some(args.rpc.open_url(url)?),
+        _ => named,
+    };
     let (client, rules) = first_rules(&targets).await?;
     let safe = rules.safe().ok_or_else(|| {
         let message = "this cluster pays on its embedded ledger, which takes no calls";
@@ -71,8 +77,21 @@ pub(crate) async fn wanted(
     out.line(format!("{}  {call}", out.bold(&tx_id)));
     let mut doubts = Vec::new();
     doubts.extend(earlier.as_ref().and_then(Earlier::doubt));
+    let ballot = match client.status(tx_id.as_str()).await {
+        Err(failure) if failure.exit() == Exit::NotFound => None,
+        ballot => Some(ballot?),
+    };
+    let is_decided = ballot
+        .as_ref()
+        .is_some_and(|ballot| ballot.submission.is_some());
+    doubts.extend(ballot.and_then(|ballot| doubts::dissent(&ballot, &call)));
     doubts.extend(doubts::in_ballots(&client, &tx_id, &call).await?);
-    doubts.extend(doubts::on_chain(endpoint, safe, &call, out).await);
+    // A late vote changes nothing, and its simulation would see the payment's own effects.
+    if !is_decided {
+        doubts.extend(
+            doubts::on_chain(rpc::of_chain(endpoint, safe), &client, safe, &call, out).await,
+        );
+    }
     doubts::ask(&doubts, args.yes, out)?;
     Ok((Wanted { tx_id, value }, targets))
 }

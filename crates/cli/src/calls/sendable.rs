@@ -1,25 +1,24 @@
 //! A certified payment as a transaction that anybody can send: the approvals are in it.
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_chain::ethereum::{Endpoints, gas_to_send, unmeasured_gas};
+use quorate_engine::Delivery;
+use quorate_protocol::evm::Safe;
 use quorate_protocol::proof::{Fact, Verified};
 use quorate_protocol::statement::{DecisionBody, approvals};
-use quorate_wire::v1::{Ballot, BallotState, Proof, proof::Kind};
+use quorate_wire::v1::simulate_request::Subject;
+use quorate_wire::v1::{Ballot, BallotState, Execution, Proof, proof::Kind};
 use serde_json::{Value, json};
 
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 
-/// What a transaction costs before it does anything, and what a byte of it costs at most.
-const TX_GAS: u64 = 21_000;
-const BYTE_GAS: u64 = 16;
-
 /// A transaction for any wallet.
 pub(crate) struct Sendable {
-    chain_id: u64,
-    to: ChainAddress,
-    data: Vec<u8>,
-    gas: u64,
-    nonce: u64,
+    safe: Safe,
+    approval: Delivery,
+    /// The gas limit, if a simulation has measured it.
+    measured: Option<u64>,
 }
 
 impl Sendable {
@@ -45,15 +44,52 @@ impl Sendable {
         };
         let payment = safe.payment(reservation);
         let signed = approvals::<DecisionBody>(&decided.decisions, rules);
-        let data = safe.execution(&payment, &signed);
-        let count = decided.decisions.len() as u64;
         Ok(Self {
-            chain_id: safe.chain_id,
-            to: safe.account,
-            gas: TX_GAS + BYTE_GAS * data.len() as u64 + payment.share(count),
-            data,
-            nonce: reservation.nonce,
+            approval: Delivery::of(safe, &payment, &signed),
+            safe: safe.clone(),
+            measured: None,
         })
+    }
+
+    /// Measures the gas at `endpoint` if there is one, and else through a node. Says so if
+    /// neither works.
+    pub(crate) async fn measure(
+        &mut self,
+        endpoint: Option<Endpoints>,
+        node: Option<&Client>,
+        out: Out,
+    ) {
+        let approval = &self.approval;
+        let measured = match (super::rpc::of_chain(endpoint, &self.safe), node) {
+            (Some(endpoint), _) => gas_to_send(&endpoint, &self.safe, approval)
+                .await
+                .map_err(|e| e.to_string()),
+            (None, Some(node)) => {
+                let execution = Execution {
+                    data: approval.call.clone(),
+                    nonce: approval.nonce,
+                    signed_gas: approval.gas,
+                    changes_owners: approval.changes_owners,
+                };
+                let answer = node.simulate(Subject::Execution(execution)).await;
+                answer
+                    .map(|answer| answer.gas)
+                    .map_err(|failure| failure.message().to_owned())
+            }
+            (None, None) => Err("no endpoint was named".into()),
+        };
+        match measured {
+            Ok(gas) => self.measured = Some(gas),
+            Err(why) => out.note(format!(
+                "warning: the gas was not measured ({why}), so it is a generous upper bound. Gas \
+                 that is not used costs nothing. --rpc-url names an endpoint that measures it"
+            )),
+        }
+    }
+
+    fn gas(&self) -> u64 {
+        self.measured
+            .unwrap_or_else(|| unmeasured_gas(&self.approval))
     }
 
     /// Whether a ballot has a place on the chain before this one, and is not known to have
@@ -64,33 +100,35 @@ impl Sendable {
             .as_ref()
             .and_then(|s| s.reservation.as_ref());
         ballot.state() == BallotState::Submitted
-            && place.is_some_and(|place| place.nonce < self.nonce)
+            && place.is_some_and(|place| place.nonce < self.approval.nonce)
     }
 
     /// For machines; `before` are the transactions that must go first.
     pub(crate) fn json(&self, before: &[String]) -> Value {
         json!({
-            "chain_id": self.chain_id,
-            "to": self.to.to_string(),
+            "chain_id": self.safe.chain_id,
+            "to": self.safe.account.to_string(),
             "value": "0",
-            "data": format!("0x{}", hex::encode(&self.data)),
-            "gas": self.gas,
-            "account_nonce": self.nonce,
+            "data": format!("0x{}", hex::encode(&self.approval.call)),
+            "gas": self.gas(),
+            "gas_measured": self.measured.is_some(),
+            "account_nonce": self.approval.nonce,
             "before": before,
         })
     }
 
     /// For people.
     pub(crate) fn print(&self, out: Out, before: &[String]) {
-        out.line(format!("chain  {}", self.chain_id));
-        out.line(format!("to     {}", self.to));
+        out.line(format!("chain  {}", self.safe.chain_id));
+        out.line(format!("to     {}", self.safe.account));
         out.line("value  0");
-        out.line(format!("gas    {}", self.gas));
-        out.line(format!("data   0x{}", hex::encode(&self.data)));
+        out.line(format!("gas    {}", self.gas()));
+        out.line(format!("data   0x{}", hex::encode(&self.approval.call)));
         out.line(format!(
             "\nAny wallet can send it, and pays for gas only. It pays when the account's own nonce \
-             is {}: before that it fails and costs gas, after that it is too late.",
-            self.nonce
+             is {}: before that it fails and costs gas, after that it is too late. Keep this gas limit: a wallet's \
+             own estimate may be just enough to use the nonce up, and too little to pay.",
+            self.approval.nonce
         ));
         match before {
             [] => {}

@@ -20,6 +20,56 @@ fn arguments_are_laid_out_as_ethers_does() {
 }
 
 #[test]
+fn calls_can_be_typed_as_in_solidity_and_cast() {
+    let transfer = abi::call("transfer(address,uint256)", &format!("{PAYEE},25000000")).unwrap();
+    for function in [
+        "transfer(address, uint256)",
+        "transfer(address to, uint amount)",
+        "function transfer(address to, uint256 amount) external returns (bool)",
+    ] {
+        assert_eq!(
+            abi::call(function, &format!("{PAYEE}, 25e6")).unwrap(),
+            transfer,
+            "{function}"
+        );
+    }
+    for (function, typed, plain) in [
+        ("f(uint256)", "1.5 ETH", "1500000000000000000"),
+        ("f(uint256)", "1.5ether", "1500000000000000000"),
+        ("f(uint256)", "010", "10"),
+        ("f(int256)", "-2.5e3", "-2500"),
+        ("f(string[])", "['a,b','c']", r#"["a,b",c]"#),
+        (
+            "f(string[])",
+            r#"["5\" disk","3\" disk"]"#,
+            r#"['5" disk', '3" disk']"#,
+        ),
+        (
+            "f(string,string)",
+            "it's (so, 'tis [a,b]",
+            r#""it's (so","'tis [a,b]""#,
+        ),
+    ] {
+        assert_eq!(
+            abi::call(function, typed).unwrap(),
+            abi::call(function, plain).unwrap(),
+            "{typed}"
+        );
+    }
+    let disks = abi::call("f(string[2])", r#"["5\" disk","3\" disk"]"#).unwrap();
+    assert!(disks.windows(7).any(|text| text == b"3\" disk"));
+    // A tuple of static types is laid out like its parts, and one part has no comma after it.
+    let flat = abi::call("f(uint8,bool,uint8)", "7,true,9").unwrap();
+    let nested = abi::call("f((uint8 a, bool b), (uint8))", "(7, true), (9)").unwrap();
+    let selector = quorate_protocol::evm::abi::selector("f((uint8,bool),(uint8))");
+    assert_eq!(nested, [&selector, &flat[4..]].concat());
+    let amount = typed(|args| args.amount = Some("1.5 ETH".into()))
+        .unwrap()
+        .amount;
+    assert_eq!(amount, Some(Amount(1_500_000_000_000_000_000)));
+}
+
+#[test]
 fn arguments_that_do_not_fit_are_named() {
     let payee = PAYEE.to_lowercase();
     for (function, args, reason, part) in [
@@ -45,15 +95,30 @@ fn arguments_that_do_not_fit_are_named() {
         ("f(uint8[])", "1", "BAD_ARGUMENT", "an array"),
         ("f(uint8[])", "[1", "BAD_ARGUMENT", "missing"),
         ("f(uint8)", "1]", "BAD_ARGUMENT", "too many"),
-        ("f(uint)", "1", "BAD_FUNCTION", "write uint256 for uint"),
+        ("f(uint256)", "0x1.5e2", "BAD_ARGUMENT", "whole number"),
+        ("f(uint256)", "25e-1", "BAD_ARGUMENT", "whole number"),
+        ("f(uint256)", "25 USDC", "BAD_ARGUMENT", "smallest unit"),
+        ("f(uint256)", "1,000", "BAD_ARGUMENT", "takes 1, not 2"),
+        (
+            "f(string[])",
+            r#"[5" disk,3" disk]"#,
+            "BAD_ARGUMENT",
+            "quote",
+        ),
+        ("f(string[])", r#"["a" "b"]"#, "BAD_ARGUMENT", "comma"),
+        ("f((uint8,bool))", "1", "BAD_ARGUMENT", "a tuple"),
+        ("f((uint8,bool))", "(1)", "BAD_ARGUMENT", "2 items"),
+        (
+            "f((address,bool))",
+            &format!("({payee},true)"),
+            "ADDRESS_CHECKSUM",
+            "one case",
+        ),
         ("f(uint7)", "1", "BAD_FUNCTION", "uint7"),
-        ("f(uint08)", "1", "BAD_FUNCTION", "uint08"),
         ("f(bytes33)", "0x", "BAD_FUNCTION", "bytes33"),
-        ("f(uint256 amount)", "1", "BAD_FUNCTION", "amount"),
-        ("f((uint8,bool))", "1", "BAD_FUNCTION", "no type"),
-        ("f", "", "BAD_FUNCTION", "no types"),
-        ("(bool)", "true", "BAD_FUNCTION", "no name"),
-        ("1f()", "", "BAD_FUNCTION", "no name"),
+        ("f", "", "BAD_FUNCTION", "not valid"),
+        ("(bool)", "true", "BAD_FUNCTION", "not valid"),
+        ("1f()", "", "BAD_FUNCTION", "not valid"),
     ] {
         let failure = abi::call(function, args).unwrap_err();
         assert_eq!(

@@ -1,14 +1,13 @@
 //! What people type to pay somebody or to call a contract.
 
 use clap::Args;
-use quorate_chain::ethereum::Endpoint;
 use quorate_protocol::TxId;
 use quorate_protocol::evm::{Amount, ChainAddress, ChainAddressError};
 
 use super::abi;
+use super::rpc::RpcArgs;
 use crate::args::parse_tx_id;
 use crate::failure::{Failure, Outcome};
-use crate::remote::Target;
 
 /// The parts of a payment or a call.
 #[derive(Clone, Debug, Default, Args)]
@@ -19,7 +18,7 @@ pub(crate) struct CallArgs {
     #[arg(long, value_name = "0xPAYEE", conflicts_with_all = ["value", "data", "abstain"])]
     pub(crate) call: Option<String>,
 
-    /// What it is paid, with its unit: 0.1ether, 25gwei or 17wei
+    /// What it is paid, with its unit: 0.1ether, '1.5 ETH', 25gwei or 17wei
     #[arg(long, value_name = "AMOUNT", conflicts_with_all = ["value", "data", "abstain"])]
     pub(crate) amount: Option<String>,
 
@@ -27,7 +26,8 @@ pub(crate) struct CallArgs {
     #[arg(long, value_name = "NAME(TYPES)", conflicts_with_all = ["value", "data", "abstain"])]
     pub(crate) function: Option<String>,
 
-    /// Its arguments, with commas: an array in brackets, a text with commas in quotes
+    /// Its arguments, separated by commas: an array as [a,b], a tuple as (a,b), a number as
+    /// 25000000 or 25e6, and a text that has a comma in quotes
     #[arg(
         long,
         value_name = "A,B",
@@ -45,18 +45,12 @@ pub(crate) struct CallArgs {
     #[arg(long, value_name = "TX", conflicts_with_all = ["value", "data", "abstain"], value_parser = parse_tx_id, allow_hyphen_values = true)]
     pub(crate) again: Option<TxId>,
 
-    /// Ask nothing: vote for what was made before too, or looks like doing nothing
+    /// Print warnings and vote all the same, without asking
     #[arg(long, short)]
     pub(crate) yes: bool,
 
-    /// The endpoint that tries the call out before it is voted for; `quorate dev` has one
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "QUORATE_RPC_URL",
-        hide_env_values = true
-    )]
-    pub(crate) rpc_url: Option<String>,
+    #[command(flatten)]
+    pub(crate) rpc: RpcArgs,
 }
 
 /// What was typed: nothing of it has asked any node.
@@ -104,20 +98,6 @@ impl CallArgs {
             amount: amount.transpose()?,
             data,
         })
-    }
-}
-
-impl CallArgs {
-    /// Who tries the call out: the one that was named, or that of a local cluster.
-    ///
-    /// # Errors
-    /// `BAD_ENDPOINT`. Its text is not repeated, for it may hold a key.
-    pub(super) fn endpoint(&self, targets: &[Target]) -> Outcome<Option<Endpoint>> {
-        let known = targets.iter().find_map(|t| t.context.rpc_url.as_ref());
-        let url = self.rpc_url.as_ref().filter(|url| !url.is_empty());
-        let endpoint = url.or(known).map(|url| url.parse());
-        let endpoint = endpoint.transpose();
-        endpoint.map_err(|error| Failure::named("BAD_ENDPOINT", format!("--rpc-url: {error}")))
     }
 }
 

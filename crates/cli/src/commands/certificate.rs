@@ -9,7 +9,7 @@ use quorate_wire::v1::{BallotState, GetCertificateResponse, ListRequest, Proof};
 use serde_json::json;
 
 use crate::args::TxArg;
-use crate::calls::{Sendable, verified};
+use crate::calls::{RpcArgs, Sendable, verified};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::write_atomically;
@@ -48,11 +48,19 @@ pub(crate) struct CertificateArgs {
     transaction: bool,
 
     #[command(flatten)]
+    rpc: RpcArgs,
+
+    #[command(flatten)]
     remote: RemoteArgs,
 }
 
 pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
+    let endpoint = args
+        .transaction
+        .then(|| args.rpc.open())
+        .transpose()?
+        .flatten();
     let client = Client::connect(&args.remote.target()?)?;
     let answer = client.certificate(&tx_id).await?;
     let mut files = Vec::new();
@@ -72,7 +80,8 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
         map.insert("files".into(), json!(files));
     }
     if args.transaction {
-        let (sendable, before) = sendable(&client, &tx_id, &answer).await?;
+        let (mut sendable, before) = sendable(&client, &tx_id, &answer).await?;
+        sendable.measure(endpoint, Some(&client), out).await;
         if let Some(map) = json.as_object_mut() {
             map.insert("transaction".into(), sendable.json(&before));
         }

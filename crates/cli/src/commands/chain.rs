@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use quorate_chain::ethereum::check_chain;
+use quorate_chain::ethereum::{Finding, check_chain};
 use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 use quorate_protocol::Rules;
@@ -18,10 +18,13 @@ Examples:
   quorate chain check --config alice.toml
   quorate chain check --config alice.toml && echo fit for money
 
-Looks at the endpoints, the last final block, and the account there: its owners, threshold, guard,
-modules and fallback handler, and the contracts that it rests on. A node approves payments only while
-all of that holds. Then at what payments need to go: the fee, and this node's gas wallet. Ends with 1
-if something is wrong.";
+Tries everything that a payment needs:
+  - each endpoint, the kind of network, and the age of the latest block
+  - the last final block, its state, and how many blocks one log query may cover
+  - the account's owners, threshold, guard, modules and fallback handler, and the contracts under it
+  - a simulated first payment to a new address, and whether the signed gas is enough for it
+  - the fee, this node's gas wallet, and whether the endpoint takes such a transaction
+It costs no gas and needs no running node. The exit code is 1 if a payment would not go through.";
 
 /// Look at the chain that a cluster pays on
 #[derive(Debug, Args)]
@@ -46,15 +49,21 @@ pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     let ChainCommand::Check { config } = args.command;
     let (config, rules) = paying(&config)?;
     let options = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
-    let found = check_chain(&options).await;
+    let found = check_chain(&options).await.map_err(Failure::usage)?;
+    findings(found).report(out, true)
+}
+
+/// What a check of the chain found, in the form in which `doctor` prints.
+pub(super) fn findings(found: Vec<Finding>) -> Findings {
     let mut findings = Findings::default();
-    for finding in found.map_err(Failure::usage)? {
+    for finding in found {
         match finding.is {
             Ok(is) => findings.good("chain", finding.what, is),
-            Err(wrong) => findings.bad("chain", (finding.what, wrong), ""),
+            Err(why) if finding.is_warning => findings.warn("chain", (finding.what, why), ""),
+            Err(why) => findings.bad("chain", (finding.what, why), ""),
         }
     }
-    findings.report(out, true)
+    findings
 }
 
 /// A node's configuration, and its rules, where they pay on Ethereum.

@@ -14,6 +14,7 @@ pub(crate) mod config;
 pub(crate) mod config_check;
 pub(crate) mod doctor;
 pub(crate) mod drain;
+pub(crate) mod dry_run;
 pub(crate) mod gateway;
 pub(crate) mod gc;
 pub(crate) mod give_up;

@@ -17,7 +17,7 @@ Examples:
   quorate safe create --config alice.toml --transaction      for another wallet to send
 
 One trustee does it, once; again is harmless. Whoever makes the account, it is the same one at the
-same address: that follows from the rules. The wallet in the configuration pays some 450,000 gas.";
+same address: that follows from the rules. The wallet in the configuration pays for the gas.";
 
 /// Make the account that a cluster pays from
 #[derive(Debug, Args)]

@@ -11,7 +11,7 @@ use quorate_protocol::{ClusterId, rules::digest_of};
 use quorate_wire::v1::{Proof, RulesChain, proof::Kind};
 use serde_json::{Value, json};
 
-use crate::calls::Sendable;
+use crate::calls::{RpcArgs, Sendable};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files;
 use crate::output::{Out, Tone, message_json, message_json_as, short_hex};
@@ -23,7 +23,8 @@ Examples:
   quorate verify tx_001.proof --cluster-id <64 hex digits> --min-epoch 3
   quorate verify invoice-17.proof --cluster-id <64 hex digits> --transaction
 
-No node is asked and no file but this one is read. Take the cluster id from where you trust it
+No node is asked, and no other file is read. Only --transaction with --rpc-url uses the network, to
+measure the gas. Take the cluster id from where you trust it
 (`quorate rules show` on your own node, a contract, a letter), never from whoever sent the file.
 Without --cluster-id the proof is only held against itself, and the exit code is 6.";
 
@@ -47,9 +48,17 @@ pub(crate) struct VerifyArgs {
     /// Print what pays it on Ethereum, for any wallet
     #[arg(long)]
     transaction: bool,
+
+    #[command(flatten)]
+    rpc: RpcArgs,
 }
 
-pub(crate) fn run(args: VerifyArgs, out: Out) -> Outcome {
+pub(crate) async fn run(args: VerifyArgs, out: Out) -> Outcome {
+    let endpoint = args
+        .transaction
+        .then(|| args.rpc.open())
+        .transpose()?
+        .flatten();
     let bytes = files::read(&args.file)?;
     let cluster_id = match args.cluster_id {
         Some(pinned) => pinned,
@@ -67,7 +76,9 @@ pub(crate) fn run(args: VerifyArgs, out: Out) -> Outcome {
     let sendable = match args.transaction {
         true => {
             let proof = Proof::decode(&*bytes).map_err(Failure::failed)?;
-            Some(Sendable::of(&proof, &verified)?)
+            let mut sendable = Sendable::of(&proof, &verified)?;
+            sendable.measure(endpoint, None, out).await;
+            Some(sendable)
         }
         false => None,
     };

@@ -31,8 +31,8 @@ refused by the node's sign guard; `quorate test-byzantine` shows what happens to
 An aborted ballot is an answer, not an error: the exit code is 0 once the vote is recorded.
 
 A payment or a call (--call, --again) is shown first, compared with the ballots of the last day, and
-tried out by --rpc-url. What looks wrong is asked about; without a terminal it is an error, unless
---yes is given.";
+simulated by the node or at --rpc-url. You are asked if something looks wrong, or if the simulation
+is not possible. Without a terminal that is an error, unless --yes is given.";
 
 /// What can be voted for: one of these must be given.
 const WHAT: [&str; 5] = ["value", "data", "abstain", "call", "again"];

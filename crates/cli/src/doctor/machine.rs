@@ -349,7 +349,8 @@ async fn stores(config: &Config, findings: &mut Findings) {
             "audit",
             ("audit store", error),
             "see that the database runs; if its tables are missing or old, let their owner run \
-             `quorate audit migrate`; submissions wait meanwhile",
+             `quorate audit migrate`. Until then nothing is recorded, and submissions to the development \
+             ledger wait",
         ),
     }
 }

@@ -124,6 +124,17 @@ impl Findings {
             "good": good,
             "findings": listed.collect::<Vec<_>>(),
         }));
+        self.print(out, verbose);
+        let sum = format!("{bad} bad, {warnings} to look at, {good} as they should be");
+        out.line(&sum);
+        match bad {
+            0 => Ok(()),
+            _ => Err(Failure::failed(sum).hint("each finding says what to do about it")),
+        }
+    }
+
+    /// Prints a line for each finding. Good ones are left out unless `verbose` is set.
+    pub(crate) fn print(&self, out: Out, verbose: bool) {
         for finding in &self.0 {
             let tone = match finding.level {
                 Level::Good if !verbose => continue,
@@ -139,12 +150,6 @@ impl Findings {
             if !finding.advice.is_empty() {
                 out.line(format!("      do: {}", finding.advice));
             }
-        }
-        let sum = format!("{bad} bad, {warnings} to look at, {good} as they should be");
-        out.line(&sum);
-        match bad {
-            0 => Ok(()),
-            _ => Err(Failure::failed(sum).hint("each finding says what to do about it")),
         }
     }
 

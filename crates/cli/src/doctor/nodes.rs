@@ -134,7 +134,7 @@ fn one(node: &Seen, findings: &mut Findings) {
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
         let found = format!("the audit record lacks {lag} revisions of the log");
-        let advice = "look at the audit store: submissions wait for it";
+        let advice = "check the audit store. Payments on Ethereum go on without it, and submissions to the development ledger wait";
         findings.warn("audit", (name, found), advice);
     }
 }
@@ -143,7 +143,8 @@ fn one(node: &Seen, findings: &mut Findings) {
 fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
     for trouble in &chain.troubles {
         let level = match trouble.trouble.as_str() {
-            "account_wrong" | "away" | "endpoints_disagree" | "finality_broken" => Level::Bad,
+            "account_wrong" | "away" | "endpoints_disagree" | "finality_broken" | "refused"
+            | "stale" => Level::Bad,
             _ => Level::Warn,
         };
         let found = format!("{}: {}", trouble.trouble, trouble.detail);

@@ -119,6 +119,16 @@ fn facts(out: Out, ballot: &Ballot, now: u64) -> Vec<(&'static str, String)> {
     ));
     if let Some(submission) = &ballot.submission {
         facts.push(("submission", submission_text(submission)));
+        if !submission.chain_tx_hash.is_empty() {
+            let (hash, block) = (
+                hex::encode(&submission.chain_tx_hash),
+                submission.block_number,
+            );
+            facts.push(("transaction", format!("0x{hash} in block {block}")));
+        }
+        if !submission.explorer_url.is_empty() {
+            facts.push(("explorer", submission.explorer_url.clone()));
+        }
     }
     let violations: Vec<_> = ballot.violations.iter().map(violation_text).collect();
     if !violations.is_empty() {
@@ -154,7 +164,12 @@ fn submission_text(submission: &Submission) -> String {
         None => "no chain needed".into(),
     };
     if !submission.tx_hash.is_empty() {
-        text += &format!(", hash {}", short_hex(&submission.tx_hash));
+        let is_safe = submission
+            .reservation
+            .as_ref()
+            .is_some_and(|it| it.account.starts_with("0x"));
+        let name = if is_safe { "Safe's own hash" } else { "hash" };
+        text += &format!(", {name} {}", short_hex(&submission.tx_hash));
     }
     if submission.block_number > 0 {
         text += &format!(", block {}", submission.block_number);

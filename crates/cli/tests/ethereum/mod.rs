@@ -1,6 +1,9 @@
 //! Payments on Ethereum as people make them, and stored clusters.
 
+mod cluster;
 mod dev;
+mod geth;
 mod owners;
+mod refusals;
 mod stored;
 mod trustees;

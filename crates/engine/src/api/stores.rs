@@ -1,5 +1,7 @@
 //! What the log's store, the chain and the audit store are asked, and what they answer.
 
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::evm::{Safe, SafeTx};
 use quorate_protocol::{TxId, wire};
 
 /// What became of a batch for the log.
@@ -91,6 +93,8 @@ pub enum ChainAsk {
     Look {
         /// The reservation.
         reservation: wire::Reservation,
+        /// Where to search.
+        hint: LookHint,
     },
     /// Sign a transaction without sending it.
     Prepare {
@@ -109,6 +113,27 @@ pub enum ChainAsk {
     Deliver(Delivery),
 }
 
+/// What the replicated log knows about where a reservation's transaction can be. It shortens a
+/// search, and is never taken for an answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LookHint {
+    /// When the ballot was opened, in milliseconds since the Unix epoch, or 0 if not known.
+    pub opened_ms: u64,
+    /// If the ballot has ended: the block that t members observed, or 0 if they named none.
+    pub concluded: Option<u64>,
+}
+
+impl LookHint {
+    /// The hint for a ballot.
+    pub fn of(ballot: &Ballot) -> Self {
+        let block = ballot.observed.as_ref().map_or(0, |seen| seen.block_number);
+        Self {
+            opened_ms: ballot.opened_ms,
+            concluded: (ballot.state != wire::BallotState::Submitted).then_some(block),
+        }
+    }
+}
+
 /// An approved transaction of the trustees' account, which anybody may send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
@@ -116,8 +141,22 @@ pub struct Delivery {
     pub nonce: u64,
     /// What the account is called with.
     pub call: Vec<u8>,
-    /// The gas that this call gets, whatever else travels with it.
+    /// The signed gas. The sender measures what the call needs beside it.
     pub gas: u64,
+    /// It changes the account's owners or its threshold.
+    pub changes_owners: bool,
+}
+
+impl Delivery {
+    /// A transaction with its approvals, which are 65 bytes each in the order of their signers.
+    pub fn of(safe: &Safe, tx: &SafeTx, approvals: &[u8]) -> Self {
+        Self {
+            nonce: tx.nonce,
+            call: safe.execution(tx, approvals),
+            gas: tx.gas,
+            changes_owners: tx.changes_owners,
+        }
+    }
 }
 
 /// The chain's answer.

@@ -77,11 +77,7 @@ fn delivery<B: Body>(
     tx: &SafeTx,
     signed: &[SignedStatement],
 ) -> Delivery {
-    Delivery {
-        nonce: tx.nonce,
-        call: safe.execution(tx, &statement::approvals::<B>(signed, &ballot.rules)),
-        gas: tx.share(signed.len() as u64),
-    }
+    Delivery::of(safe, tx, &statement::approvals::<B>(signed, &ballot.rules))
 }
 
 impl Engine {

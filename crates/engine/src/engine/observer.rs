@@ -5,9 +5,9 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::{BallotState, ChainOutcome};
 
-use super::submission::{ANSWER_MS, LOOK_MS, look};
+use super::submission::{ANSWER_MS, LOOK_MS};
 use super::{Engine, Pending, Signing};
-use crate::api::{Alert, ChainAnswer, Effect, Now, Sighting, Ticket};
+use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, LookHint, Now, Sighting, Ticket};
 
 /// Between two looks at a transaction that is concluded.
 const LOOK_AFTERWARDS_MS: u64 = 15_000;
@@ -38,7 +38,8 @@ impl Engine {
             (local.look_after_ms * 3 / 2).clamp(LOOK_MS.0, LOOK_MS.1)
         };
         local.look_mono = Some(now.mono_ms + local.look_after_ms);
-        let ask = look(reservation);
+        let (reservation, hint) = (reservation.clone(), LookHint::of(ballot));
+        let ask = ChainAsk::Look { reservation, hint };
         let ticket = self.ask(now, Pending::ObserverLook(tx_id.clone()));
         self.out.push(Effect::Chain { ticket, ask });
         let again = now.mono_ms + ANSWER_MS;

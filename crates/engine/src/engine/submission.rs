@@ -23,8 +23,8 @@ use quorate_protocol::wire::{BallotState, Reservation};
 
 use super::{Engine, Pending};
 use crate::api::{
-    Alert, AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Effect, Now, Prepared, SendOutcome,
-    Sighting, Ticket,
+    Alert, AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Effect, LookHint, Now, Prepared,
+    SendOutcome, Sighting, Ticket,
 };
 
 /// After this long a lease that somebody else holds is no reason to wait: its minute, and
@@ -488,5 +488,6 @@ impl Engine {
 pub(super) fn look(reservation: &Reservation) -> ChainAsk {
     ChainAsk::Look {
         reservation: reservation.clone(),
+        hint: LookHint::default(),
     }
 }

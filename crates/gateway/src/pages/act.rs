@@ -7,10 +7,12 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::evm::Call;
+use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
     self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
-    GiveUpResponse, PayloadEncoding, SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse,
+    GiveUpResponse, PayloadEncoding, SimulateRequest, SimulateResponse, SubmitRequest,
+    SubmitResponse, UnbanRequest, UnbanResponse,
 };
 use quorate_protocol::{Choice, NodeId, Value};
 use serde::Deserialize;
@@ -127,6 +129,23 @@ pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
     view.show("Vote", &main)
 }
 
+/// What a simulation by the node says against a payment or a call.
+async fn doubt(view: &View, vote: &Choice) -> Option<String> {
+    let is_call = view.summary().encoding() == PayloadEncoding::EvmCall;
+    vote.value().filter(|_| is_call)?;
+    let subject = Some(Subject::Value(vote.into()));
+    let asked = view
+        .node
+        .ask::<SimulateResponse>("VoteService/Simulate", SimulateRequest { subject });
+    match asked.await {
+        Ok(answer) => Some(answer.detail).filter(|detail| !detail.is_empty()),
+        Err(problem) => Some(format!(
+            "the call could not be simulated: {}",
+            problem.message
+        )),
+    }
+}
+
 pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
     let (own, rules) = (view.rules.node_id.clone(), view.summary());
     let t = rules.threshold;
@@ -143,11 +162,17 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
             let back = ballot
                 .as_ref()
                 .map_or("/".to_owned(), |_| ballot_url(tx_id));
-            (
-                format!("Vote on {tx_id}"),
-                voting(&view, ballot, &kind.read(value)?),
-                back,
-            )
+            let vote = kind.read(value)?;
+            // A late vote changes nothing, and its simulation would see the payment's own effects.
+            let doubt = match ballot.as_ref().is_some_and(|it| it.submission.is_some()) {
+                true => None,
+                false => doubt(&view, &vote).await,
+            };
+            let text = html! {
+                (voting(&view, ballot, &vote))
+                @if let Some(doubt) = doubt { p .notice.warn { "Warning: " (doubt) "." } }
+            };
+            (format!("Vote on {tx_id}"), text, back)
         }
         Act::Ban { node_id } => {
             let text = html! {

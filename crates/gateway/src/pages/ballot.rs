@@ -76,8 +76,26 @@ pub(super) async fn page(
                 @if let Some(submission) = &ballot.submission {
                     @if let Some(it) = &submission.reservation { dt { "Nonce" } dd { (it.nonce) " of " (it.account) } }
                     @if !submission.tx_hash.is_empty() && submission.block_number > 0 {
-                        dt { "Receipt" }
-                        dd { "block " (submission.block_number) ", " code { "0x" (hex::encode(&submission.tx_hash)) } }
+                        @let real = format!("0x{}", hex::encode(&submission.chain_tx_hash));
+                        @if !submission.chain_tx_hash.is_empty() {
+                            dt { "Transaction" }
+                            dd {
+                                "block " (submission.block_number) ", "
+                                @if submission.explorer_url.starts_with("http") {
+                                    a href=(submission.explorer_url) rel="noreferrer" { code { (real) } }
+                                } @else { code { (real) } }
+                            }
+                        }
+                        @if matches!(encoding, PayloadEncoding::EvmCall | PayloadEncoding::EvmTemplate) {
+                            dt { "Safe's own hash" }
+                            dd {
+                                @if submission.chain_tx_hash.is_empty() { "block " (submission.block_number) ", " }
+                                code { "0x" (hex::encode(&submission.tx_hash)) }
+                            }
+                        } @else {
+                            dt { "Receipt" }
+                            dd { "block " (submission.block_number) ", " code { "0x" (hex::encode(&submission.tx_hash)) } }
+                        }
                     }
                 }
                 dt { "Trace" }

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_chain::ethereum::Endpoint;
+use quorate_chain::ethereum::{Endpoint, Requests};
 use quorate_protocol::Rules;
 use quorate_protocol::evm::ChainAddress;
 
@@ -15,7 +15,7 @@ use super::{ConfigError, KeysSection, Place};
 const MAX_FEE_GWEI: u64 = 100;
 
 /// Keys that mean something where the trustees own the paying account, and nowhere else.
-const ETHEREUM: [(&str, &str); 11] = [
+const ETHEREUM: [(&str, &str); 14] = [
     ("keys", "chain_key_path"),
     ("keys", "chain_password_path"),
     ("keys", "chain_signer_url"),
@@ -27,6 +27,9 @@ const ETHEREUM: [(&str, &str); 11] = [
     ("chain", "wallet_signer_url"),
     ("chain", "wallet"),
     ("chain", "max_fee_gwei"),
+    ("chain", "max_requests_per_day"),
+    ("chain", "idle_requests_per_day"),
+    ("chain", "explorer_url"),
 ];
 
 /// `[chain]`: where decided values go, and what pays for it.
@@ -48,6 +51,10 @@ pub struct ChainSection {
     pub wallet_signer: Option<(Endpoint, ChainAddress)>,
     /// The most that a unit of gas may cost, in gwei.
     pub max_fee_gwei: u64,
+    /// How many requests the endpoints may be sent.
+    pub requests: Requests,
+    /// The block explorer that answers link to, without a slash at its end.
+    pub explorer_url: Option<String>,
     /// Where the first key stands that only Ethereum has, and the first that only the
     /// ledger has.
     of_ethereum: Option<(String, Place)>,
@@ -89,6 +96,12 @@ impl ChainSection {
     }
 }
 
+/// Whether `/tx/0x…` can be appended to a URL to give a link that is safe to follow.
+fn is_site(url: &str) -> bool {
+    let is_web = |uri: http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
+    url.parse().is_ok_and(is_web) && !url.contains(['?', '#', '@'])
+}
+
 impl Reader {
     pub(super) fn chain(&self) -> Result<ChainSection, ConfigError> {
         let key_path: Option<PathBuf> = self.text("chain", "key_path")?;
@@ -124,7 +137,27 @@ impl Reader {
             Raw::Number(gwei @ 1..=1_000_000) => Ok(*gwei),
             _ => Err("must be 1 to 1000000".to_owned()),
         })?;
+        let per_day = |key| {
+            let read = self.take("chain", key, |raw| match raw {
+                Raw::Number(requests @ 1_000..) => Ok(*requests),
+                _ => Err("must be 1000 or more".to_owned()),
+            });
+            read.map(|read| read.map(|(requests, _)| requests))
+        };
+        let explorer_url = self.take("chain", "explorer_url", |raw| match raw {
+            Raw::Text(url) if is_site(url) => Ok(url.trim_end_matches('/').to_owned()),
+            _ => Err(
+                "must be the address of a block explorer, such as https://sepolia.etherscan.io"
+                    .to_owned(),
+            ),
+        })?;
         Ok(ChainSection {
+            requests: Requests {
+                max_per_day: per_day("max_requests_per_day")?,
+                idle_per_day: per_day("idle_requests_per_day")?
+                    .unwrap_or(Requests::default().idle_per_day),
+            },
+            explorer_url: explorer_url.map(|(url, _)| url),
             submit: submit.unwrap_or(key_path.is_some() || pays),
             of_ledger: self.written(&("chain", "key_path")),
             key_path,

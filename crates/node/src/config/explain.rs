@@ -181,6 +181,7 @@ fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
         ("pbft", "view_timeout_ms") => config.storage.pbft.view_timeout_ms.to_string(),
         ("storage", "embedded_dir") => config.storage.embedded_dir.display().to_string(),
         ("chain", "max_fee_gwei") => config.chain.max_fee_gwei.to_string(),
+        ("chain", "idle_requests_per_day") => config.chain.requests.idle_per_day.to_string(),
         ("chain", "submit") => config.chain.submit.to_string(),
         ("logging", "level") => config.logging.level.clone(),
         ("logging", "format") => "human".to_owned(),

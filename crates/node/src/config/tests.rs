@@ -450,6 +450,9 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
         ("QUORATE_CHAIN_WALLET_KEY_PATH", "gas.json"),
         ("QUORATE_CHAIN_WALLET_PASSWORD_PATH", "gas.pass"),
         ("QUORATE_CHAIN_MAX_FEE_GWEI", "30"),
+        ("QUORATE_CHAIN_MAX_REQUESTS_PER_DAY", "30000"),
+        ("QUORATE_CHAIN_IDLE_REQUESTS_PER_DAY", "2000"),
+        ("QUORATE_CHAIN_EXPLORER_URL", "https://basescan.org/"),
         ("QUORATE_KEYS_CHAIN_KEY_PATH", "chain.json"),
         ("QUORATE_KEYS_CHAIN_PASSWORD_PATH", "chain.pass"),
     ]);
@@ -459,6 +462,17 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
     assert_eq!(hosts, ["rpc.example", "127.0.0.1:8545"]);
     assert_eq!(chain.ca_path.as_deref(), Some(Path::new("rpc-ca.crt")));
     assert_eq!((chain.submit, chain.max_fee_gwei), (true, 30));
+    assert_eq!(
+        (chain.requests.max_per_day, chain.requests.idle_per_day),
+        (Some(30_000), 2_000)
+    );
+    assert_eq!(chain.explorer_url.as_deref(), Some("https://basescan.org"));
+    for bad in [
+        ("QUORATE_CHAIN_EXPLORER_URL", "javascript:alert(1)"),
+        ("QUORATE_CHAIN_MAX_REQUESTS_PER_DAY", "5"),
+    ] {
+        assert!(with_environment(&[bad]).is_err(), "{bad:?}");
+    }
     let (key, password) = (&chain.wallet_key_path, &chain.wallet_password_path);
     assert_eq!(key.as_deref(), Some(Path::new("gas.json")));
     assert_eq!(password.as_deref(), Some(Path::new("gas.pass")));

@@ -64,6 +64,7 @@ fn looks(config: &Config, rules: &Arc<Rules>) -> ethereum::Options {
         approver: None,
         wallet: None,
         max_fee_gwei: config.chain.max_fee_gwei,
+        requests: config.chain.requests,
     }
 }
 

@@ -164,6 +164,8 @@ pub struct Parts {
     pub verifier: Arc<CachedVerifier>,
     /// Where traces go.
     pub telemetry: TelemetrySection,
+    /// The block explorer that answers link to.
+    pub explorer_url: Option<String>,
     /// The log of the process, if operators of this node may change its level.
     pub log: Option<LogHandle>,
     /// Injected faults; none in earnest.
@@ -244,6 +246,7 @@ impl Parts {
             submits: config.chain.submit,
             verifier,
             telemetry: config.telemetry.clone(),
+            explorer_url: config.chain.explorer_url.clone(),
             log: None,
             faults: Faults::default(),
         })

@@ -82,10 +82,11 @@ causes! {
     ProjectorStalled, "projector_stalled", "It does not project into the audit store any more: look at that store, then restart the node.";
     CertificatesStalled, "certificates_stalled", "It does not read its certificates again: restart the node.";
     LogUnavailable, "board_unavailable", "If the detail says so, start this node again; else look at etcd, the disk of embedded_dir, or with PBFT the other nodes. Votes are not taken until then.";
-    AuditUnavailable, "audit_unavailable", "Look at PostgreSQL (or the disk of embedded_dir); votes are taken, submissions wait.";
-    ChainUnavailable, "chain_unavailable", "Look at the chain's endpoint; votes are taken, submissions wait.";
+    AuditUnavailable, "audit_unavailable", "Look at PostgreSQL (or the disk of embedded_dir). Votes are taken. Payments on Ethereum go on and are recorded later, and submissions to the development ledger wait.";
+    ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add another one. Votes are taken, and payments go on if t other trustees can reach the chain.";
+    EndpointRefuses, "endpoint_refuses", "Do what the detail says, or add another endpoint. Votes are taken, the node keeps trying, and other nodes deliver in their turn.";
     FinalityBroken, "finality_broken", "Nobody should rely on the chain now: look at it by other means, then run quorate reconcile; votes are taken, and this node approves, sends and confirms no payment until then.";
-    AccountWrong, "account_wrong", "Put right what the detail names, or find out who changed it; votes are taken, and this node approves and sends no payment until then.";
+    AccountWrong, "account_wrong", "Read the detail, and find out who changed the account before anybody changes it back. Votes are taken, and this node approves and sends no payment until then.";
     EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, and take the other out of chain.endpoints; votes are taken, and this node approves, sends and confirms no payment until then.";
     ApprovalsWithheld, "approvals_withheld", "Look at the chain key's signer; votes are taken, and payments need t of the other trustees until then.";
     LogQuota, "board_quota", "Compact and defragment etcd, or raise its quota, before it takes nothing more.";
@@ -135,6 +136,8 @@ pub struct Readiness {
     pub(crate) looked: bool,
     /// What keeps it from being ready; empty when nothing does.
     pub findings: Vec<Finding>,
+    /// What is wrong without keeping it from being ready: a stable word, and the details.
+    pub warnings: Vec<(&'static str, String)>,
 }
 
 impl Readiness {
@@ -161,7 +164,12 @@ impl Readiness {
                 "do": finding.cause.advice(),
             })
         });
+        let warnings = self
+            .warnings
+            .iter()
+            .map(|(word, detail)| json!({"warning": word, "detail": detail}));
         json!({
+            "warnings": warnings.collect::<Vec<_>>(),
             "ready": self.is_ready(),
             "node_id": node_id,
             "causes": causes.collect::<Vec<_>>(),

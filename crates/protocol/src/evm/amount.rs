@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The units, largest first, and how many decimals each has.
-const UNITS: [(&str, usize); 3] = [("ether", 18), ("gwei", 9), ("wei", 0)];
+const UNITS: [(&str, usize); 4] = [("ether", 18), ("eth", 18), ("gwei", 9), ("wei", 0)];
 
 /// Wei. 16 bytes hold some 10¹² times what there is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,7 +36,7 @@ impl FromStr for Amount {
     type Err = AmountError;
 
     fn from_str(text: &str) -> Result<Self, AmountError> {
-        let text = text.trim();
+        let text = text.trim().to_ascii_lowercase();
         let unit = UNITS.iter().find_map(|(unit, decimals)| {
             Some((text.strip_suffix(unit)?.trim_end(), *unit, *decimals))
         });

@@ -1,4 +1,4 @@
-//! The contracts that an account rests on. The first four are published, at the same
+//! The contracts that an account rests on. All but the last are published, at the same
 //! addresses on all chains (github.com/safe-global/safe-deployments, version 1.4.1); the
 //! courier is ours.
 
@@ -20,6 +20,14 @@ pub const SAFE: Contract = Contract {
     name: "Safe",
     address: ChainAddress(bytes("41675C099F32341bf84BFc5382aF534df5C7461a")),
     code_hash: bytes("1fe2df852ba3299d6534ef416eefa406e56ced995bca886ab7a553e6d0c5e1c4"),
+};
+
+/// The same with more events, for the indexers of Layer 2 networks. Accounts are made with
+/// [`SAFE`], and their owners may migrate them to this one.
+pub const SAFE_L2: Contract = Contract {
+    name: "SafeL2",
+    address: ChainAddress(bytes("29fcB43b46531BcA003ddC8FCB67FFE91900C762")),
+    code_hash: bytes("b1f926978a0f44a2c0ec8fe822418ae969bd8c3f18d61e5103100339894f81ff"),
 };
 
 /// Makes accounts.
@@ -51,7 +59,7 @@ pub const COURIER: Contract = Contract {
 };
 
 /// All of them.
-pub const ALL: [Contract; 5] = [SAFE, FACTORY, FALLBACK, MULTI_SEND, COURIER];
+pub const ALL: [Contract; 6] = [SAFE, SAFE_L2, FACTORY, FALLBACK, MULTI_SEND, COURIER];
 
 /// Keccak-256 of an account's creation code: its address follows from it.
 pub const ACCOUNT_CREATION_HASH: Word =

@@ -17,7 +17,7 @@ pub use address::{ChainAddress, ChainAddressError};
 pub use amount::{Amount, AmountError};
 pub use call::{Call, CallError, Template};
 pub use owners::Owners;
-pub use safe::{Creation, Mark, Safe, SafeTx};
+pub use safe::{ChainTransaction, Creation, Mark, Safe, SafeTx};
 
 /// 32 bytes, as the chain's machine has them: a hash, or a big-endian number.
 pub type Word = [u8; 32];

@@ -23,10 +23,11 @@ const SETUP: &str = "setup(address[],uint256,address,bytes,address,address,uint2
 const EXECUTE: &str =
     "execTransaction(address,uint256,bytes,uint8,uint256,uint256,uint256,address,address,bytes)";
 
-/// What a mark and `MultiSendCallOnly` itself need beside the payee's gas.
+/// The signed gas for the marker and `MultiSendCallOnly`, at the prices before Amsterdam. It is
+/// part of every approval, so it cannot change. A sender adds what a network charges above it.
 const MARK_GAS: u64 = 50_000;
 
-/// What a handover gets for each byte of its calls: 50,000 and more for each owner.
+/// The signed gas for each byte of the calls that change the owners. It cannot change either.
 const HANDOVER_GAS: u64 = 400;
 
 /// Of so many payments the messages are remembered.
@@ -104,18 +105,25 @@ pub struct SafeTx {
     pub data: Vec<u8>,
     /// Delegate calls run in the account's name.
     pub delegates: bool,
-    /// Gas for it.
+    /// The signed `safeTxGas`. The Safe runs the call only if it has this much gas left, and
+    /// then gives it all that is left.
     pub gas: u64,
+    /// It changes the account's owners or its threshold.
+    pub changes_owners: bool,
     /// The account's nonce.
     pub nonce: u64,
 }
 
-impl SafeTx {
-    /// The gas that carrying it out is given, with so many approvals, so that nothing else
-    /// that travels with it can take any of it.
-    pub fn share(&self, approvals: u64) -> u64 {
-        (self.gas * 64).div_ceil(63) + 60_000 + 10_000 * approvals
-    }
+/// The Ethereum transaction that carried one of the account's own transactions. Nobody signs
+/// this: each node reads it from its endpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChainTransaction {
+    /// The Safe's own hash, which observations have as `tx_hash`.
+    pub tx_hash: Word,
+    /// The hash that block explorers and `eth_getTransactionReceipt` know.
+    pub chain_tx_hash: Word,
+    /// The height of its block.
+    pub block_number: u64,
 }
 
 impl Safe {
@@ -171,6 +179,7 @@ impl Safe {
             delegates: true,
             // A call gives on 63 parts of 64.
             gas: (call_gas * 64).div_ceil(63) + MARK_GAS,
+            changes_owners: handover.is_some(),
             nonce: reservation.nonce,
         }
     }
@@ -202,6 +211,7 @@ impl Safe {
             data: Vec::new(),
             delegates: false,
             gas: 0,
+            changes_owners: false,
             nonce,
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::CALL_GAS;
 use super::{MAX_MEMBERS, Member, RulesError, open_member, within, wrong};
 use crate::evm::{ChainAddress, Safe, Template};
 use crate::ids::NodeId;
@@ -82,7 +83,12 @@ pub(super) fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
     Ok(Safe {
         chain_id,
         account,
-        call_gas: within("chain.call_gas", chain.call_gas, 100_000, 10_000_000)?,
+        call_gas: within(
+            "chain.call_gas",
+            chain.call_gas,
+            *CALL_GAS.start(),
+            *CALL_GAS.end(),
+        )?,
         template,
     })
 }

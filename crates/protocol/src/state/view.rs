@@ -194,6 +194,9 @@ fn submission(ballot: &Ballot) -> Option<Submission> {
     Some(Submission {
         reservation: Some(reservation),
         tx_hash: seen.map(|seen| seen.tx_hash.clone()).unwrap_or_default(),
+        // A node adds these from its own endpoints.
+        chain_tx_hash: Vec::new(),
+        explorer_url: String::new(),
         block_number: seen.map_or(0, |seen| seen.block_number),
         attempts: 0,
         certified: ballot.certificate.is_some(),

@@ -37,7 +37,7 @@ impl Invariant for Eyes {
                 effect:
                     Effect::Chain {
                         ticket,
-                        ask: ChainAsk::Look { reservation },
+                        ask: ChainAsk::Look { reservation, .. },
                     },
             } => {
                 self.looks.insert((*place, *ticket), reservation.nonce);

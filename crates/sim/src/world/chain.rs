@@ -173,7 +173,7 @@ impl Chain {
     /// Answers an engine.
     pub(super) fn answer(&mut self, ask: ChainAsk) -> ChainAnswer {
         match ask {
-            ChainAsk::Look { reservation } => ChainAnswer::Seen(self.look(reservation.nonce)),
+            ChainAsk::Look { reservation, .. } => ChainAnswer::Seen(self.look(reservation.nonce)),
             ChainAsk::Deliver(_) => ChainAnswer::Unavailable("it takes no approvals".into()),
             ChainAsk::Prepare {
                 reservation,

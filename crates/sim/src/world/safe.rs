@@ -287,7 +287,7 @@ impl World {
             ChainAsk::Look { .. } if self.faults.chain_away(member, self.now) => {
                 ChainAnswer::Unavailable("the endpoint is away".into())
             }
-            ChainAsk::Look { reservation } => {
+            ChainAsk::Look { reservation, .. } => {
                 let endpoint = Endpoint {
                     lags: astray(Way::Lags),
                     hides: astray(Way::Hides),

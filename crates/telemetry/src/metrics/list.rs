@@ -191,6 +191,8 @@ list! {
         "The latest block's base fee, in gwei for a unit of gas";
     chain_trouble: Many<Gauge, 1> = ("trouble")
         "Whether something is wrong with the chain or this node's way to it: 1 or 0";
+    chain_requests: Many<Counter, 1> = ("method")
+        "JSON-RPC requests that this node has sent to its Ethereum endpoints, by method";
     wallet_balance: Many<Gauge, 1> = ("wallet")
         "What is in the wallet that this node pays for gas with, in ether";
     wallet_payments: Many<Gauge, 1> = ("wallet")

@@ -16,11 +16,11 @@ use super::http;
 use super::ports::free_port;
 
 /// How long a node may take until it answers; the slowest machines are meant.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Kills the node that runs here. By its directory, for its number may be somebody else's
 /// by now.
-const LAST_WORDS: &str = r#"
+pub(super) const LAST_WORDS: &str = r#"
 pid=$(cat pid 2>/dev/null)
 [ "$(readlink "/proc/$pid/cwd" 2>/dev/null)" = "$(pwd -P)" ] && kill -KILL "$pid""#;
 
@@ -56,7 +56,7 @@ pub enum Blocks {
     Each,
     /// By [`Anvil::mine`] only.
     OnDemand,
-    /// Whenever so much time has passed; whole seconds, as their timestamps are.
+    /// Whenever so much time has passed.
     Every(Duration),
 }
 
@@ -287,7 +287,7 @@ fn launch(
         Blocks::Each => {}
         Blocks::OnDemand => drop(command.arg("--no-mining")),
         Blocks::Every(time) => {
-            let seconds = time.as_secs().max(1).to_string();
+            let seconds = time.as_secs_f64().to_string();
             command.args(["--block-time", &seconds]);
         }
     }

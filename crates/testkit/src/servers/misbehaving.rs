@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::Bytes;
@@ -18,16 +18,22 @@ use tokio::sync::oneshot;
 use super::anvil::{self, Anvil, Refusal};
 use super::ports::free_listener;
 
+mod network;
+mod profile;
 mod transaction;
 
+pub use profile::{Complaint, Profile};
 pub use transaction::Transaction;
-
-/// The most bytes that geth takes for one transaction.
-const MOST_BYTES: usize = 128 * 1024;
 
 /// How an endpoint behaves; by default, well.
 #[derive(Clone, Debug, Default)]
 pub struct Misbehaviour {
+    /// The network or the provider that it acts like.
+    pub profile: Profile,
+    /// It answers these methods with an error.
+    pub refuses: BTreeMap<&'static str, Complaint>,
+    /// Its blocks are dated so much earlier.
+    pub old_by: Duration,
     /// It answers so much later.
     pub late: Duration,
     /// It answers nothing but 429, and wants to be left alone for so many seconds.
@@ -85,13 +91,46 @@ struct Inner {
     /// Taken, and too cheap for the next block.
     waiting: Vec<Transaction>,
     asked: BTreeMap<String, usize>,
+    /// When the requests of the last second came that were within the rate limit.
+    recent: VecDeque<Instant>,
+}
+
+impl Inner {
+    /// The provider's own objection to a request, if it has one.
+    fn complaint(&mut self, question: &Value) -> Option<Complaint> {
+        let profile = self.behaviour.profile;
+        if let Some((most, complaint)) = profile.rate {
+            self.recent
+                .retain(|at| at.elapsed() < Duration::from_secs(1));
+            if self.recent.len() >= most {
+                return Some(complaint);
+            }
+            self.recent.push_back(Instant::now());
+        }
+        let end = |name: &str| read_height(&question["params"][0][name]);
+        let width = end("toBlock")
+            .zip(end("fromBlock"))
+            .map(|(to, from)| (to + 1).saturating_sub(from));
+        let too_wide = profile
+            .log_range
+            .filter(|(most, _)| width.is_some_and(|width| width > *most));
+        let refused = self.behaviour.refuses.get(question["method"].as_str()?);
+        refused
+            .copied()
+            .or(too_wide.map(|(_, complaint)| complaint))
+    }
 }
 
 impl Misbehaving {
     /// A well-behaved one before this node.
     pub fn before(node: &Anvil) -> Self {
+        Self::before_port(node.port())
+    }
+
+    /// The same before the node at this port of 127.0.0.1.
+    pub fn before_port(node: u16) -> Self {
         let shared = Arc::new(Shared {
-            node: node.port(),
+            node,
             state: Mutex::default(),
         });
         let listener = free_listener();
@@ -150,6 +189,11 @@ impl Misbehaving {
         self.shared.lock().sent.clone()
     }
 
+    /// How many requests it has had in all, whatever it answered.
+    pub fn requests(&self) -> usize {
+        self.shared.lock().asked.values().sum()
+    }
+
     /// How often it was asked this, whatever it answered.
     pub fn asked(&self, method: &str) -> usize {
         let state = self.shared.lock();
@@ -166,6 +210,16 @@ async fn answer(State(shared): State<Arc<Shared>>, body: Bytes) -> Response {
         for question in all(&question) {
             let method = question["method"].as_str().unwrap_or_default();
             *state.asked.entry(method.to_owned()).or_default() += 1;
+        }
+        if let Some(Complaint {
+            status,
+            code,
+            message,
+        }) = state.complaint(&question)
+        {
+            let error = json!({"jsonrpc": "2.0", "id": question["id"], "error": {"code": code, "message": message}});
+            let status = StatusCode::from_u16(status).expect("a status");
+            return (status, error.to_string()).into_response();
         }
         state.behaviour.clone()
     };
@@ -243,6 +297,9 @@ impl Shared {
             ("eth_sendRawTransaction", _) => return self.take(behaviour, &params[0]),
             _ => {}
         }
+        if let Some(result) = behaviour.profile.intercept(method, &params) {
+            return Ok(result);
+        }
         let view = View::of(self, behaviour)?;
         if method == "eth_blockNumber" {
             return Ok(anvil::number(view.latest).into());
@@ -250,6 +307,7 @@ impl Shared {
         if let Some(block) = block_of(method, &mut params) {
             view.show(self, block)?;
         }
+        behaviour.profile.prune(self, &view, method, &mut params)?;
         if method == "eth_getLogs" {
             for end in ["fromBlock", "toBlock"] {
                 if let Some(block) = params[0].get_mut(end) {
@@ -266,6 +324,7 @@ impl Shared {
         } else if read_height(&result["blockNumber"]).is_some_and(|at| at > view.latest) {
             result = Value::Null;
         }
+        behaviour.rewrite(method, &params, &mut result);
         Ok(result)
     }
 
@@ -294,6 +353,7 @@ impl Shared {
             state.sent.push(transaction.clone());
             (next.unwrap_or_else(|| behaviour.sendings.clone()), before)
         };
+        behaviour.profile.admit(self, &transaction)?;
         let taken = Ok(anvil::digits(&transaction.hash).into());
         match sending {
             Sending::Take => self.take_as_geth(transaction, &before).and(taken),
@@ -318,11 +378,6 @@ impl Shared {
 
     /// `before` are the sender's others with the same nonce.
     fn take_as_geth(&self, new: Transaction, before: &[Transaction]) -> Result<(), Refusal> {
-        let size = new.raw.len();
-        if size > MOST_BYTES {
-            let words = format!("oversized data: transaction size {size}, limit {MOST_BYTES}");
-            return Err(refusal(&words));
-        }
         for old in before {
             if old.hash != new.hash && self.waits(old)? && !new.outbids(old) {
                 return Err(refusal("replacement transaction underpriced"));
@@ -412,9 +467,13 @@ impl View {
             let height = read_height(&block["number"]).unwrap_or_default();
             Ok(height.saturating_sub(behaviour.behind))
         };
-        let last_final = height("finalized")?;
+        let latest = height("latest")?;
+        let last_final = match behaviour.profile.finality_lag {
+            Some(lag) => latest.saturating_sub(lag),
+            None => height("finalized")?,
+        };
         Ok(Self {
-            latest: height("latest")?,
+            latest,
             last_final: behaviour
                 .last_final
                 .map_or(last_final, |last| last.min(last_final)),

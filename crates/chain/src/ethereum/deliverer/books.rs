@@ -5,14 +5,13 @@ use quorate_protocol::evm::{ChainAddress, Word};
 
 use super::queue::UnderWay;
 use crate::ethereum::Head;
-use crate::ethereum::rpc::RpcError;
 use crate::ethereum::wallet::GasWallet;
 
-/// Blocks that an endpoint has to show what became of a transaction, before it counts as
+/// Steps that an endpoint has to show what became of a transaction, before it counts as
 /// none of ours.
 const DOUBT: u64 = 3;
 
-/// Blocks for which people hear of an unexpected transaction.
+/// Steps for which operators are told of an unexpected transaction.
 const NEWS: u64 = 300;
 
 /// What is known of the wallet's nonces.
@@ -42,24 +41,23 @@ impl Books {
         head: &Head,
         next: u64,
         done: Option<UnderWay>,
-    ) -> Result<(), RpcError> {
+    ) {
         let known = match self.known {
             Some(known) => known,
             // What was sent before a restart is ours, too.
-            None => wallet.pending_nonce().await?.max(next),
+            None => wallet.pending_nonce().await.unwrap_or(next).max(next),
         };
         let own = done.as_ref().map(|done| done.nonce);
         if let Some(nonce) = (known..next).rev().find(|nonce| Some(*nonce) != own) {
-            self.unexpected = Some((nonce, head.number));
+            self.unexpected = Some((nonce, head.step));
         }
         self.known = Some(known.max(next));
         self.doubts.extend(done.map(|done| Doubt {
             nonce: done.nonce,
             hashes: done.hashes(),
-            since: head.number,
+            since: head.step,
             is_new: done.nonce >= known,
         }));
-        Ok(())
     }
 
     /// Whether it is unknown what became of a transaction.
@@ -78,11 +76,13 @@ impl Books {
         for doubt in std::mem::take(&mut self.doubts) {
             match wallet.receipt(&doubt.hashes).await {
                 Ok(Some(receipt)) => was_vain |= !receipt.moved(account),
-                Ok(None) if head.number.saturating_sub(doubt.since) >= DOUBT => {
+                Ok(None) if head.step.saturating_sub(doubt.since) >= DOUBT => {
                     if doubt.is_new {
-                        self.unexpected = Some((doubt.nonce, head.number));
+                        self.unexpected = Some((doubt.nonce, head.step));
                     }
                 }
+                // Without receipts nobody can tell whose transaction it was.
+                Err(_) if head.step.saturating_sub(doubt.since) >= DOUBT => {}
                 Ok(None) | Err(_) => self.doubts.push(doubt),
             }
         }
@@ -92,6 +92,6 @@ impl Books {
     /// The last nonce that somebody else took, if that was lately.
     pub(super) fn unexpected(&self, head: &Head) -> Option<u64> {
         let (nonce, since) = self.unexpected?;
-        (head.number.saturating_sub(since) < NEWS).then_some(nonce)
+        (head.step.saturating_sub(since) < NEWS).then_some(nonce)
     }
 }

@@ -5,14 +5,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_crypto::EthereumKey;
 use quorate_protocol::evm::contracts::FACTORY;
-use quorate_protocol::evm::{Call as Payment, ChainAddress, Creation, SafeTx};
+use quorate_protocol::evm::{Amount, Call as Payment, ChainAddress, Creation, Safe, SafeTx};
+use quorate_protocol::wire::Reservation;
 use quorate_protocol::{TxId, Value};
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Sending};
+use quorate_testkit::servers::{
+    Anvil, AnvilOptions, Blocks, Complaint, Misbehaving, Profile, Sending,
+};
 use serde_json::json;
 
+use super::terms::FEW;
 use super::*;
+use crate::ethereum::GWEI;
 use crate::ethereum::encoding::data;
+use crate::ethereum::network::Network;
 use crate::ethereum::rpc::Endpoints;
+use crate::ethereum::wallet::GasWallet;
 
 const T: usize = 3;
 const ETHER: u128 = 1_000_000_000_000_000_000;
@@ -74,11 +81,7 @@ impl Bench {
             safe: self.safe.clone(),
             owners: watch::channel(quorate_testkit::Cluster::new(T, T).rules().clone().into()).1,
             place,
-            wallet: GasWallet {
-                endpoints: Arc::new(endpoints),
-                signer: Arc::new(key),
-                chain_id: self.safe.chain_id,
-            },
+            wallet: GasWallet::new(Arc::new(endpoints), Arc::new(key), self.safe.chain_id),
             ceiling: CEILING,
         };
         Deliverer::spawn(terms, self.heads.subscribe())
@@ -102,10 +105,9 @@ impl Bench {
         };
         let head = Head {
             number: number("number") as u64,
-            timestamp: number("timestamp") as u64,
-            base_fee: number("baseFeePerGas"),
+            step: number("number") as u64,
+            network: Network::ETHEREUM,
             nonce: self.nonce(),
-            final_number: 0,
             final_nonce: 0,
         };
         self.heads.send_replace(Some(head));
@@ -153,11 +155,7 @@ impl Bench {
     fn approve(&self, tx: &SafeTx, keys: &[EthereumKey]) -> Delivery {
         let message = self.safe.message(tx);
         let approvals: Vec<_> = keys.iter().flat_map(|key| key.sign(&message)).collect();
-        Delivery {
-            nonce: tx.nonce,
-            call: self.safe.execution(tx, &approvals),
-            gas: tx.share(keys.len() as u64),
-        }
+        Delivery::of(&self.safe, tx, &approvals)
     }
 
     /// So many payments of 1 wei to somebody new each, from this nonce on.
@@ -185,6 +183,8 @@ fn fresh() -> ChainAddress {
 fn kinds(node: &Deliverer) -> Vec<TroubleKind> {
     node.troubles().iter().map(|trouble| trouble.kind).collect()
 }
+
+mod refusals;
 
 #[tokio::test]
 async fn what_comes_while_one_block_is_made_travels_together() {
@@ -226,12 +226,13 @@ async fn what_a_transaction_has_no_gas_for_is_in_the_next() {
     bench.block(&[&node]).await;
     assert_eq!(bench.balances(&payees), [1; 5]);
     let sent = endpoint.sent();
-    assert!(sent.len() == 2 && sent.iter().all(|tx| tx.gas <= courier::MAX_GAS));
+    assert!(sent.len() == 2 && sent.iter().all(|tx| tx.gas <= Network::ETHEREUM.max_gas));
     assert_eq!(node.troubles(), []);
 }
 
-/// An endpoint before another one, by which everything costs next to no gas.
-async fn underestimating(endpoint: &str) -> String {
+/// An endpoint before another one, by which everything costs next to no gas. With
+/// `approves_all`, every simulation succeeds too.
+async fn underestimating(endpoint: &str, approves_all: bool) -> String {
     let behind = Endpoints::new(vec![endpoint.parse().unwrap()], None).unwrap();
     let behind = Arc::new(behind);
     let answer = async move |body: String| {
@@ -239,6 +240,7 @@ async fn underestimating(endpoint: &str) -> String {
         let (method, params) = (question["method"].as_str().unwrap(), &question["params"]);
         let result = match method {
             "eth_estimateGas" => Ok(quantity(21_000_u64)),
+            "eth_call" if approves_all => Ok(json!("0x")),
             _ => behind.ask(method, params.clone()).await,
         };
         let answer = match result {
@@ -257,7 +259,7 @@ async fn underestimating(endpoint: &str) -> String {
 #[tokio::test]
 async fn estimates_that_are_too_low_are_believed_once() {
     let bench = Bench::new();
-    let node = bench.node_at(&underestimating(&bench.anvil.endpoint()).await, 0, 0);
+    let node = bench.node_at(&underestimating(&bench.anvil.endpoint(), false).await, 0, 0);
     let (payments, payees) = bench.payments(0, 20);
     payments
         .into_iter()
@@ -519,7 +521,7 @@ async fn too_little_gas_uses_nothing_up() {
         let call = json!({"from": from, "to": to, "data": data, "gas": quantity(gas)});
         bench.anvil.try_ask("eth_call", json!([call, "latest"]))
     };
-    let answers: Vec<_> = (50_000..payment.gas + 80_000)
+    let answers: Vec<_> = (50_000..payment.gas + 170_000)
         .step_by(5_000)
         .map(|gas| call(gas).map(|answer| answer.as_str().unwrap().ends_with('1')))
         .collect();

@@ -14,16 +14,16 @@ use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving};
 use quorate_testkit::{data, tx};
 use tempfile::TempDir;
 
-use super::super::{Ethereum, Options, chain_for_accounts, check_chain};
-use super::follower::{look, until};
+use super::super::{Ethereum, Options, check_chain, check_network};
+use super::follower::{EAGER, look, until};
 use crate::{Chain, ChainError, TroubleKind};
 
-fn owner(i: u8) -> EthereumKey {
+pub(super) fn owner(i: u8) -> EthereumKey {
     EthereumKey::from_bytes(&[i + 1; 32]).unwrap()
 }
 
 /// Five members, of whom three approve.
-fn rules() -> Arc<Rules> {
+pub(super) fn rules(chain_id: u64, call_gas: u64) -> Arc<Rules> {
     let member = |i: u8| {
         let key = |purpose: u8| SigningKey::from_seed([10 * (i + 1) + purpose; 32]);
         let node_id = NodeId::new(&format!("node{}", i + 1)).unwrap();
@@ -32,9 +32,9 @@ fn rules() -> Arc<Rules> {
     let params = GenesisParams {
         chain: ChainTarget {
             kind: ChainKind::Ethereum.into(),
-            chain_id: "31337".into(),
+            chain_id: chain_id.to_string(),
             encoding: PayloadEncoding::EvmCall.into(),
-            call_gas: 100_000,
+            call_gas,
             ..ChainTarget::default()
         },
         ..GenesisParams::new("test", 3)
@@ -61,7 +61,7 @@ impl Chained {
         anvil.mine(3);
         Self {
             anvil,
-            rules: rules(),
+            rules: rules(31337, 100_000),
             dir: tempfile::tempdir().unwrap(),
         }
     }
@@ -80,11 +80,14 @@ impl Chained {
             approver: Some(Arc::new(owner(0))),
             wallet: None,
             max_fee_gwei: 100,
+            requests: EAGER,
         }
     }
 
     async fn open(&self, endpoints: &[String]) -> Ethereum {
-        Ethereum::open(self.options(endpoints)).await.unwrap()
+        let ethereum = Ethereum::open(self.options(endpoints)).await.unwrap();
+        ethereum.expect_owners(self.rules.clone().into());
+        ethereum
     }
 
     fn send(&self, to: ChainAddress, wei: u128, data: &[u8]) {
@@ -148,8 +151,8 @@ impl Chained {
 async fn payments_are_observed_as_they_ended() {
     let chained = Chained::start();
     let url = chained.anvil.endpoint();
-    let endpoint = || vec![url.parse().unwrap()];
-    assert_eq!(chain_for_accounts(endpoint(), None).await.unwrap(), 31337);
+    let warnings = check_network(url.parse().unwrap(), None, chained.safe(), 3).await;
+    assert_eq!(warnings.unwrap(), [""; 0]);
     let ethereum = chained.open(std::slice::from_ref(&url)).await;
     let refused = ethereum.approve(b"pay").await.unwrap_err();
     assert!(matches!(refused, ChainError::Account(_)), "{refused}");
@@ -365,6 +368,7 @@ async fn a_node_with_a_wallet_pays_by_itself() {
         approver: None,
         wallet: Some(Arc::new(EthereumKey::from_bytes(&wallet.key).unwrap())),
         max_fee_gwei: 100,
+        requests: EAGER,
     });
     let ethereum = ethereum.await.unwrap();
     chained.settle(&ethereum).await;
@@ -373,7 +377,8 @@ async fn a_node_with_a_wallet_pays_by_itself() {
     let ask = ChainAsk::Deliver(Delivery {
         nonce: 0,
         call: chained.approved(&payment),
-        gas: payment.share(3),
+        gas: payment.gas,
+        changes_owners: false,
     });
     let accepted = ChainAnswer::Sent(SendOutcome::Accepted);
     assert_eq!(ethereum.ask(ask).await, accepted);

@@ -12,9 +12,15 @@ use tokio::time::timeout;
 
 use super::super::account::nonce_slot;
 use super::super::follower::View;
-use super::super::{Ethereum, Options, forget_final_block};
+use super::super::{Ethereum, Options, Requests, forget_final_block};
 use super::node::{Fault, Node};
 use crate::{Chain, ChainError, TroubleKind};
+
+/// An idle node that looks as often as a busy one, so that tests need not wait for it.
+pub(super) const EAGER: Requests = Requests {
+    max_per_day: None,
+    idle_per_day: u64::MAX,
+};
 
 struct Place {
     cluster: Cluster,
@@ -39,6 +45,7 @@ impl Place {
             approver: None,
             wallet: None,
             max_fee_gwei: 100,
+            requests: EAGER,
         };
         Ethereum::open(options).await
     }
@@ -97,7 +104,13 @@ pub(super) async fn look(
     reservation: &Reservation,
 ) -> Result<Sighting, String> {
     let reservation = reservation.clone();
-    match ethereum.ask(ChainAsk::Look { reservation }).await {
+    match ethereum
+        .ask(ChainAsk::Look {
+            reservation,
+            hint: Default::default(),
+        })
+        .await
+    {
         ChainAnswer::Seen(sighting) => Ok(sighting),
         ChainAnswer::Unavailable(why) => Err(why),
         other => panic!("{other:?}"),
@@ -114,7 +127,7 @@ async fn a_chain_that_was_not_read_yet_is_not_reported_as_well() {
         troubles.iter().any(|it| it.kind == TroubleKind::Away)
     };
     assert!(is_away());
-    until(&ethereum, |view| view.looked).await;
+    until(&ethereum, |view| view.looked.is_some()).await;
     assert!(!is_away());
 }
 
@@ -218,12 +231,16 @@ async fn events_are_found_though_only_few_blocks_are_searched_at_once() {
         "{found:?}"
     );
 
-    // With a node that gives too few, nobody says that an unexpected transaction took the nonce.
-    node.script().range = 2;
+    // While no events can be read, nobody says that an unexpected transaction took the nonce.
+    node.script().range = 0;
     let (place, second) = (Place::new(), place.reservation("another", 0));
     let ethereum = place.open(&[&node]).await;
     let why = look(&ethereum, &second).await.unwrap_err();
-    assert!(why.contains("events"), "{why}");
+    assert!(why.contains("the range is too wide"), "{why}");
+    assert_eq!(kinds(&ethereum), [TroubleKind::Refused]);
+    node.script().range = 2;
+    drop(ethereum);
+    let ethereum = place.open(&[&node]).await;
     // It need not search far where it has seen when the nonce was used.
     place.use_nonces(&node, 3_066, 2);
     node.script().events = vec![(3_066, [failure, [1; 32]])];
@@ -253,7 +270,8 @@ fn kinds(ethereum: &Ethereum) -> Vec<TroubleKind> {
     troubles
         .iter()
         .map(|trouble| trouble.kind)
-        .filter(|kind| *kind != TroubleKind::AccountWrong)
+        // The scripted chain has no account, and its blocks are dated 1970.
+        .filter(|kind| ![TroubleKind::AccountWrong, TroubleKind::Stale].contains(kind))
         .collect()
 }
 
@@ -261,7 +279,7 @@ fn kinds(ethereum: &Ethereum) -> Vec<TroubleKind> {
 async fn endpoints_must_agree_and_one_that_lags_is_passed_over() {
     let (place, one, two) = (Place::new(), Node::start().await, Node::start().await);
     let ethereum = place.open(&[&one, &two]).await;
-    let view = until(&ethereum, |view| view.looked).await;
+    let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert_eq!(
         (view.last.unwrap().number, kinds(&ethereum)),
         (36, Vec::new())
@@ -333,7 +351,7 @@ async fn after_a_final_block_is_undone_nothing_is_observed_until_people_have_loo
     unsure(&ethereum).await;
     drop(ethereum);
     let ethereum = place.open(&[&node]).await;
-    until(&ethereum, |view| view.looked).await;
+    until(&ethereum, |view| view.looked.is_some()).await;
     unsure(&ethereum).await;
     drop(ethereum);
     forget_final_block(place.dir.path()).unwrap();
@@ -360,7 +378,7 @@ async fn without_final_blocks_nothing_is_observed() {
 async fn finality_that_stands_still_is_told_and_payments_go_on() {
     let (place, node) = (Place::new(), Node::start().await);
     let ethereum = place.open(&[&node]).await;
-    let view = until(&ethereum, |view| view.looked).await;
+    let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert_eq!(view.block_seconds, 1.0);
     node.script().latest = 131;
     until(&ethereum, |view| {
@@ -390,7 +408,7 @@ async fn finality_that_stands_still_is_told_and_payments_go_on() {
     node.script().keeps = 128;
     drop(ethereum);
     let ethereum = place.open(&[&node]).await;
-    let view = until(&ethereum, |view| view.looked).await;
+    let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert!(view.account.is_some() && view.unsure.is_none(), "{view:?}");
     let seen = look(&ethereum, &place.reservation("tx", 0)).await;
     assert_eq!(seen, Ok(Sighting::Unused { final_block: 68 }));
@@ -412,7 +430,7 @@ async fn another_chain_stops_the_start_and_an_endpoint_that_is_away_does_not() {
     node.script().chain_id = 31337;
     node.script().fault = Some(Fault::Status(502, None));
     let ethereum = place.open(&[&node]).await;
-    let view = until(&ethereum, |view| view.looked).await;
+    let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert_eq!(view.unsure.unwrap().kind, TroubleKind::Away);
     assert!(ethereum.recent_blocks(1).await.is_err());
     node.script().fault = None;

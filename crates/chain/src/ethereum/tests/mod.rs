@@ -1,5 +1,8 @@
 mod anvil;
 mod follower;
+mod geth;
+mod networks;
 mod node;
+mod rig;
 mod rpc;
 mod tls;

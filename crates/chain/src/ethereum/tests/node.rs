@@ -172,16 +172,10 @@ impl Script {
                 if to - from >= self.range {
                     return Err(json!({"code": -32602, "message": "the range is too wide"}));
                 }
-                let wanted = |topics: &[Word; 2]| {
-                    topics.iter().enumerate().all(|(i, topic)| {
-                        let any = params[0]["topics"][i].as_array().unwrap();
-                        any.contains(&data(topic))
-                    })
-                };
                 let found = self
                     .events
                     .iter()
-                    .filter(|(block, topics)| (from..=to).contains(block) && wanted(topics));
+                    .filter(|(block, _)| (from..=to).contains(block));
                 let found = found.map(|(block, topics)| {
                     json!({"blockNumber": quantity(*block), "topics": topics.map(|t| data(&t))})
                 });

@@ -3,12 +3,13 @@
 use serde_json::json;
 
 use super::super::encoding::{Bytes, Data, Quantity};
-use super::super::rpc::{BadEndpoint, Endpoint, Endpoints, RpcError};
+use super::super::{BadEndpoint, Endpoint, Endpoints, RpcError};
 use super::node::{Fault, Node};
 
 fn endpoints(nodes: &[&Node]) -> Endpoints {
     let all = nodes.iter().map(|node| node.endpoint()).collect();
-    Endpoints::new(all, None).unwrap().of_chain(31337)
+    let endpoints = Endpoints::new(all, None).unwrap().of_chain(31337);
+    endpoints.with_patience(std::time::Duration::ZERO)
 }
 
 async fn chain_id(endpoints: &Endpoints) -> Result<u64, RpcError> {
@@ -23,6 +24,7 @@ async fn the_next_endpoint_is_asked_when_one_fails() {
         Fault::Status(500, None),
         Fault::Status(429, Some(60)),
         Fault::Error(json!({"code": -32005, "message": "daily limit reached"})),
+        Fault::Error(json!({"code": -32601, "message": "no such method"})),
         Fault::Body("<html>sign in</html>"),
         Fault::Body("{}"),
     ] {
@@ -35,9 +37,10 @@ async fn the_next_endpoint_is_asked_when_one_fails() {
         let asked = bad.asked("eth_chainId");
         assert_eq!(chain_id(&both).await, Ok(31337), "{fault:?}");
         let again = bad.asked("eth_chainId") > asked;
+        let is_refusal = matches!(&fault, Fault::Error(error) if error["code"] == -32601);
         assert_eq!(
             again,
-            matches!(fault, Fault::Error(_) | Fault::Body("{}")),
+            is_refusal || matches!(fault, Fault::Body("{}")),
             "{fault:?}"
         );
         // With no other, it is asked again, unless it wants to be left alone.
@@ -56,6 +59,7 @@ async fn an_endpoint_that_wants_fewer_questions_is_left_alone() {
     for (fault, asked) in [
         (Fault::Status(429, Some(60)), 1),
         (Fault::Status(429, None), 1),
+        (Fault::Status(402, None), 1),
         (Fault::Status(503, Some(60)), 1),
         (Fault::Status(503, None), 3),
     ] {
@@ -114,6 +118,81 @@ async fn of_several_refusals_the_one_with_a_reason_is_told() {
 }
 
 #[tokio::test]
+async fn limits_and_lag_are_not_verdicts_on_a_call() {
+    // The code, the message, whether it is a refusal, and whether it is a verdict.
+    for (code, message, is_refusal, is_verdict) in [
+        (-32005, "limit exceeded", false, false),
+        (-32007, "15/second request limit reached", false, false),
+        (-32016, "over rate limit", false, false),
+        (-32600, "Monthly capacity limit exceeded.", false, false),
+        (-32000, "header not found", false, false),
+        (
+            -32005,
+            "query returned more than 10000 results",
+            true,
+            false,
+        ),
+        (-32000, "missing trie node", true, false),
+        (-32601, "the method eth_call does not exist", true, false),
+        (
+            3,
+            "execution reverted: rate limit of the bridge",
+            true,
+            true,
+        ),
+        (-32015, "VM execution error.", true, true),
+    ] {
+        let node = Node::start().await;
+        node.script().fault = Some(Fault::Error(json!({"code": code, "message": message})));
+        let error = chain_id(&endpoints(&[&node])).await.unwrap_err();
+        let found = (
+            matches!(error, RpcError::Refused { .. }),
+            error.is_verdict(),
+        );
+        assert_eq!(found, (is_refusal, is_verdict), "{message}");
+        assert!(error.to_string().contains(message), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn requests_carry_a_user_agent_and_the_credentials_and_never_show_them() {
+    // This endpoint repeats the headers in an error.
+    let echo = async |headers: http::HeaderMap| {
+        let header = |name| {
+            headers
+                .get(name)
+                .map_or("", |value| value.to_str().unwrap())
+        };
+        let is_known = ["Basic bWU6cEBzcw==", "Bearer sesame"].contains(&header("authorization"));
+        let message = format!(
+            "{} {is_known} {} p@ss",
+            header("user-agent"),
+            header("authorization")
+        );
+        json!({"id": 1, "error": {"code": 1, "message": message}}).to_string()
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let place = listener.local_addr().unwrap();
+    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(echo)).await });
+    for (url, expected) in [
+        (format!("http://me:p%40ss@{place}"), "true Basic … …"),
+        (
+            format!("http+insecure://{place}/ Authorization: Bearer sesame"),
+            "true Bearer … p@ss",
+        ),
+    ] {
+        let endpoint: Endpoint = url.parse().unwrap();
+        assert_eq!(endpoint.to_string(), place.to_string());
+        let error = chain_id(&Endpoints::new(vec![endpoint], None).unwrap()).await;
+        let expected = format!("quorate/{} {expected}", env!("CARGO_PKG_VERSION"));
+        assert_eq!(
+            error.unwrap_err().to_string(),
+            format!("refused with code 1: {expected}")
+        );
+    }
+}
+
+#[tokio::test]
 async fn keys_in_a_url_are_never_shown() {
     let node = Node::start().await;
     let shown = format!("{0} {0:?}", node.endpoint());
@@ -149,6 +228,7 @@ fn endpoints_elsewhere_need_tls() {
     for good in [
         "https://eth.example/KEY",
         "http://localhost:8545",
+        "http+insecure://geth:8545",
         "http://127.0.0.1:8545",
         "http://[::1]:8545/",
         " https://eth.example\n",
@@ -159,7 +239,8 @@ fn endpoints_elsewhere_need_tls() {
         ("http://eth.example/KEY", BadEndpoint::Plain),
         ("http://10.0.0.1:8545", BadEndpoint::Plain),
         ("http://localhost.example", BadEndpoint::Plain),
-        ("https://me:secret@eth.example", BadEndpoint::User),
+        ("https://a.example https://b.example", BadEndpoint::Header),
+        ("https://a.example Bearer TOKEN", BadEndpoint::Header),
         ("wss://eth.example", BadEndpoint::Form),
         ("eth.example", BadEndpoint::Form),
         ("/KEY", BadEndpoint::Form),

@@ -6,13 +6,8 @@ use super::*;
 #[tokio::test]
 async fn transactions_are_as_ethers_signs_them() {
     let key = EthereumKey::from_bytes(&[1; 32]).unwrap();
-    let wallet = GasWallet {
-        endpoints: Arc::new(
-            Endpoints::new(vec!["http://127.0.0.1:1".parse().unwrap()], None).unwrap(),
-        ),
-        signer: Arc::new(key),
-        chain_id: 11_155_111,
-    };
+    let endpoints = Endpoints::new(vec!["http://127.0.0.1:1".parse().unwrap()], None).unwrap();
+    let wallet = GasWallet::new(Arc::new(endpoints), Arc::new(key), 11_155_111);
     let fees = Fees {
         max: 21_000_000_000,
         tip: 1_000_000,

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use quorate_chain::ChainError;
-use quorate_chain::ethereum::{Endpoint, chain_for_accounts};
+use quorate_chain::ethereum::{Endpoint, check_network, network_name, unsupported};
 use quorate_crypto::genesis::{GenesisParams, init_rules};
 use quorate_crypto::member::{member_files, read_member};
+use quorate_protocol::evm::{ChainAddress, Safe};
+use quorate_protocol::rules::CALL_GAS;
 use quorate_protocol::wire::{
     ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SilencePolicy,
 };
@@ -136,13 +138,17 @@ struct EthereumArgs {
     )]
     chain_id: Option<u64>,
 
-    /// An endpoint of it, which is asked whether the account can be made there: only then
-    /// is money safe in it. `none` asks nobody
+    /// An endpoint of that chain. It is used to check that the network is supported, and to
+    /// simulate a first payment. `none` skips these checks
     #[arg(long, value_name = "URL|none", requires = "chain_id")]
     endpoint: Option<String>,
 
-    /// The gas that each payee surely gets, 100000 to 10000000; one that takes it all burns
-    /// as much of the wallets' money
+    /// The CA certificates of that endpoint, if the system does not know them
+    #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
+    rpc_ca_path: Option<PathBuf>,
+
+    /// The gas that each payee is sure to get, from 100000 to 10000000. A payee can also burn
+    /// that much, which the gas wallets pay for
     #[arg(
         long,
         value_name = "GAS",
@@ -178,9 +184,15 @@ impl EthereumArgs {
         })
     }
 
-    /// Whether accounts can be made on this chain. What is paid into one that cannot be made
-    /// is gone.
-    async fn look(&self, chain_id: u64, out: Out) -> Outcome {
+    /// Checks that payments can be made on this network. Money that is sent to an account
+    /// which cannot be created is lost.
+    async fn look(&self, chain_id: u64, threshold: usize, out: Out) -> Outcome {
+        if let Some(why) = unsupported(chain_id) {
+            return Err(Failure::failed(format!(
+                "{} is not supported: {why}",
+                network_name(chain_id)
+            )));
+        }
         // Clap requires it. It may hold a key, so no error repeats it.
         let url = self.endpoint.as_deref().unwrap_or_default();
         if url == "none" {
@@ -193,37 +205,51 @@ impl EthereumArgs {
         let endpoint = url.parse::<Endpoint>();
         let endpoint =
             endpoint.map_err(|e| Failure::named("BAD_ENDPOINT", format!("--endpoint: {e}")))?;
-        let found = chain_for_accounts(vec![endpoint], None).await;
-        let found = found.map_err(|error| match &error {
+        let safe = Safe {
+            chain_id,
+            account: ChainAddress::ZERO,
+            call_gas: self.call_gas,
+            template: None,
+        };
+        let checked = check_network(endpoint, self.rpc_ca_path.as_deref(), &safe, threshold).await;
+        let warnings = checked.map_err(|error| match &error {
             ChainError::Unavailable(_) => Failure::new(Exit::Unavailable, &error)
                 .hint("try another endpoint, or the same one later"),
+            ChainError::OtherChain { found, .. } => {
+                let message = format!("the endpoint is of chain {found}, not of {chain_id}");
+                Failure::named("WRONG_CHAIN", message).hint(format!(
+                    "name an endpoint of chain {chain_id}; or, if {found} is meant, --chain-id {found}"
+                ))
+            }
             _ => Failure::failed(&error),
         })?;
-        if found == chain_id {
-            return Ok(());
+        for warning in warnings {
+            out.note(format!("warning: {warning}"));
         }
-        let message = format!("the endpoint is of chain {found}, not of {chain_id}");
-        Err(Failure::named("WRONG_CHAIN", message).hint(format!(
-            "name an endpoint of chain {chain_id}; or, if {found} is meant, --chain-id {found}"
-        )))
+        Ok(())
     }
 }
 
 pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     let records = records(&args.members)?;
     let params = params(&args, &records)?;
-    if let Some(chain_id) = args.ethereum.chain_id {
-        args.ethereum.look(chain_id, out).await?;
-    }
-    let rules = init_rules(&params, &records, &args.output).map_err(|e| {
-        Failure::usage(format!("no rules were made: {e}")).hint(format!(
+    let invalid = |error: &dyn std::fmt::Display| {
+        Failure::usage(format!("no rules were made: {error}")).hint(format!(
             "each trustee makes its record with `quorate certs request{}`, for this cluster's name",
             match args.ethereum.chain_id {
                 Some(_) => " --chain ethereum",
                 None => "",
             }
         ))
-    })?;
+    };
+    // Values that no rules can have are refused below, with their own message.
+    let threshold = args.threshold as usize;
+    let is_valid =
+        (1..=records.len()).contains(&threshold) && CALL_GAS.contains(&args.ethereum.call_gas);
+    if let Some(chain_id) = args.ethereum.chain_id.filter(|_| is_valid) {
+        args.ethereum.look(chain_id, threshold, out).await?;
+    }
+    let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
     if let Some(warning) = weak_threshold(rules.threshold(), rules.total()) {
         out.note(format!("warning: {warning}"));

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_telemetry::LogSettings;
 use serde_json::json;
@@ -13,7 +13,7 @@ use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::lab::local::{
-    Cluster, Layout, LocalAnvil, LocalEtcd, Mode, Plan, check_not_running, clean,
+    Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, check_not_running, clean,
 };
 use crate::lab::playground::{Act, Control, Playground};
 use crate::output::{Out, Tone, clock, clock_ms};
@@ -28,6 +28,7 @@ Examples:
   quorate dev --processes --ready-file ready.json     each node a process of its own
   quorate dev --clean --seed 7                        a new cluster with the keys of seed 7
   quorate dev --chain anvil                           pays on a local Ethereum chain
+  quorate dev --chain geth --fork osaka               the same on a real geth
   quorate dev status                                  while it runs, in another terminal
   quorate dev lie node5 double-vote
 
@@ -89,7 +90,11 @@ struct StartArgs {
     /// Pay on an Ethereum chain that is started here and ends with the cluster, instead of
     /// the embedded ledger
     #[arg(long, value_enum, value_name = "CHAIN")]
-    chain: Option<LocalChain>,
+    chain: Option<Software>,
+
+    /// The rules of a new geth chain [default: amsterdam]
+    #[arg(long, value_enum, value_name = "FORK", requires = "chain")]
+    fork: Option<Fork>,
 
     /// Run each node as a process of its own, and start it again when it ends by itself
     #[arg(long)]
@@ -111,13 +116,6 @@ struct StartArgs {
 
     #[command(flatten)]
     jaeger: JaegerArg,
-}
-
-/// A chain for a cluster on this machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum LocalChain {
-    /// A node of Ethereum for tests, by Foundry, with a block each second
-    Anvil,
 }
 
 /// Where `dev` keeps its cluster unless told otherwise.
@@ -196,7 +194,11 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
         log_level,
         etcd: args.etcd.clone(),
         rpc_url: None,
+        software: args.chain,
     };
+    if args.fork.is_some() && args.chain != Some(Software::Geth) {
+        return Err(Failure::usage("--fork applies only to --chain geth"));
+    }
     if args.clean {
         clean(&plan.dir)?;
     }
@@ -219,16 +221,16 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
         }
         _ => None,
     };
-    let anvil = match args.chain {
-        Some(LocalChain::Anvil) => {
+    let chain = match args.chain {
+        Some(software) => {
             check_not_running(&plan.dir)?;
-            let dir = plan.dir.join("anvil");
-            let anvil = tokio::select! {
-                anvil = LocalAnvil::start(&dir) => anvil?,
+            let dir = plan.dir.join(software.name());
+            let chain = tokio::select! {
+                chain = LocalChain::start(software, args.fork, &dir) => chain?,
                 _ = &mut told_to_stop => return Ok(()),
             };
-            plan.rpc_url = Some(anvil.url().to_owned());
-            Some(anvil)
+            plan.rpc_url = Some(chain.url().to_owned());
+            Some(chain)
         }
         None => None,
     };
@@ -249,8 +251,8 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     }
     remove(&standing_ready_file(&plan.dir))?;
     playground.stop().await;
-    if let Some(anvil) = anvil {
-        anvil.stop().await;
+    if let Some(chain) = chain {
+        chain.stop().await;
     }
     if let Some(etcd) = own_etcd {
         etcd.stop().await;

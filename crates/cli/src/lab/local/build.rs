@@ -13,6 +13,7 @@ use quorate_telemetry::LogHandle;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{self, InitCa, Issue, Request, SignRequest, Validity};
 
+use super::chain::Software;
 use super::ethereum;
 use super::layout::{Layout, node_ids};
 use crate::failure::{Failure, Outcome};
@@ -45,6 +46,8 @@ pub(crate) struct Plan {
     pub(crate) etcd: Option<Vec<String>>,
     /// Where its Ethereum node answers, if it pays there; else on the embedded ledger.
     pub(crate) rpc_url: Option<String>,
+    /// The software that answers there.
+    pub(crate) software: Option<Software>,
 }
 
 impl Plan {
@@ -62,6 +65,7 @@ impl Plan {
             log_level: "error".into(),
             etcd: None,
             rpc_url: None,
+            software: None,
         }
     }
 }
@@ -259,10 +263,13 @@ fn same_state(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
 
 /// Where a cluster pays is in its rules.
 fn same_chain(plan: &Plan, rules: &Rules) -> Outcome {
-    let (is, how) = match (rules.safe().is_some(), plan.rpc_url.is_some()) {
-        (true, false) => ("on Ethereum", "start it with --chain anvil"),
-        (false, true) => ("on its embedded ledger", "start it without --chain"),
-        _ => return Ok(()),
+    let (is, how) = match rules.safe().map(|safe| Software::of(safe.chain_id)) {
+        made if made == plan.software => return Ok(()),
+        Some(made) => (
+            "on Ethereum",
+            format!("start it with --chain {}", made.name()),
+        ),
+        None => ("on its embedded ledger", "start it without --chain".into()),
     };
     Err(
         Failure::usage(format!("the cluster in {} pays {is}", plan.dir.display())).hint(format!(
@@ -360,8 +367,8 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     let mut params = GenesisParams::new(name, u32::try_from(threshold).unwrap_or(u32::MAX));
     params.vote_timeout_ms = plan.vote_timeout_ms.unwrap_or(params.vote_timeout_ms);
     params.settle_window_ms = plan.settle_window_ms.unwrap_or(params.settle_window_ms);
-    if plan.rpc_url.is_some() {
-        params.chain = ethereum::target();
+    if let Some(software) = plan.software {
+        params.chain = ethereum::target(software);
     }
     init_rules(&params, &members, &layout.genesis()).map_err(|e| cannot(&e))
 }

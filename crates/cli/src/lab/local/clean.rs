@@ -8,11 +8,12 @@ use super::layout::Layout;
 use crate::failure::{Failure, Outcome};
 
 /// What `quorate dev` makes in a cluster's directory beside the directories of nodes.
-const OWN: [&str; 10] = [
+const OWN: [&str; 11] = [
     "ca",
     "shared",
     "etcd",
     "anvil",
+    "geth",
     "chain.key",
     "genesis.rules",
     "seed",

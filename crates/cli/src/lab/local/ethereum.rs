@@ -9,7 +9,7 @@ use quorate_protocol::Rules;
 use quorate_protocol::evm::Amount;
 use quorate_wire::v1::{ChainKind, ChainTarget, PayloadEncoding};
 
-use super::anvil::{CHAIN_ID, Wishes};
+use super::chain::{Faucet, Software};
 use super::layout::{Layout, NodeLayout};
 use crate::failure::{Failure, Outcome};
 
@@ -22,10 +22,10 @@ const MONEY: Amount = Amount(1_000 * ETHER);
 const GAS_MONEY: Amount = Amount(10 * ETHER);
 
 /// Where such a cluster pays; the account follows from the rest of the genesis.
-pub(super) fn target() -> ChainTarget {
+pub(super) fn target(software: Software) -> ChainTarget {
     ChainTarget {
         kind: ChainKind::Ethereum.into(),
-        chain_id: CHAIN_ID.to_string(),
+        chain_id: software.chain_id().to_string(),
         encoding: PayloadEncoding::EvmCall.into(),
         call_gas: 1_000_000,
         ..ChainTarget::default()
@@ -53,18 +53,20 @@ pub(super) fn write_keys(
 /// # Errors
 /// When the chain does not do it.
 pub(super) async fn open_account(url: &str, rules: &Arc<Rules>, layout: &Layout) -> Outcome {
-    let wishes = Wishes::at(url)?;
-    let mut first = None;
+    let (mut first, mut money) = (None, Vec::new());
     for member in rules.members() {
         let node = layout.node(&member.node_id);
         let wallet = EthereumKey::read(&node.wallet_key(), None).map_err(Failure::failed)?;
-        wishes.fund(&wallet.address(), GAS_MONEY).await?;
+        money.push((wallet.address(), GAS_MONEY));
         first.get_or_insert((member.node_id.clone(), wallet));
     }
     let (Some(safe), Some((node_id, wallet))) = (rules.safe(), first) else {
         return Ok(());
     };
-    wishes.fund(&safe.account, MONEY).await?;
+    money.push((safe.account, MONEY));
+    Faucet::at(url)?
+        .fund(Software::of(safe.chain_id), &money)
+        .await?;
     let options = Options {
         rules: rules.clone(),
         node_id,
@@ -74,6 +76,7 @@ pub(super) async fn open_account(url: &str, rules: &Arc<Rules>, layout: &Layout)
         approver: None,
         wallet: Some(Arc::new(wallet)),
         max_fee_gwei: 100,
+        requests: Default::default(),
     };
     let made = create_account(&options).await.map_err(Failure::failed)?;
     tracing::info!(account = %safe.account, ?made, "account.made");

@@ -2,8 +2,8 @@
 //! processes of their own, and what others need to know to talk to it. Shared by
 //! `dev`, `demo` and `test-byzantine`.
 
-mod anvil;
 mod build;
+mod chain;
 mod clean;
 mod cluster;
 mod etcd;
@@ -13,8 +13,8 @@ mod process;
 mod ready;
 mod tool;
 
-pub(crate) use anvil::LocalAnvil;
 pub(crate) use build::{Plan, check_not_running};
+pub(crate) use chain::{Fork, LocalChain, Software};
 pub(crate) use clean::clean;
 pub(crate) use cluster::{Cluster, Mode};
 pub(crate) use etcd::LocalEtcd;

@@ -1,7 +1,7 @@
 //! The log's reservations against the chain.
 
 use quorate_chain::Chain;
-use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
 use quorate_protocol::TxId;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{BallotState, ChainOutcome, Reservation};
@@ -23,6 +23,13 @@ pub struct Reserved {
     pub fits: bool,
 }
 
+/// Where the replicated log names no block, the marker and the nonce say enough. A search for
+/// events could take thousands of requests.
+const NO_SEARCH: LookHint = LookHint {
+    opened_ms: 0,
+    concluded: Some(0),
+};
+
 /// What was reserved for a transaction, and its state.
 pub(crate) type Submission = (TxId, BallotState, Reservation);
 
@@ -43,7 +50,8 @@ pub(crate) async fn compare(
     for (tx_id, state, reservation) in ballots {
         let done = state == BallotState::Confirmed;
         let failed = state == BallotState::Failed;
-        let (shows, fits) = match look(chain, reservation.clone()).await {
+        let hint = log_state.ballot(&tx_id).map_or(NO_SEARCH, LookHint::of);
+        let (shows, fits) = match look(chain, reservation.clone(), hint).await {
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),
             Ok(Sighting::Pending { payload, .. }) => match payload == reservation.payload {
                 true => ("its transaction, waiting".to_owned(), !done),
@@ -98,7 +106,7 @@ pub(crate) async fn compare(
         nonce: next,
         payload: Vec::new(),
     };
-    let unexplained = match look(chain, behind).await {
+    let unexplained = match look(chain, behind, NO_SEARCH).await {
         Ok(Sighting::Nothing | Sighting::Unused { .. }) => None,
         Ok(_) => Some(format!(
             "the account {} has a transaction with nonce {next}, which the log has given to nobody",
@@ -109,8 +117,12 @@ pub(crate) async fn compare(
     (all, unexplained)
 }
 
-async fn look(chain: &dyn Chain, reservation: Reservation) -> Result<Sighting, String> {
-    match chain.ask(ChainAsk::Look { reservation }).await {
+async fn look(
+    chain: &dyn Chain,
+    reservation: Reservation,
+    hint: LookHint,
+) -> Result<Sighting, String> {
+    match chain.ask(ChainAsk::Look { reservation, hint }).await {
         ChainAnswer::Seen(sighting) => Ok(sighting),
         ChainAnswer::Unavailable(why) => Err(why),
         other => Err(format!("the endpoint answered with {other:?}")),
@@ -135,7 +147,7 @@ mod tests {
     impl Chain for Used {
         async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
             ChainAnswer::Seen(match ask {
-                ChainAsk::Look { reservation } if reservation.nonce == self.nonce => {
+                ChainAsk::Look { reservation, .. } if reservation.nonce == self.nonce => {
                     Sighting::Included {
                         tx_hash: vec![1],
                         payload: self.payload.clone(),

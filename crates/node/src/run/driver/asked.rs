@@ -77,7 +77,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_endpoint_that_hangs_is_one_that_is_away() {
         let reservation = Reservation::default();
-        let look = ChainAsk::Look { reservation };
+        let look = ChainAsk::Look {
+            reservation,
+            hint: Default::default(),
+        };
         let answers = answered(&Hangs, vec![look, ChainAsk::Send { raw: vec![1] }]).await;
         let unknown = matches!(
             answers[..],

@@ -184,6 +184,7 @@ impl Driver {
         let owners = Ownership {
             rules: self.ports.rules.get(),
             next,
+            is_current: self.engine.is_in_service(),
         };
         if self.owners.as_ref() != Some(&owners) {
             self.ports.audit.store().lineage().learn(&owners.rules);

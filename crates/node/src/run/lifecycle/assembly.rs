@@ -120,6 +120,7 @@ pub(super) async fn assemble(
         meter.clone(),
         alerts.clone(),
         (clock, rules.clock_skew_ms()),
+        parts.explorer_url,
     ));
     let shares_files = parts.storage.embedded_dir != parts.data_dir;
     let common = Common {

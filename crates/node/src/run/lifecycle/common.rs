@@ -163,6 +163,11 @@ impl Common {
             alerts: self.alerts.clone(),
         };
         tokio::spawn(unexpected.run());
+        tokio::spawn(
+            self.payments
+                .clone()
+                .record_transactions(self.audit.clone()),
+        );
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),

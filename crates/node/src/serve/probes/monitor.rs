@@ -157,6 +157,7 @@ impl Monitor {
         Readiness {
             looked: true,
             findings,
+            warnings: self.payments.warnings(),
         }
     }
 
@@ -383,6 +384,7 @@ mod tests {
             Readiness {
                 looked: true,
                 findings,
+                warnings: Vec::new(),
             }
         };
         let near = found(&member);

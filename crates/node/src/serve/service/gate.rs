@@ -258,7 +258,7 @@ where
 }
 
 /// The methods that are measured by name; whatever else is called is one.
-const METHODS: [&str; 22] = [
+const METHODS: [&str; 23] = [
     "Replicate",
     "MoveLog",
     "Exchange",
@@ -269,6 +269,7 @@ const METHODS: [&str; 22] = [
     "List",
     "GetCertificate",
     "GetRules",
+    "Simulate",
     "Check",
     "Info",
     "Peers",

@@ -6,6 +6,7 @@ mod list;
 mod patience;
 mod quota;
 mod route;
+mod simulate;
 mod watch;
 
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use quorate_grpc::v1::vote_service_server::VoteService;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{
     self, Ballot, ExchangeRequest, ExchangeResponse, GetCertificateRequest, GetCertificateResponse,
-    GetRulesRequest, GetRulesResponse, ListRequest, ListResponse, MessageReceived, StatusRequest,
-    StatusResponse, SubmitRequest, SubmitResponse, WaitFor, WatchRequest, submit_request,
+    GetRulesRequest, GetRulesResponse, ListRequest, ListResponse, MessageReceived, SimulateRequest,
+    SimulateResponse, StatusRequest, StatusResponse, SubmitRequest, SubmitResponse, WaitFor,
+    WatchRequest, submit_request,
 };
 use quorate_protocol::{Choice, TxId, Value};
 use quorate_telemetry::{TraceContext, trace};
@@ -386,9 +388,10 @@ impl VoteService for Api {
             self.meter.client_votes.of(["refused"]).inc();
         })?;
         let client = client.as_ref();
-        let answer = self
+        let mut answer = self
             .submit_vote(client, submit, deadline, (arrived, link))
             .await?;
+        self.payments.add_transaction(&mut answer.ballot).await;
         let context = TxId::new(&answer.ballot.tx_id)
             .ok()
             .map(|tx_id| TraceContext::decision(&self.rules.get().cluster_id(), &tx_id));
@@ -413,8 +416,19 @@ impl VoteService for Api {
         let waits = self.payments.waits();
         let ballot = self.look(move |engine| ballot_of(engine, &wanted, waits.as_ref()));
         let ballot = ballot.await?;
-        let ballot = Some(ballot.ok_or(ApiError::UnknownTransaction(tx_id))?);
+        let mut ballot = ballot.ok_or(ApiError::UnknownTransaction(tx_id))?;
+        self.payments.add_transaction(&mut ballot).await;
+        let ballot = Some(ballot);
         Ok(Response::new(StatusResponse { ballot }))
+    }
+
+    async fn simulate(
+        &self,
+        request: Request<SimulateRequest>,
+    ) -> Result<Response<SimulateResponse>, Status> {
+        let (rules, chain) = (self.rules.get(), self.payments.chain());
+        let simulated = simulate::simulate(chain, rules.safe(), request.into_inner());
+        Ok(Response::new(simulated.await?))
     }
 
     type WatchStream = watch::WatchStream;

@@ -116,6 +116,10 @@ names! {
     EndpointLeftOut, "endpoint_left_out", "QuorateEndpointLeftOut", Warning;
     /// Blocks do not become final in time.
     FinalityLate, "finality_late", "QuorateFinalityLate", Warning;
+    /// An endpoint refuses something that a payment needs.
+    EndpointRefuses, "endpoint_refuses", "QuorateEndpointRefuses", Warning;
+    /// A rate limit or the request budget delays requests.
+    RateLimited, "rate_limited", "QuorateRateLimited", Warning;
     /// A payment does not get on.
     SubmissionStuck, "submission_stuck", "QuorateSubmissionStuck", Critical;
     /// What pays for gas is nearly used up.

@@ -12,9 +12,12 @@ use quorate_audit::rows::{
 };
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
-use quorate_chain::{Block, Chain, ChainError, Ownership, Report};
-use quorate_engine::{AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, SendOutcome, Written};
+use quorate_chain::{Block, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report};
+use quorate_engine::{
+    AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Delivery, SendOutcome, Written,
+};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
+use quorate_protocol::evm::{Call, Word};
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
 use quorate_telemetry::metrics::{Histogram, Many};
@@ -196,6 +199,30 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         timed(family, "approve", of_asking, self.inner.approve(message)).await
     }
 
+    async fn transaction(&self, tx_hash: &Word, block: u64) -> Option<Word> {
+        self.inner.transaction(tx_hash, block).await
+    }
+
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        self.inner.take_transactions()
+    }
+
+    async fn simulate(&self, call: &Call) -> Result<Option<Doubt>, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        timed(family, "simulate", of_asking, self.inner.simulate(call)).await
+    }
+
+    async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        timed(
+            family,
+            "simulate",
+            of_asking,
+            self.inner.gas_to_send(approval),
+        )
+        .await
+    }
+
     fn expect_owners(&self, owners: Ownership) {
         self.inner.expect_owners(owners);
     }
@@ -272,6 +299,7 @@ audit_methods! {
     fn log(&self, after: u64, limit: u32) -> Vec<BoardEntry>;
     fn quarantine(&self, parting: Arc<Divergence>) -> LostFork;
     fn losses(&self) -> Losses;
+    fn record_transactions(&self, found: &[ChainTransaction]) -> ();
     fn lease(&self, holder: &NodeId, ttl: Duration) -> bool;
     fn archivable(&self, horizon: Horizon) -> Archived;
     fn archive(&self, horizon: Horizon, limit: u32) -> Archived;

@@ -2,6 +2,7 @@
 //! says how it is ([`Report`]); here that becomes causes of not being ready, metrics and
 //! alerts ([`trouble`]), and the reason why a payment waits ([`waits`]).
 
+mod transactions;
 pub(crate) mod trouble;
 pub(crate) mod waits;
 
@@ -28,6 +29,7 @@ pub(crate) struct Payments {
     clock: Clock,
     /// What two clocks may differ by.
     skew_ms: u64,
+    explorer_url: Option<String>,
     seen: Mutex<Seen>,
 }
 
@@ -38,6 +40,8 @@ struct Seen {
     withheld: Option<(Instant, String)>,
     /// The latest block, and whether this node's clock was far from its time when it came.
     head: Option<(u64, Option<Found>)>,
+    /// Why the audit record does not take transaction hashes.
+    unrecorded: Option<String>,
 }
 
 impl Payments {
@@ -46,6 +50,7 @@ impl Payments {
         meter: Arc<Meter>,
         alerts: Arc<Alerts>,
         (clock, skew_ms): (Clock, u64),
+        explorer_url: Option<String>,
     ) -> Self {
         for kind in trouble::KINDS {
             meter.chain_trouble.of([trouble::word(kind)]);
@@ -55,6 +60,7 @@ impl Payments {
             passed: Passed::default(),
             withheld: None,
             head: None,
+            unrecorded: None,
         };
         Self {
             chain,
@@ -62,6 +68,7 @@ impl Payments {
             alerts,
             clock,
             skew_ms,
+            explorer_url,
             seen: Mutex::new(seen),
         }
     }
@@ -80,6 +87,20 @@ impl Payments {
         let withheld = withheld.filter(|(at, _)| at.elapsed() < WITHHELD);
         let withheld = withheld.map(|(_, why)| Finding::new(Cause::ApprovalsWithheld, why));
         Some(trouble::causes(&report).chain(withheld).collect())
+    }
+
+    /// What is wrong and does not keep this node from being ready: a stable word, and the details.
+    pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
+        let troubles = self.chain.report().into_iter().flat_map(trouble::warnings);
+        let unrecorded = self.seen().unrecorded.clone();
+        troubles
+            .chain(unrecorded.map(|why| ("transactions_unrecorded", why)))
+            .collect()
+    }
+
+    /// The chain that is paid on.
+    pub(crate) fn chain(&self) -> &dyn Chain {
+        self.chain.as_ref()
     }
 
     /// The chain key has signed, or not.
@@ -140,6 +161,10 @@ impl Payments {
         ] {
             let height = number(usize::try_from(height).unwrap_or(usize::MAX));
             meter.chain_height.of([block]).set(height);
+        }
+        for (method, sent) in &report.requests {
+            let counter = meter.chain_requests.of([method.clone()]);
+            counter.inc_by(sent.saturating_sub(counter.get()));
         }
         if let Some(wallet) = &report.wallet {
             let payments = number(usize::try_from(wallet.payments).unwrap_or(usize::MAX));

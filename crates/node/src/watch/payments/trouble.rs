@@ -4,8 +4,10 @@
 //! |---|---|---|
 //! | `finality_broken` | `QuorateFinalityBroken` | yes |
 //! | `account_wrong` | `QuorateAccountWrong` | yes |
-//! | `away` | `QuorateChainUnavailable` | yes |
+//! | `away`, `stale` | `QuorateChainUnavailable` | yes |
 //! | `endpoints_disagree` | `QuorateEndpointsDisagree` | yes |
+//! | `refused` | `QuorateEndpointRefuses` | yes |
+//! | `rate_limited` | `QuorateRateLimited` | |
 //! | `endpoint_left_out` | `QuorateEndpointLeftOut` | |
 //! | `finality_late` | `QuorateFinalityLate` | |
 //! | `fee_too_high`, `nonce_blocked` | `QuorateSubmissionStuck`, after 25 blocks | |
@@ -22,15 +24,19 @@ use crate::watch::health::{Cause, Finding};
 /// What lasts shorter mends itself before anybody looks.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
 
-/// A payment is stuck after so many blocks without progress.
+/// A payment is stuck after this many blocks without progress. A block counts as two seconds at
+/// least, as it does when nodes take turns.
 const STUCK_BLOCKS: f64 = 25.0;
 
 /// Every kind there is.
-pub(crate) const KINDS: [TroubleKind; 10] = [
+pub(crate) const KINDS: [TroubleKind; 13] = [
     TroubleKind::FinalityBroken,
     TroubleKind::AccountWrong,
     TroubleKind::Away,
     TroubleKind::EndpointsDisagree,
+    TroubleKind::Stale,
+    TroubleKind::Refused,
+    TroubleKind::RateLimited,
     TroubleKind::EndpointLeftOut,
     TroubleKind::FinalityLate,
     TroubleKind::FeeTooHigh,
@@ -59,6 +65,17 @@ fn row(kind: TroubleKind) -> (&'static str, Name, Option<Cause>) {
             let cause = Cause::EndpointsDisagree;
             ("endpoints_disagree", Name::EndpointsDisagree, Some(cause))
         }
+        T::Stale => (
+            "stale",
+            Name::ChainUnavailable,
+            Some(Cause::ChainUnavailable),
+        ),
+        T::Refused => (
+            "refused",
+            Name::EndpointRefuses,
+            Some(Cause::EndpointRefuses),
+        ),
+        T::RateLimited => ("rate_limited", Name::RateLimited, None),
         T::EndpointLeftOut => ("endpoint_left_out", Name::EndpointLeftOut, None),
         T::FinalityLate => ("finality_late", Name::FinalityLate, None),
         T::FeeTooHigh => ("fee_too_high", Name::SubmissionStuck, None),
@@ -81,6 +98,14 @@ pub(crate) fn causes(report: &Report) -> impl Iterator<Item = Finding> {
     })
 }
 
+/// The troubles that do not keep this node from being ready, each with its word.
+pub(crate) fn warnings(report: Report) -> impl Iterator<Item = (&'static str, String)> {
+    report.troubles.into_iter().filter_map(|trouble| {
+        let (word, _, cause) = row(trouble.kind);
+        cause.is_none().then_some((word, trouble.detail))
+    })
+}
+
 /// What people must hear of if it lasts, one of each name.
 pub(crate) fn alerts(report: &Report, about: &About) -> Vec<Found> {
     let mut found: Vec<Found> = Vec::new();
@@ -90,7 +115,7 @@ pub(crate) fn alerts(report: &Report, about: &About) -> Vec<Found> {
             same.detail = format!("{}; {}", same.detail, trouble.detail);
             continue;
         }
-        let stuck = Duration::try_from_secs_f64(STUCK_BLOCKS * report.block_seconds);
+        let stuck = Duration::try_from_secs_f64(STUCK_BLOCKS * report.block_seconds.max(2.0));
         found.push(Found {
             name,
             about: about.clone(),
@@ -127,8 +152,8 @@ mod tests {
         };
         let about = vec![("node_id", "node1".to_owned())];
         let found = alerts(&report, &about);
-        // Two are one incident.
-        assert_eq!(found.len(), KINDS.len() - 1);
+        // Two pairs share an alert.
+        assert_eq!(found.len(), KINDS.len() - 2);
         let stuck = found.iter().find(|f| f.name == Name::SubmissionStuck);
         let stuck = stuck.unwrap();
         assert_eq!(
@@ -141,6 +166,8 @@ mod tests {
             Cause::AccountWrong,
             Cause::ChainUnavailable,
             Cause::EndpointsDisagree,
+            Cause::ChainUnavailable,
+            Cause::EndpointRefuses,
         ];
         assert_eq!(causes, stop);
     }

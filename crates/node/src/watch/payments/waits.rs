@@ -14,19 +14,25 @@ use time::format_description::well_known::Rfc3339;
 const REMEMBERED: usize = 512;
 
 /// What holds a payment that is not in a block yet.
-const BEFORE: [TroubleKind; 5] = [
+const BEFORE: [TroubleKind; 8] = [
     TroubleKind::AccountWrong,
     TroubleKind::Away,
+    TroubleKind::Stale,
+    TroubleKind::Refused,
+    TroubleKind::RateLimited,
     TroubleKind::FeeTooHigh,
     TroubleKind::NonceBlocked,
     TroubleKind::WalletLow,
 ];
 
 /// What holds one that is in a block.
-const AFTERWARDS: [TroubleKind; 4] = [
+const AFTERWARDS: [TroubleKind; 7] = [
     TroubleKind::FinalityBroken,
     TroubleKind::Away,
     TroubleKind::EndpointsDisagree,
+    TroubleKind::Stale,
+    TroubleKind::Refused,
+    TroubleKind::RateLimited,
     TroubleKind::FinalityLate,
 ];
 
@@ -63,19 +69,31 @@ pub(crate) struct Waits {
 }
 
 impl Waits {
-    /// One sentence about a ballot that is SUBMITTED and approved; none about others.
+    /// Where the payment of a SUBMITTED ballot is, and what holds it up.
     pub(crate) fn of(&self, ballot: &Ballot, state: &LogState) -> Option<String> {
         let nonce = ballot.reservation.as_ref()?.nonce;
         let approved = ballot.certificate.is_some() || ballot.given_up;
-        if ballot.state != BallotState::Submitted || !approved || ballot.rules.safe().is_none() {
+        if ballot.state != BallotState::Submitted || ballot.rules.safe().is_none() {
             return None;
         }
         let next = self.report.next_nonce;
         let held = |by: &[TroubleKind]| {
-            let mut troubles = self.report.troubles.iter();
-            let trouble = troubles.find(|trouble| by.contains(&trouble.kind));
-            trouble.map(|trouble| format!("; {}", trouble.detail))
+            let troubles = self.report.troubles.iter();
+            let troubles = troubles.filter(|trouble| by.contains(&trouble.kind));
+            troubles
+                .map(|trouble| format!("; {}", trouble.detail))
+                .collect::<String>()
         };
+        if !approved {
+            // This node approves nothing while it cannot read the chain or the account is wrong.
+            let held = held(&[
+                TroubleKind::FinalityBroken,
+                TroubleKind::AccountWrong,
+                TroubleKind::Away,
+                TroubleKind::EndpointsDisagree,
+            ]);
+            return held.strip_prefix("; ").map(str::to_owned);
+        }
         let (stands, held) = if nonce < next {
             let stands = format!("nonce {nonce} is used on the chain{}", self.is_final(nonce));
             (stands, held(&AFTERWARDS))
@@ -89,7 +107,7 @@ impl Waits {
             let stands = format!("its nonce, {nonce}, is the next on the chain");
             (stands, held(&BEFORE))
         };
-        Some(stands + &held.unwrap_or_default())
+        Some(stands + &held)
     }
 
     /// When what used a nonce is final.

@@ -191,6 +191,7 @@ fn read_execution(call: &[u8], nonce: u64) -> Option<(SafeTx, &[u8])> {
         return None;
     }
     let tx = SafeTx {
+        changes_owners: false,
         to: ChainAddress::try_from(&word(args, 0)?[12..]).ok()?,
         data: bytes(args, 2)?.to_vec(),
         delegates: number(word(args, 3)?)? == 1,

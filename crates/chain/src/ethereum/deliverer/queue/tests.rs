@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::ethereum::network::Network;
 
 const GWEI: u128 = 1_000_000_000;
 const CEILING: u128 = 100 * GWEI;
@@ -11,16 +12,16 @@ fn approval(nonce: u64, call: &[u8]) -> Delivery {
         nonce,
         call,
         gas: 1,
+        changes_owners: false,
     }
 }
 
 fn head(number: u64, nonce: u64) -> Head {
     Head {
         number,
-        timestamp: 0,
-        base_fee: 0,
+        step: number,
+        network: Network::ETHEREUM,
         nonce,
-        final_number: 0,
         final_nonce: 0,
     }
 }
@@ -30,12 +31,21 @@ fn wallet(nonce: u64, base_fee: u128) -> Standing {
         nonce,
         balance: u128::MAX,
         base_fee,
-        market: Fees::market(base_fee, &[GWEI]),
+        market: Fees::market(base_fee, &[GWEI], 0),
     }
 }
 
-/// One node, told of heads by the test.
-struct Node(Queue);
+/// One node, told of heads by the test, and the error with which its endpoint refuses.
+struct Node(Queue, Option<RpcError>);
+
+fn refusal(message: &str) -> RpcError {
+    let (code, message, data) = (-32000, message.to_owned(), None);
+    RpcError::Refused {
+        code,
+        message,
+        data,
+    }
+}
 
 impl Node {
     /// The first of the members, with these approvals.
@@ -44,7 +54,7 @@ impl Node {
         for nonce in nonces {
             queue.take(approval(nonce, b"pay"));
         }
-        Self(queue)
+        Self(queue, None)
     }
 
     /// What it does at a head; what it wants to send is sent.
@@ -55,21 +65,10 @@ impl Node {
         match next {
             Next::Send(fees) => {
                 let until = head.nonce + self.0.free(head).count() as u64;
-                let before = self.0.under_way().take();
-                *self.0.under_way() = Some(UnderWay {
-                    nonce: wallet.nonce,
-                    carries: (head.nonce, until),
-                    fees,
-                    signed: Signed {
-                        raw: Vec::new(),
-                        hash: [0; 32],
-                    },
-                    before: before.map(|sent| sent.hashes()).unwrap_or_default(),
-                    since: head.number,
-                    was_refused: false,
-                    is_repeated: false,
-                    is_outdated: false,
-                });
+                let (raw, hash) = (Vec::new(), [head.number as u8; 32]);
+                let (carries, signed) = ((head.nonce, until), Signed { raw, hash });
+                let sent = UnderWay::new(wallet.nonce, carries, (fees, 1), signed, head.step);
+                self.0.sent(sent, self.1.as_ref());
             }
             Next::Repeat => {
                 let sent = self.0.under_way().as_mut().unwrap();
@@ -77,7 +76,7 @@ impl Node {
                 sent.since = head.number;
             }
             Next::Forget => *self.0.under_way() = None,
-            Next::Wait | Next::TooDear => {}
+            Next::Wait | Next::TooDear | Next::Stuck(_) => {}
         }
         next
     }
@@ -132,7 +131,7 @@ fn each_node_leaves_five_blocks_to_those_before_it() {
         (1, 7, false, 10),
         (4, 7, true, 0),
     ] {
-        let mut node = Node(Queue::new(place));
+        let mut node = Node(Queue::new(place), None);
         if is_last {
             node.0.take(approval(nonce - 1, b"pay"));
             node.at(&head(0, nonce - 1), wallet(0, GWEI), false);
@@ -182,13 +181,57 @@ fn what_is_late_pays_more_and_takes_along_what_has_come() {
     assert_eq!(node.carries(), Some((0, 2)));
     assert_eq!(node.0.under_way().as_ref().unwrap().before.len(), 1);
     // What an endpoint refuses does not wait for two blocks.
-    node.0.under_way().as_mut().unwrap().was_refused = true;
+    node.0.under_way().as_mut().unwrap().refused =
+        Some(Refused::after(None, &refusal("underpriced")));
     assert!(matches!(node.at(&head(12, 0), market, true), Next::Send(_)));
     // Up to the ceiling.
     let mut later = (14..).step_by(2);
-    later.find(|number| node.at(&head(*number, 0), market, false) == Next::Wait);
+    later.find(|number| matches!(node.at(&head(*number, 0), market, false), Next::Stuck(_)));
     let paid = node.0.under_way().as_ref().unwrap().fees;
     assert!(paid.max <= CEILING && paid.max * 11 > CEILING * 10);
+}
+
+#[test]
+fn refusals_never_end_the_attempts_and_raise_the_fee_only_when_it_is_the_cause() {
+    let market = wallet(0, 30 * GWEI);
+    let limit = RpcError::Unavailable("limit exceeded".into());
+    for (error, rises) in [
+        (limit, false),
+        (refusal("¿qué?"), false),
+        (refusal("underpriced"), true),
+    ] {
+        let mut node = Node::with([0]);
+        node.1 = Some(error);
+        let offers: Vec<_> = (0..100)
+            .map(
+                |number| match node.at(&head(number, 0), market, number > 0) {
+                    Next::Send(fees) => fees.max,
+                    other => panic!("{other:?} in block {number}"),
+                },
+            )
+            .collect();
+        assert_eq!(offers.iter().any(|max| *max > market.market.max), rises);
+        assert!(offers.iter().all(|max| *max <= CEILING));
+        assert_eq!(node.0.refused().unwrap().times, 100);
+    }
+}
+
+#[test]
+fn after_a_transaction_that_moved_nothing_the_wait_doubles() {
+    let mut node = Node::with([0]);
+    let mut sent_at = Vec::new();
+    for number in 0..100 {
+        // Each is in the next block, and the account's nonce stays 0.
+        let next = node.at(&head(number, 0), wallet(sent_at.len() as u64, GWEI), false);
+        sent_at.extend((next != Next::Wait).then_some(number));
+    }
+    assert_eq!(sent_at, [0, 6, 17, 38, 79]);
+    // A cancellation is another transaction, and does not wait.
+    node.0.take(approval(0, b"cancel"));
+    assert!(matches!(
+        node.at(&head(100, 0), wallet(5, GWEI), false),
+        Next::Send(_)
+    ));
 }
 
 #[test]
@@ -303,7 +346,9 @@ impl Net {
     fn new() -> Self {
         Self {
             past: vec![World::default()],
-            nodes: (0..NODES).map(|i| Node(Queue::new(i as u64))).collect(),
+            nodes: (0..NODES)
+                .map(|i| Node(Queue::new(i as u64), None))
+                .collect(),
             heard: [0; NODES],
             pool: [None; NODES],
             sent: 0,
@@ -377,7 +422,8 @@ impl Net {
                 nonce != offer.0
                     || (offer.2.max * 10 >= old.max * 11 && offer.2.tip * 10 >= old.tip * 11)
             });
-            sent.was_refused = !is_taken && next != Next::Repeat;
+            let refused = Refused::after(None, &refusal("replacement transaction underpriced"));
+            sent.refused = (!is_taken && next != Next::Repeat).then_some(refused);
             if is_taken {
                 self.pool[i] = Some(offer);
             }

@@ -1,0 +1,109 @@
+//! What an endpoint's refusal of a transaction means, and what cures it.
+//!
+//! Clients agree on no error codes, so their words are compared. The words only choose the next
+//! attempt and the advice. Whether a transaction was executed is always read from the chain.
+
+use super::rpc::{RpcError, mentions};
+
+/// Why a transaction was not taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// No endpoint answered, or all have a rate limit.
+    Unanswered,
+    /// The pool wants a higher fee, or holds another transaction with this nonce.
+    Underpriced,
+    /// The gas times the fee cap is above the endpoint's limit, which is 1 ether by default.
+    FeeCap,
+    /// The wallet cannot pay for the gas, or for a Layer 2 network's L1 fee.
+    Funds,
+    /// It has too many bytes or too much gas.
+    TooLarge,
+    Other,
+}
+
+impl Refusal {
+    pub(super) fn of(error: &RpcError) -> Self {
+        let RpcError::Refused { message, .. } = error else {
+            return Self::Unanswered;
+        };
+        let kinds: [(Self, &[&str]); 4] = [
+            (Self::FeeCap, &["configured cap", "fee cap exceeded"]),
+            (Self::Funds, &["insufficient", "exceeds account balance"]),
+            (
+                Self::Underpriced,
+                &[
+                    "underpriced",
+                    "replace",
+                    "below minimum",
+                    "base fee",
+                    "fee too low",
+                    "feetoolow",
+                    "price too low",
+                ],
+            ),
+            (Self::TooLarge, &["oversized", "too large", "gas limit"]),
+        ];
+        let found = kinds.iter().find(|(_, words)| mentions(message, words));
+        found.map_or(Self::Other, |(kind, _)| *kind)
+    }
+
+    /// What an operator can do.
+    pub(super) fn advice(self) -> &'static str {
+        match self {
+            Self::Unanswered | Self::Other => {
+                "Check that the endpoint's plan and key allow eth_sendRawTransaction, or add another endpoint"
+            }
+            Self::Underpriced => "If the fee stays too low, raise chain.max_fee_gwei",
+            Self::FeeCap => {
+                "Raise the endpoint's limit on fees (--rpc.txfeecap in geth and Reth), add another endpoint, or wait for lower fees"
+            }
+            Self::Funds => {
+                "Send ether to the gas wallet. On a Layer 2 network it also pays an L1 fee"
+            }
+            Self::TooLarge => {
+                "If even a single payment is too large, the rules' call_gas is too high for this endpoint: add another one"
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_words_of_real_clients_are_understood() {
+        for (message, expected) in [
+            ("replacement transaction underpriced", Refusal::Underpriced),
+            ("ReplacementNotAllowed", Refusal::Underpriced),
+            (
+                "INTERNAL_ERROR: could not replace existing tx",
+                Refusal::Underpriced,
+            ),
+            (
+                "transaction gas price below minimum: gas tip cap 1, minimum needed 25000000000",
+                Refusal::Underpriced,
+            ),
+            (
+                "tx fee (1.10 ether) exceeds the configured cap (1.00 ether)",
+                Refusal::FeeCap,
+            ),
+            (
+                "insufficient funds for gas * price + value: balance 0",
+                Refusal::Funds,
+            ),
+            ("Upfront cost exceeds account balance", Refusal::Funds),
+            ("oversized data", Refusal::TooLarge),
+            ("exceeds block gas limit", Refusal::TooLarge),
+            ("nonce too low", Refusal::Other),
+        ] {
+            let (code, message, data) = (-32000, message.to_owned(), None);
+            let error = RpcError::Refused {
+                code,
+                message,
+                data,
+            };
+            assert_eq!(Refusal::of(&error), expected, "{error}");
+        }
+    }
+}

@@ -1,0 +1,409 @@
+//! `quorate dry-run`: makes one test payment on a real Ethereum network, with three trustees on
+//! this machine. It runs the same commands that real trustees run, as child processes.
+
+use std::fs::File;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use quorate_chain::ethereum::{Endpoint, Finding, check_chain};
+use quorate_crypto::file;
+use quorate_node::with_wallet;
+use serde_json::{Value, json};
+use tokio::process::{Child, Command};
+
+use super::chain::{findings, paying};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::files::absolute;
+use crate::output::Out;
+use crate::signals;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate dry-run https://sepolia.example.org/v3/KEY wallet.json --password-file wallet.pass
+  quorate dry-run http://127.0.0.1:8545 wallet.key --chain-id 1337
+
+Three trustees on this machine create an account on the network, send a test payment of zero ether
+to one of their own addresses, and wait until it is final. On Ethereum that takes about 35 minutes.
+
+The wallet pays for all the gas, and can lose no more than it holds, so use one that is meant for
+tests. `quorate keygen --kind ethereum -o wallet.key` makes one. The trustees' files stay in --dir,
+and the next run continues with the same account. The exit code is 0 if the payment is CONFIRMED.";
+
+const TRUSTEES: [&str; 3] = ["alice", "bob", "carol"];
+
+/// The pause between two questions to a node on this machine.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Make one test payment on a real Ethereum network
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct DryRunArgs {
+    /// A JSON-RPC endpoint of the network
+    #[arg(value_name = "URL")]
+    url: String,
+
+    /// The key of the wallet that pays for gas: a keystore, or 64 hexadecimal digits
+    #[arg(value_name = "WALLET")]
+    wallet: PathBuf,
+
+    /// The file that holds the keystore's password
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+
+    /// The network's chain id. The default is Sepolia, so that a wrong URL costs no real money
+    #[arg(long, value_name = "N", default_value_t = 11_155_111)]
+    chain_id: u64,
+
+    /// The CA certificates of the endpoint, if the system does not know them
+    #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
+    rpc_ca_path: Option<PathBuf>,
+
+    /// How long to wait for the account to be final, and again for the payment
+    #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_080))]
+    minutes: u64,
+
+    /// Where the trustees' files are kept, in one directory for each chain id
+    #[arg(long, value_name = "DIR", default_value = "quorate-dry-run")]
+    dir: PathBuf,
+}
+
+pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
+    let endpoint = args.url.parse::<Endpoint>();
+    endpoint.map_err(|error| Failure::named("BAD_ENDPOINT", error))?;
+    let dir = absolute(&args.dir).join(args.chain_id.to_string());
+    file::create_private_dir(&dir).map_err(Failure::usage)?;
+    let run = Run {
+        args,
+        dir,
+        out,
+        began: Instant::now(),
+    };
+    // The nodes are killed when this future is dropped.
+    tokio::select! {
+        ended = run.pay() => ended,
+        name = signals::until_told_to_stop() => Err(Failure::failed(format!("the dry run was stopped by {name}"))
+            .hint("run the same command again to continue with the same account")),
+    }
+}
+
+struct Run {
+    args: DryRunArgs,
+    dir: PathBuf,
+    out: Out,
+    began: Instant,
+}
+
+impl Run {
+    async fn pay(&self) -> Outcome {
+        if !self.dir.join("genesis.rules").exists() {
+            self.set_up().await?;
+        }
+        let rules = self.quorate("rules show genesis.rules", &[]).await?;
+        let ports = self.configure(text(&rules["cluster_id"]))?;
+        let made = self.quorate("safe create --config alice.toml", &[]).await?;
+        let account = text(&made["account"]);
+        self.say(match made["made"] == true {
+            true => format!("the account {account} was created"),
+            false => format!("the account {account} exists"),
+        });
+        self.until_the_account_is_final().await?;
+        let _nodes = TRUSTEES
+            .iter()
+            .map(|name| self.start(name))
+            .collect::<Outcome<Vec<_>>>()?;
+
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let tx_id = format!("dry-run-{}", now.as_secs());
+        let payee = text(&rules["members"][0]["chain_address"]);
+        let client = |i: usize| {
+            let (name, port) = (TRUSTEES[i], ports[i]);
+            format!(
+                "--endpoint 127.0.0.1:{port} --cacert ca.crt --cert {name}-app.crt --key {name}-app.key"
+            )
+        };
+        for (i, name) in TRUSTEES.iter().enumerate().take(2) {
+            let vote = format!(
+                "vote {tx_id} --call {payee} --amount 0wei --yes {}",
+                client(i)
+            );
+            self.when_started(&vote).await?;
+            self.say(format!("{name} has voted for {tx_id}"));
+        }
+        let ballot = self
+            .until_it_ends(&format!("status {tx_id} {}", client(0)))
+            .await?;
+        let (state, submission) = (text(&ballot["state"]), &ballot["submission"]);
+        let (hash, block) = (
+            text(&submission["chain_tx_hash"]),
+            &submission["block_number"],
+        );
+        self.out.json_pretty(&json!({
+            "account": account,
+            "chain_id": self.args.chain_id,
+            "tx_id": tx_id,
+            "state": state,
+            "chain_tx_hash": hash,
+            "block_number": block,
+        }));
+        if state != "CONFIRMED" {
+            return Err(self.failed(format!("{tx_id} is {state}: {}", text(&ballot["reason"]))));
+        }
+        let block = block
+            .as_str()
+            .map_or_else(|| block.to_string(), str::to_owned);
+        self.say(format!(
+            "{tx_id} is CONFIRMED: transaction 0x{hash} in block {block}"
+        ));
+        Ok(())
+    }
+
+    /// Makes keys, certificates and rules.
+    async fn set_up(&self) -> Outcome {
+        // An earlier run may have stopped halfway, for example at a wrong URL.
+        let lacks = |file: &str| !self.dir.join(file).exists();
+        if lacks("ca.crt") {
+            self.quorate("certs init --cluster dry-run --dir .", &[])
+                .await?;
+        }
+        for name in TRUSTEES {
+            let steps = [
+                (
+                    format!("{name}-chain.key"),
+                    "request --cluster dry-run --chain ethereum".into(),
+                ),
+                (format!("{name}.crt"), "sign".into()),
+                (
+                    format!("{name}-app.crt"),
+                    format!("issue --name {name}-app"),
+                ),
+            ];
+            for (_, step) in steps.iter().filter(|(file, _)| lacks(file)) {
+                self.quorate(&format!("certs {step} --node-id {name} --dir ."), &[])
+                    .await?;
+            }
+        }
+        let init = format!(
+            "rules init --cluster dry-run --threshold 2 --members . -o genesis.rules --chain-id {}",
+            self.args.chain_id
+        );
+        let ca = self
+            .args
+            .rpc_ca_path
+            .iter()
+            .map(|path| absolute(path).display().to_string());
+        let mut more = vec!["--endpoint".to_owned(), self.args.url.clone()];
+        more.extend(ca.flat_map(|path| ["--rpc-ca-path".to_owned(), path]));
+        self.quorate(&init, &more).await.map(drop)
+    }
+
+    /// Writes each node's configuration, and returns their ports. The first node pays for gas.
+    fn configure(&self, cluster_id: &str) -> Outcome<Vec<u16>> {
+        let write = |name: &str, text: String| {
+            file::write_atomic(&self.dir.join(name), text.as_bytes(), 0o600)
+                .map_err(Failure::failed)
+        };
+        write("rpc.urls", format!("{}\n", self.args.url))?;
+        // All three are held at once, so that they differ.
+        let free = TRUSTEES.map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+        let ports = free
+            .iter()
+            .map(|socket| Some(socket.as_ref().ok()?.local_addr().ok()?.port()));
+        let ports: Vec<_> = ports
+            .collect::<Option<_>>()
+            .ok_or_else(|| Failure::failed("there is no free port"))?;
+        let quoted = |path: &Path| toml::Value::from(absolute(path).display().to_string());
+        for (name, port) in TRUSTEES.iter().zip(&ports) {
+            let own = |file: &str| quoted(&self.dir.join(format!("{name}{file}")));
+            let shared = |file: &str| quoted(&self.dir.join(file));
+            let peers = TRUSTEES
+                .iter()
+                .zip(&ports)
+                .filter(|(other, _)| *other != name);
+            let peers: Vec<_> = peers
+                .map(|(other, port)| format!("{other}@127.0.0.1:{port}"))
+                .collect();
+            let pays = *name == TRUSTEES[0];
+            let chain = [
+                ("ca_path", self.args.rpc_ca_path.as_ref()),
+                ("wallet_key_path", Some(&self.args.wallet).filter(|_| pays)),
+                (
+                    "wallet_password_path",
+                    self.args.password_file.as_ref().filter(|_| pays),
+                ),
+            ];
+            let chain = chain
+                .iter()
+                .filter_map(|(key, path)| Some(format!("{key} = {}\n", quoted((*path)?))));
+            let config = format!(
+                "[node]\nnode_id = \"{name}\"\nlisten_addr = \"127.0.0.1:{port}\"\n\
+                 health_addr = \"127.0.0.1:0\"\ndata_dir = {}\n\
+                 [keys]\nvote_key_path = {}\nnode_key_path = {}\nchain_key_path = {}\n\
+                 [mtls]\nca_cert_path = {}\nclients_ca_path = {}\nnode_cert_path = {}\nnode_key_path = {}\n\
+                 [network]\nbootstrap_peers = {peers:?}\n\
+                 [storage]\nembedded_dir = {}\n\
+                 [consensus]\ncluster_id = \"{cluster_id}\"\nrules_path = {}\n\
+                 [chain]\nendpoints_path = {}\n{}",
+                own("-data"),
+                own("-vote.key"),
+                own("-node.key"),
+                own("-chain.key"),
+                shared("ca.crt"),
+                own("-clients-ca.crt"),
+                own(".crt"),
+                own(".key"),
+                shared("shared"),
+                shared("genesis.rules"),
+                shared("rpc.urls"),
+                chain.collect::<String>(),
+            );
+            write(&format!("{name}.toml"), config)?;
+        }
+        Ok(ports)
+    }
+
+    /// Repeats `chain check` until it finds the account, and shows what it found.
+    async fn until_the_account_is_final(&self) -> Outcome {
+        let (config, rules) = paying(&self.dir.join("alice.toml"))?;
+        let options = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
+        let began = Instant::now();
+        loop {
+            let found = check_chain(&options).await.map_err(Failure::usage)?;
+            let is_final = |it: &Finding| it.what == "account" && it.is.is_ok();
+            let is_final = found.iter().any(is_final);
+            if is_final || began.elapsed() > self.patience() {
+                // The payment is the real test, so it is tried even if something looks wrong.
+                findings(found).print(self.out, true);
+                if !is_final {
+                    return Err(self.failed(format!(
+                        "the account is not final after {} minutes",
+                        self.args.minutes
+                    )));
+                }
+                self.say("the account is final".into());
+                return Ok(());
+            }
+            if began.elapsed() < 2 * LOOK {
+                self.say("waiting until the account is final".into());
+            }
+            // One check takes about 50 requests, which a provider charges for.
+            tokio::time::sleep((began.elapsed() / 4).clamp(2 * LOOK, 120 * LOOK)).await;
+        }
+    }
+
+    /// Follows a ballot, and says whenever its reason changes.
+    async fn until_it_ends(&self, status: &str) -> Outcome<Value> {
+        let (began, mut told) = (Instant::now(), String::new());
+        loop {
+            let ballot = self.when_started(status).await?;
+            let is_open =
+                ["COLLECTING", "THRESHOLD_REACHED", "SUBMITTED"].contains(&text(&ballot["state"]));
+            if !is_open || began.elapsed() > self.patience() {
+                return Ok(ballot);
+            }
+            let now = format!("{}: {}", text(&ballot["state"]), text(&ballot["reason"]));
+            if now != told {
+                self.say(now.clone());
+                told = now;
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// Runs a command that needs a node, which may still be starting.
+    async fn when_started(&self, words: &str) -> Outcome<Value> {
+        let began = Instant::now();
+        loop {
+            match self.quorate(words, &[]).await {
+                Err(failure)
+                    if failure.exit() == Exit::Unavailable && began.elapsed() < 120 * LOOK =>
+                {
+                    tokio::time::sleep(LOOK).await;
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    fn command(&self) -> Outcome<Command> {
+        let mut command = Command::new(std::env::current_exe().map_err(Failure::failed)?);
+        // Variables that are meant for a real node would override these trustees' files.
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| {
+            name.starts_with("QUORATE_")
+                || quorate_node::config::keys().any(|key| key.short_variable == Some(name))
+        }) {
+            command.env_remove(name);
+        }
+        command
+            .current_dir(&self.dir)
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        Ok(command)
+    }
+
+    fn start(&self, name: &str) -> Outcome<Child> {
+        let log = File::create(self.dir.join(format!("{name}.log"))).map_err(Failure::failed)?;
+        let mut command = self.command()?;
+        command.args(["run", "--config", &format!("{name}.toml")]);
+        command
+            .stdout(log.try_clone().map_err(Failure::failed)?)
+            .stderr(log);
+        command.spawn().map_err(Failure::failed)
+    }
+
+    /// Runs one of this program's commands, and returns its JSON output.
+    async fn quorate(&self, words: &str, more: &[String]) -> Outcome<Value> {
+        let mut command = self.command()?;
+        command.args(words.split(' ')).args(more).arg("--json");
+        let ended = command.output().await.map_err(Failure::failed)?;
+        if ended.status.success() {
+            return serde_json::from_slice(&ended.stdout).map_err(Failure::failed);
+        }
+        let said = String::from_utf8_lossy(&ended.stderr);
+        let error: Value = said
+            .lines()
+            .rev()
+            .find_map(|line| serde_json::from_str(line).ok())
+            .unwrap_or_default();
+        let why = error["error"]["message"].as_str().unwrap_or(said.trim());
+        let name: Vec<_> = words.split(' ').take(2).collect();
+        let message = format!("`quorate {}` failed: {why}", name.join(" "));
+        let exit = match ended.status.code() == Some(Exit::Unavailable as i32) {
+            true => Exit::Unavailable,
+            false => Exit::Failed,
+        };
+        let hint = error["error"]["hint"]
+            .as_str()
+            .map_or_else(|| self.hint(), str::to_owned);
+        Err(Failure::new(exit, message).hint(hint))
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_secs(60 * self.args.minutes)
+    }
+
+    fn hint(&self) -> String {
+        format!(
+            "the trustees' files and their nodes' log output are in {}",
+            self.dir.display()
+        )
+    }
+
+    fn failed(&self, message: String) -> Failure {
+        Failure::failed(message).hint(self.hint())
+    }
+
+    fn say(&self, what: String) {
+        self.out
+            .line(format!("{:7} s  {what}", self.began.elapsed().as_secs()));
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,280 @@
+//! An Ethereum node for a local cluster: anvil or geth, with a chain of its own, a block each
+//! second, and the contracts that an account needs.
+
+use std::collections::BTreeMap;
+use std::net::UdpSocket;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::ValueEnum;
+use quorate_chain::ethereum::encoding::{Quantity, quantity};
+use quorate_chain::ethereum::{Endpoints, RpcError};
+use quorate_protocol::evm::{Amount, ChainAddress};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::tool::{Running, Tool, claim_port, find};
+use crate::failure::{Failure, Outcome};
+
+/// How long geth may take to put a transfer into a block.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The software of a local chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Software {
+    /// Foundry's node for tests. A block is final two seconds later
+    Anvil,
+    /// go-ethereum in development mode. Every 32nd block makes those before it final
+    Geth,
+}
+
+/// The rules of a new geth chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Fork {
+    /// The gas prices before Amsterdam
+    Osaka,
+    /// New storage slots and accounts cost several times as much
+    Amsterdam,
+}
+
+impl Software {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Anvil => "anvil",
+            Self::Geth => "geth",
+        }
+    }
+
+    /// The chain id that the software uses by default.
+    pub(super) fn chain_id(self) -> u64 {
+        match self {
+            Self::Anvil => 31_337,
+            Self::Geth => 1_337,
+        }
+    }
+
+    /// The software that a local cluster with this chain id was made for.
+    pub(super) fn of(chain_id: u64) -> Self {
+        if chain_id == Self::Geth.chain_id() {
+            Self::Geth
+        } else {
+            Self::Anvil
+        }
+    }
+
+    /// A file that `tools/setup` installs for it.
+    fn needs(self, file: &str) -> Outcome<PathBuf> {
+        let part = if self == Self::Geth { "geth" } else { "chain" };
+        find(file).ok_or_else(|| {
+            let name = file.trim_start_matches("bin/");
+            Failure::failed(format!("{name} is missing on this machine")).hint(format!(
+                "run this in a checkout to install it: tools/setup {part}"
+            ))
+        })
+    }
+}
+
+/// The genesis of `tools/setup chain`, as far as it is read here.
+#[derive(Deserialize)]
+struct Genesis {
+    alloc: BTreeMap<String, Contract>,
+}
+
+#[derive(Deserialize)]
+struct Contract {
+    #[serde(default)]
+    code: String,
+}
+
+/// A running Ethereum node.
+pub(crate) struct LocalChain {
+    url: String,
+    running: Running,
+    /// Reserves its port.
+    _claim: UdpSocket,
+}
+
+impl LocalChain {
+    /// Starts a node that keeps its chain in `dir`. `fork` applies to geth.
+    ///
+    /// # Errors
+    /// When the node or the contracts are missing on this machine, or it does not start.
+    pub(crate) async fn start(software: Software, fork: Option<Fork>, dir: &Path) -> Outcome<Self> {
+        let mut tool = Tool {
+            name: software.name(),
+            binary: software.needs(&format!("bin/{}", software.name()))?,
+            args: Vec::new(),
+            dir,
+            // Both write their chain to disk when they are asked to end.
+            end: "-TERM",
+            not_for_it: if software == Software::Geth {
+                "GETH_"
+            } else {
+                "ANVIL_"
+            },
+        };
+        let (port, claim) = claim_port().map_err(|e| tool.cannot(&e))?;
+        let (flags, place, contracts) = match software {
+            // Nodes ask for the state at the last final block, which may be before a restart.
+            Software::Anvil => (
+                format!(
+                    "--host 127.0.0.1 --port {port} --block-time 1 --slots-in-an-epoch 1 --preserve-historical-states --quiet --state"
+                ),
+                dir.join("chain.json"),
+                contracts()?,
+            ),
+            Software::Geth => (
+                format!(
+                    "--dev --dev.period 1 --http --http.addr 127.0.0.1 --http.port {port} --ipcdisable --nodiscover --maxpeers 0 --cache 256 --verbosity 2 --datadir"
+                ),
+                init_geth(&tool, fork).await?,
+                BTreeMap::new(),
+            ),
+        };
+        tool.args = flags.split(' ').map(str::to_owned).collect();
+        tool.args.push(place.display().to_string());
+        let url = format!("http://127.0.0.1:{port}");
+        let faucet = Faucet::at(&url)?;
+        let running = tool.start(port).await?;
+        for (address, Contract { code }) in contracts.iter().filter(|(_, it)| !it.code.is_empty()) {
+            faucet
+                .ask::<Value>("anvil_setCode", json!([address, code]))
+                .await?;
+        }
+        Ok(Self {
+            url,
+            running,
+            _claim: claim,
+        })
+    }
+
+    /// Where it answers.
+    pub(crate) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Ends it, with its chain on disk.
+    pub(crate) async fn stop(self) {
+        self.running.stop().await;
+    }
+}
+
+fn contracts() -> Outcome<BTreeMap<String, Contract>> {
+    let path = Software::Anvil.needs("safe-genesis.json")?;
+    let genesis: Genesis =
+        serde_json::from_slice(&crate::files::read(&path)?).map_err(|error| {
+            Failure::failed(format!("{} is damaged: {error}", path.display()))
+                .hint("delete it and run tools/setup chain")
+        })?;
+    Ok(genesis.alloc)
+}
+
+/// Writes the genesis of a new chain, and returns geth's data directory.
+async fn init_geth(tool: &Tool<'_>, fork: Option<Fork>) -> Outcome<PathBuf> {
+    let name = |fork| {
+        if fork == Fork::Osaka {
+            "osaka"
+        } else {
+            "amsterdam"
+        }
+    };
+    let mut all = [Fork::Osaka, Fork::Amsterdam].into_iter();
+    if let Some(made) = all.find(|made| tool.dir.join(name(*made)).exists()) {
+        if fork.is_some_and(|fork| fork != made) {
+            return Err(Failure::usage(format!(
+                "the chain in {} follows {}",
+                tool.dir.display(),
+                name(made)
+            ))
+            .hint("leave --fork out, or start a new cluster with --clean"));
+        }
+        return Ok(tool.dir.join(name(made)));
+    }
+    let name = name(fork.unwrap_or(Fork::Amsterdam));
+    let genesis = Software::Geth.needs(&format!("geth-{name}.json"))?;
+    // The directory gets its name only when it is complete.
+    let (new, dir) = (tool.dir.join("new"), tool.dir.join(name));
+    let mut init = tokio::process::Command::new(&tool.binary);
+    init.arg("--datadir").arg(&new).arg("init").arg(genesis);
+    let ended = init
+        .kill_on_drop(true)
+        .output()
+        .await
+        .map_err(|e| tool.cannot(&e))?;
+    if !ended.status.success() {
+        let said = String::from_utf8_lossy(&ended.stderr);
+        return Err(tool.cannot(&said.lines().last().unwrap_or("it says nothing")));
+    }
+    std::fs::rename(new, &dir).map_err(|e| tool.cannot(&e))?;
+    Ok(dir)
+}
+
+/// Hands out money on a local chain.
+pub(super) struct Faucet(Endpoints);
+
+impl Faucet {
+    /// The faucet of the node at this URL.
+    ///
+    /// # Errors
+    /// When that is not a valid URL.
+    pub(super) fn at(url: &str) -> Outcome<Self> {
+        let endpoint = url.parse().map_err(Failure::failed)?;
+        let endpoints = Endpoints::new(vec![endpoint], None);
+        Ok(Self(endpoints.map_err(Failure::failed)?))
+    }
+
+    /// Gives each address at least its amount.
+    ///
+    /// # Errors
+    /// When the node does not do it.
+    pub(super) async fn fund(&self, software: Software, all: &[(ChainAddress, Amount)]) -> Outcome {
+        let mut waits = Vec::new();
+        for (whom, least) in all {
+            let lacks = least.0.saturating_sub(self.balance(whom).await?);
+            match software {
+                _ if lacks == 0 => continue,
+                Software::Anvil => {
+                    self.ask::<Value>(
+                        "anvil_setBalance",
+                        json!([whom.to_lower(), quantity(least.0)]),
+                    )
+                    .await?
+                }
+                Software::Geth => {
+                    let [from]: [String; 1] = self.ask("eth_accounts", json!([])).await?;
+                    let transfer =
+                        json!({"from": from, "to": whom.to_lower(), "value": quantity(lacks)});
+                    self.ask("eth_sendTransaction", json!([transfer])).await?
+                }
+            };
+            waits.push((whom, least));
+        }
+        let began = Instant::now();
+        for (whom, least) in waits {
+            while self.balance(whom).await? < least.0 {
+                if began.elapsed() > PATIENCE {
+                    return Err(Failure::failed(format!(
+                        "the local chain has not given {whom} its money"
+                    )));
+                }
+                sleep(Duration::from_millis(200)).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn balance(&self, of: &ChainAddress) -> Outcome<u128> {
+        let Quantity(wei) = self
+            .ask("eth_getBalance", json!([of.to_lower(), "latest"]))
+            .await?;
+        Ok(wei)
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, method: &str, params: Value) -> Outcome<T> {
+        let failed =
+            |error: RpcError| Failure::failed(format!("the local chain: {method}: {error}"));
+        self.0.ask(method, params).await.map_err(failed)
+    }
+}

@@ -1,0 +1,60 @@
+//! `Simulate`: asks this node's Ethereum endpoints what would happen. Nothing is signed or sent.
+
+use std::time::Duration;
+
+use quorate_chain::Chain;
+use quorate_engine::Delivery;
+use quorate_protocol::Value;
+use quorate_protocol::evm::Safe;
+use quorate_protocol::wire::simulate_request::Subject;
+use quorate_protocol::wire::{SimulateRequest, SimulateResponse};
+
+use crate::shared::status::ApiError;
+
+/// The most gas that can be signed for one transaction of the account, with room to spare.
+const MOST_SIGNED_GAS: u64 = 1 << 32;
+
+pub(super) async fn simulate(
+    chain: &dyn Chain,
+    safe: Option<&Safe>,
+    request: SimulateRequest,
+) -> Result<SimulateResponse, ApiError> {
+    let invalid = |field, detail: String| ApiError::Invalid { field, detail };
+    let safe =
+        safe.ok_or_else(|| invalid("subject", "this cluster does not pay on Ethereum".into()))?;
+    let unavailable = |error: quorate_chain::ChainError| ApiError::Unavailable {
+        reason: "NOT_SIMULATED",
+        why: error.to_string(),
+        retry: Duration::from_secs(5),
+    };
+    let mut response = SimulateResponse::default();
+    match request.subject {
+        None => return Err(invalid("subject", "give a value or an execution".into())),
+        Some(Subject::Value(choice)) => {
+            let value = Value::try_from(&choice).map_err(|e| invalid("value", e.to_string()))?;
+            let call = safe
+                .call(&value)
+                .map_err(|e| invalid("value", e.to_string()))?;
+            if let Some(doubt) = chain.simulate(&call).await.map_err(unavailable)? {
+                (response.doubt, response.detail) = (doubt.reason, doubt.detail);
+            }
+        }
+        Some(Subject::Execution(execution)) => {
+            if execution.signed_gas > MOST_SIGNED_GAS || execution.data.len() > u16::MAX.into() {
+                let detail = format!(
+                    "it may have {MOST_SIGNED_GAS} gas and {} bytes at most",
+                    u16::MAX
+                );
+                return Err(invalid("execution", detail));
+            }
+            let approval = Delivery {
+                nonce: execution.nonce,
+                call: execution.data,
+                gas: execution.signed_gas,
+                changes_owners: execution.changes_owners,
+            };
+            response.gas = chain.gas_to_send(&approval).await.map_err(unavailable)?;
+        }
+    }
+    Ok(response)
+}

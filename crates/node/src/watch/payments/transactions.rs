@@ -1,0 +1,67 @@
+//! Tells people which Ethereum transaction carried a payment. Trustees sign only the Safe's own
+//! hash, which no block explorer knows, so each node reads the real one from its endpoints.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_protocol::wire::Ballot;
+
+use super::Payments;
+use crate::record::seen::SeenAudit;
+
+/// How long an answer to a client waits for the hash.
+const ANSWER: Duration = Duration::from_secs(2);
+
+/// The pause between two writes to the audit record.
+const EVERY: Duration = Duration::from_millis(500);
+
+/// How many hashes are kept in memory while the audit record does not take them.
+const KEPT: usize = 100_000;
+
+impl Payments {
+    /// Adds the transaction's hash, and a link to it, to a ballot that has ended on the chain.
+    pub(crate) async fn add_transaction(&self, ballot: &mut Ballot) {
+        let Some(submission) = ballot.submission.as_mut().filter(|it| it.block_number > 0) else {
+            return;
+        };
+        let Ok(tx_hash) = (*submission.tx_hash).try_into() else {
+            return;
+        };
+        let found = self.chain.transaction(&tx_hash, submission.block_number);
+        let Ok(Some(hash)) = tokio::time::timeout(ANSWER, found).await else {
+            return;
+        };
+        submission.chain_tx_hash = hash.to_vec();
+        if let Some(explorer) = &self.explorer_url {
+            submission.explorer_url = format!("{explorer}/tx/0x{}", hex::encode(hash));
+        }
+    }
+
+    /// Writes each transaction that this node finds to the audit record, until the node stops.
+    pub(crate) async fn record_transactions(self: Arc<Self>, audit: Arc<SeenAudit>) {
+        let mut waiting = Vec::new();
+        while self.chain.report().is_some() {
+            tokio::time::sleep(EVERY).await;
+            waiting.extend(self.chain.take_transactions());
+            waiting.drain(..waiting.len().saturating_sub(KEPT));
+            if waiting.is_empty() {
+                continue;
+            }
+            let failed = audit.store().record_transactions(&waiting).await.err();
+            let why = failed.map(|error| {
+                format!("transaction hashes are not written to the audit record: {error}")
+            });
+            match &why {
+                None => waiting.clear(),
+                Some(why) if self.seen().unrecorded.is_none() => {
+                    tracing::warn!(
+                        why,
+                        "audit.transactions_unrecorded: they are written again later"
+                    );
+                }
+                Some(_) => {}
+            }
+            self.seen().unrecorded = why;
+        }
+    }
+}
