@@ -20,14 +20,12 @@ use crate::store::AuditStore;
 pub(super) async fn run_all(builder: &dyn Builder) {
     the_store_shows_what_the_log_knows(&*builder.place().await).await;
     struck_votes_make_no_decision(&*builder.place().await).await;
-    transactions_are_recorded_once_in_a_store_of_an_older_version(&*builder.place().await).await;
+    transactions_are_recorded_once(&*builder.place().await).await;
 }
 
-async fn transactions_are_recorded_once_in_a_store_of_an_older_version(place: &dyn Place) {
+async fn transactions_are_recorded_once(place: &dyn Place) {
     let rules = Arc::clone(Cluster::new(5, 4).rules());
-    place.open(rules.clone()).await.unwrap();
-    place.sql("DROP TABLE chain_transactions").await.unwrap();
-    let store = place.open(rules).await.unwrap();
+    let store = place.open(rules.clone()).await.unwrap();
     let found = |block_number| ChainTransaction {
         tx_hash: [1; 32],
         chain_tx_hash: [2; 32],
@@ -47,6 +45,17 @@ async fn transactions_are_recorded_once_in_a_store_of_an_older_version(place: &d
         .sql("INSERT INTO one SELECT sum(block_number) FROM chain_transactions")
         .await
         .unwrap();
+
+    // An older version has not made the table. Only a role that owns the others can add it.
+    place.sql("DROP TABLE chain_transactions").await.unwrap();
+    let store = place.open(rules).await.unwrap();
+    match store.record_transactions(&[found(9)]).await {
+        Ok(()) => place.sql("DELETE FROM chain_transactions").await.unwrap(),
+        Err(error) => assert!(
+            error.to_string().contains("quorate audit migrate"),
+            "{error}"
+        ),
+    }
 }
 
 const DAY: u64 = 24 * 3_600_000;

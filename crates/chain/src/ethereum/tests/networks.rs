@@ -65,10 +65,10 @@ impl Net {
 
     /// Makes blocks that all have the same time, so that the chain's clock stays today's.
     fn mine(&self, blocks: u64) {
-        for from in (0..blocks).step_by(200) {
+        for from in (0..blocks).step_by(25) {
             self.anvil.ask(
                 "anvil_mine",
-                json!([quantity((blocks - from).min(200)), "0x0"]),
+                json!([quantity((blocks - from).min(25)), "0x0"]),
             );
         }
     }
