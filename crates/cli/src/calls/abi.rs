@@ -28,7 +28,7 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
              call with --call-data",
         )
     };
-    let parsed = Function::parse(function.trim()).map_err(|error| bad(error.to_string()))?;
+    let parsed = Function::parse(&without_field_names(function.trim())).map_err(|error| bad(error.to_string()))?;
     let types = parsed.inputs.iter().map(|input| input.resolve());
     let types: Vec<_> = types
         .collect::<Result<_, _>>()
@@ -43,6 +43,24 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
     let signature = parsed.name + &canonical(&DynSolType::Tuple(types));
     let encoded = DynSolValue::Tuple(values).abi_encode_params();
     Ok([&abi::selector(&signature)[..], &encoded].concat())
+}
+
+/// Removes the names of a tuple's fields, which alloy accepts only for parameters.
+fn without_field_names(function: &str) -> String {
+    let (mut depth, mut follows_tuple, mut plain) = (0_usize, false, String::new());
+    for piece in function.split_inclusive(['(', ',', ')']) {
+        let text = piece.trim_end_matches(['(', ',', ')']);
+        let mark = &piece[text.len()..];
+        let kept = match text.split_whitespace().next() {
+            Some(word) if depth > 1 && follows_tuple && !word.starts_with('[') => "",
+            Some(word) if depth > 1 => word,
+            _ => text,
+        };
+        plain.extend([kept, mark]);
+        depth = (depth + usize::from(mark == "(")).saturating_sub((mark == ")").into());
+        follows_tuple = mark == ")";
+    }
+    plain
 }
 
 fn canonical(of: &DynSolType) -> String {
