@@ -172,6 +172,7 @@ const NOT_HERE: &[(&str, &str)] = &[
     ("quorate_etcd_db_size_bytes", "there is no etcd"),
     ("quorate_etcd_db_quota_bytes", "there is no etcd"),
     ("quorate_chain_height", "there is no Ethereum"),
+    ("quorate_chain_requests_total", "there is no Ethereum"),
     ("quorate_wallet_balance", "there is no Ethereum"),
     ("quorate_wallet_payments", "there is no Ethereum"),
 ];

@@ -203,12 +203,15 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     })
     .await;
     let said = reason(&cluster, "invoice").await;
-    assert!(said.ends_with("; its guard is set"), "{said}");
+    assert!(
+        said.ends_with("; its guard is set; gas costs 130 gwei"),
+        "{said}"
+    );
 
     let wrong = nodes[0].until_found(|found| found.has(Cause::AccountWrong));
     soon("not ready", wrong).await.unwrap();
     let (status, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
-    assert!(status == 503 && body.contains("votes are taken"), "{body}");
+    assert!(status == 503 && body.contains("Votes are taken"), "{body}");
     let samples = Samples::of(&nodes[0]).await;
     for (series, expected) in [
         ("chain_finality_seconds".to_owned(), 768.0),

@@ -79,11 +79,12 @@ fn transactions_are_taken_as_geth_takes_them() {
     }
     bench.send(&bench.sign(0, 2, 11, 21_000)).unwrap();
     refused(&bench.sign(1, 1, 10, (1 << 24) + 1), "gas limit too high");
-    refused(
-        &bench.sign(1, 1_000_000, 1_000_000_000, 21_000),
-        "insufficient funds",
-    );
+    refused(&bench.sign(1, 1, 1_000_000_000, 21_000), "configured cap");
     bench.anvil.mine(1);
+    bench
+        .anvil
+        .set_balance(bench.payer.address, 10_u128.pow(15));
+    refused(&bench.sign(1, 1, 1_000, 21_000), "insufficient funds");
     refused(&first, "nonce too low: next nonce 1, tx nonce 0");
 
     // One that is too cheap waits for a better time.

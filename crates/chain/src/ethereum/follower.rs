@@ -43,8 +43,9 @@ const LATE: (u64, f64) = (16, 90.0);
 /// such a transaction too, once in this many requests of the idle allowance: hourly by default.
 const RECHECK: u32 = 360;
 
-/// The pause after a first failed look, so that one lost request raises no alert.
-const RETRY: Duration = Duration::from_secs(1);
+/// The pauses after the first looks that fail or find an old block, in seconds. One lost request,
+/// or an endpoint that has just started, must not keep an idle node unready for minutes.
+const RETRIES: [u64; 3] = [1, 2, 8];
 
 /// The file in a node's data directory that holds the last final block that it accepted.
 const FILE: &str = "final-block.json";
@@ -175,6 +176,7 @@ impl Follower {
     pub(super) async fn run(mut self) {
         // The requests that earlier pauses have paid for, the deliverer's among them.
         let mut paid = 0;
+        let mut failures = 0_usize;
         loop {
             let before = self.view.borrow().clone();
             let mut view = before.clone();
@@ -196,11 +198,16 @@ impl Follower {
             {
                 self.demand.want(None);
             }
-            let is_first_failure = view.is_away() && !before.is_away();
+            let is_stale = view.troubles.iter().any(|it| it.kind == TroubleKind::Stale);
+            failures = if view.is_away() || is_stale {
+                failures + 1
+            } else {
+                0
+            };
             let block_seconds = view.block_seconds;
             self.view.send_replace(view);
-            if is_first_failure {
-                tokio::time::sleep(RETRY).await;
+            if let Some(pause) = failures.checked_sub(1).and_then(|at| RETRIES.get(at)) {
+                tokio::time::sleep(Duration::from_secs(*pause)).await;
                 continue;
             }
             let sent: u64 = self.endpoints.requests().values().sum();

@@ -28,7 +28,8 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
              call with --call-data",
         )
     };
-    let parsed = Function::parse(&without_field_names(function.trim())).map_err(|error| bad(error.to_string()))?;
+    let parsed = Function::parse(&without_field_names(function.trim()))
+        .map_err(|error| bad(error.to_string()))?;
     let types = parsed.inputs.iter().map(|input| input.resolve());
     let types: Vec<_> = types
         .collect::<Result<_, _>>()

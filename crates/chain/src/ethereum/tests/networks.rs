@@ -393,6 +393,19 @@ async fn an_endpoint_that_has_stopped_following_the_chain_is_not_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_node_soon_sees_that_an_endpoint_has_caught_up_after_its_start() {
+    let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
+    net.proxy
+        .set(|it| it.old_by = Duration::from_secs(6 * 3_600));
+    let ethereum = Ethereum::open(net.rig.options(&net.proxy.endpoint()))
+        .await
+        .unwrap();
+    until(&ethereum, |view| !view.troubles.is_empty()).await;
+    net.proxy.set(|it| it.old_by = Duration::ZERO);
+    until(&ethereum, |view| view.troubles.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_account_that_was_migrated_to_safe_l2_keeps_paying() {
     let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     // This is the only word that the migration in the Safe's app writes.
