@@ -104,6 +104,28 @@ async fn a_token_from_before_users_changed_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_a_restored_etcd_waits_for_is_replaced() {
+    let servers = start(EtcdOptions {
+        auth: true,
+        ..EtcdOptions::default()
+    })
+    .await;
+    let (cluster, old) = (Cluster::new(5, 3), Arc::clone(&servers));
+    let snapshot = apart(move || old.snapshot()).await;
+    let mut options = with_user(options(servers.endpoints()), &servers);
+    options.request_timeout = Duration::from_secs(2);
+    write(&open(&cluster, options.clone()).await, 1..=100).await;
+    // This one's token names an index that the restored etcd does not have.
+    let log = open(&cluster, options).await;
+    assert_eq!(log.last().await, Ok(100));
+    let restored = Arc::clone(&servers);
+    apart(move || restored.restore_older(&snapshot)).await;
+    let recovered = async { while log.last().await != Ok(0) {} };
+    let recovered = tokio::time::timeout(Duration::from_secs(60), recovered).await;
+    recovered.expect("it logs in again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn whoever_sleeps_through_a_compaction_reads_on() {
     let servers = start(EtcdOptions::default()).await;
     let proxy = Proxy::to(servers.port(0));
@@ -159,6 +181,9 @@ async fn a_full_store_refuses_at_once_and_says_why() {
     });
     let told = told.await.expect("it is told");
     assert!(told.contains("NOSPACE"), "{told}");
+    // A node can still start, and read.
+    let again = open(&cluster, with_user(options(servers.endpoints()), &servers)).await;
+    assert_eq!(again.last().await, Ok(there));
 }
 
 #[tokio::test(flavor = "multi_thread")]

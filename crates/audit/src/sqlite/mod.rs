@@ -119,6 +119,8 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
         thread::sleep(Duration::from_millis(10));
     }
     connection.pragma_update(None, "synchronous", "FULL")?;
+    // On macOS a plain fsync leaves the data in the drive's cache.
+    connection.pragma_update(None, "fullfsync", true)?;
     Ok(connection)
 }
 

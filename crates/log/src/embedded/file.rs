@@ -95,6 +95,8 @@ impl LogFile {
         }
         // With FULL a commit is on the disk before it is answered.
         self.connection.pragma_update(None, "synchronous", "FULL")?;
+        // On macOS a plain fsync leaves the data in the drive's cache.
+        self.connection.pragma_update(None, "fullfsync", true)?;
         if is_new || (version < SCHEMA_VERSION && !only_looks) {
             self.make(cluster_id)?;
             version = self.check(cluster_id)?;

@@ -138,6 +138,13 @@ impl Member {
             }
         };
         let answer = tokio::time::timeout(patience, asked).await;
+        if answer.is_err() && user.is_some() {
+            // etcd's default token names a Raft index. An etcd that was emptied or restored waits
+            // for that index instead of refusing the token (etcd issue 11377).
+            if let Ok(mut asked) = self.asked.try_lock() {
+                *asked = false;
+            }
+        }
         answer.unwrap_or_else(|_| {
             let why = format!("no answer within {patience:?}");
             Err(Status::deadline_exceeded(why))

@@ -255,18 +255,20 @@ async fn check_owner(
     only_looks: bool,
 ) -> Result<(), StoreError> {
     let key = connection.full(&format!("rules/{}", genesis.epoch()));
-    if !only_looks {
-        let first = TxnRequest {
-            compare: vec![created(&key, CompareResult::Equal)],
-            success: vec![put(key.clone(), genesis.document().to_vec())],
-        };
-        connection.run(first, Client::txn).await?;
-    }
     let range = RangeRequest {
-        key: key.into(),
+        key: key.clone().into(),
         ..RangeRequest::default()
     };
-    let answer = connection.run(range, Client::range).await?;
+    let mut answer = connection.run(range.clone(), Client::range).await?;
+    // An etcd that is out of space refuses a put even if the comparison before it fails.
+    if answer.kvs.is_empty() && !only_looks {
+        let first = TxnRequest {
+            compare: vec![created(&key, CompareResult::Equal)],
+            success: vec![put(key, genesis.document().to_vec())],
+        };
+        connection.run(first, Client::txn).await?;
+        answer = connection.run(range, Client::range).await?;
+    }
     match answer.kvs.first().map(|kv| rules::digest_of(&kv.value)) {
         Some(found) if found != genesis.digest() => Err(StoreError::OtherCluster {
             found: quorate_protocol::ClusterId(found.0),

@@ -98,8 +98,9 @@ impl Index {
         let [len, complement, sum] = head.map(u32::from_le_bytes);
         let ends = begins + u64::from(len);
         if len != !complement {
-            // A sector that was not written reads as zeros.
-            return if len == 0 || sum == 0 {
+            // A sector that was not written reads as zeros. Only the last group can be torn,
+            // because the next one is written after it is durable.
+            return if (len == 0 || sum == 0) && !self.has_later_group(size)? {
                 Ok(None)
             } else {
                 Err(damaged())
@@ -123,6 +124,22 @@ impl Index {
         }
         self.note(&records);
         Ok(Some(records.into_iter().filter_map(|it| it.kind).collect()))
+    }
+
+    /// Whether a whole group follows the unreadable one at `self.len`.
+    fn has_later_group(&self, size: u64) -> io::Result<bool> {
+        let mut rest = vec![0; usize::try_from(size - self.len).map_err(io::Error::other)?];
+        self.file.read_exact_at(&mut rest, self.len)?;
+        let is_group = |at: usize| {
+            let (head, body) = rest[at..].split_first_chunk::<GROUP_HEAD>()?;
+            let (words, _) = head.as_chunks::<4>();
+            let [len, complement, sum] = [0, 1, 2].map(|i| u32::from_le_bytes(words[i]));
+            let body = body
+                .get(..len as usize)
+                .filter(|_| len > 0 && len == !complement)?;
+            (crc32fast::hash(body) == sum).then_some(())
+        };
+        Ok((1..rest.len()).any(|at| is_group(at).is_some()))
     }
 
     fn note(&mut self, group: &[PbftRecord]) {
@@ -350,8 +367,18 @@ impl Writer {
     /// Makes durable what a replica has just asked for.
     pub(super) fn write(&mut self, records: Vec<Record>, replica: &Replica) -> io::Result<()> {
         let group = encode(records, &mut self.buffer)?;
-        self.file.write_all(&self.buffer)?;
-        self.file.sync_data()?;
+        let written = self
+            .file
+            .write_all(&self.buffer)
+            .and_then(|()| self.file.sync_data());
+        if let Err(error) = written {
+            // After a failed fsync, Linux keeps the pages readable and calls them clean. The
+            // next start would take this group for durable, so it is cut off.
+            if let Some(tail) = lock(&self.reader.tail).as_ref() {
+                let _ = self.file.set_len(tail.len);
+            }
+            return Err(error);
+        }
         let is_full = lock(&self.reader.tail).as_mut().is_some_and(|tail| {
             tail.note(&group);
             // A page of headers never spans two files.

@@ -78,6 +78,18 @@ fn a_torn_end_is_cut_off_and_damage_before_it_is_refused() {
             assert_eq!(open(dir.path()).unwrap().0.head().number, 9, "{cut}");
         }
     }
+    // Zeros where a header was are not a torn end if a whole group follows.
+    fs::write(&path, &two).unwrap();
+    order(&mut open(dir.path()).unwrap(), 10);
+    let mut zeroed = fs::read(&path).unwrap();
+    zeroed[one.len()..][..GROUP_HEAD].fill(0);
+    fs::write(&path, &zeroed).unwrap();
+    let refused = open(dir.path()).err().unwrap().to_string();
+    assert!(
+        refused.contains(&format!("damaged at byte {}", one.len())),
+        "{refused}"
+    );
+    assert_eq!(fs::read(&path).unwrap(), zeroed);
     for at in (0..one.len()).step_by(3) {
         let mut damaged = two.clone();
         damaged[at] ^= 4;

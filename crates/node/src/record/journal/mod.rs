@@ -186,6 +186,8 @@ impl Journal {
         let connection = Connection::open(data_dir.join("journal.db"))?;
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "FULL")?;
+        // On macOS a plain fsync leaves the data in the drive's cache.
+        connection.pragma_update(None, "fullfsync", true)?;
         connection.pragma_update(None, "trusted_schema", false)?;
         let mut journal = Self {
             connection,
