@@ -107,7 +107,10 @@ fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
         Some(origin) if origin != own => Err(Problem::new(
             StatusCode::FORBIDDEN,
             "CROSS_ORIGIN",
-            "another site has sent this request",
+            format!(
+                "the request comes from a page of {origin}, and this gateway was reached as {own}. \
+                 If a reverse proxy is in between, let it pass the Host header on unchanged"
+            ),
         )),
         _ => Ok(()),
     }
@@ -115,17 +118,20 @@ fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
 
 fn caller(site: &Site, request: &Request) -> Result<Arc<Node>, Problem> {
     let (access, headers) = (&site.access, request.headers());
-    if let Some(value) = text(headers, header::AUTHORIZATION) {
-        let bearer = value
-            .split_once(' ')
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let node = bearer.and_then(|(_, token)| access.by_token(token.trim()));
-        return node
-            .cloned()
-            .ok_or_else(|| unknown("this token is not known here"));
+    // A proxy may use this header for a login of its own, with another scheme.
+    let authorization =
+        text(headers, header::AUTHORIZATION).and_then(|value| value.split_once(' '));
+    if let Some((_, token)) =
+        authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+    {
+        let node = access.by_token(token.trim()).cloned();
+        return node.ok_or_else(|| unknown("this token is not known here"));
     }
     check_origin(site, headers)?;
-    let cookies = text(headers, header::COOKIE).unwrap_or_default().split(';');
+    // Other applications on the same host set cookies too, and theirs need not be ASCII.
+    let cookies = headers.get_all(header::COOKIE).iter();
+    let cookies = cookies.flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
+    let cookies = cookies.filter_map(|cookie| str::from_utf8(cookie).ok());
     let mut own = cookies.filter_map(|it| it.trim().strip_prefix(&site.cookie)?.strip_prefix('='));
     let shown = || {
         access

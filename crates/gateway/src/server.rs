@@ -1,5 +1,7 @@
 //! Connections, TLS, limits, and what every answer has in common.
 
+mod stall;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tower::Layer as _;
 
+use self::stall::Impatient;
 use crate::access::{self, Access, Shown, Site};
 use crate::error::Problem;
 use crate::{api, pages};
@@ -33,6 +36,9 @@ const MOST_CONNECTIONS: usize = 900;
 
 /// How long a handshake, the head of a request, and its body may take.
 const SLOWEST: Duration = Duration::from_secs(10);
+
+/// How long a client may leave an answer unread before its connection is closed.
+const UNREAD: Duration = Duration::from_secs(30);
 
 /// The most bytes in a request's body: a statement of 24 KiB in base64 fits.
 const MAX_BODY_LEN: usize = 64 * 1024;
@@ -146,6 +152,7 @@ impl Gateway {
 async fn connect(stream: TcpStream, tls: Option<Tls>, router: Router) {
     // Only events would come later without.
     let _ = stream.set_nodelay(true);
+    let stream = Impatient::new(stream, UNREAD);
     let Some(Tls(acceptor)) = tls else {
         return speak(stream, Shown(None), router).await;
     };

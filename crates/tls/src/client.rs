@@ -165,7 +165,11 @@ pub fn connect_any(
     let target = |addr: &&str| Target::new(tls, addr, expect.clone(), options);
     let targets: Arc<[_]> = addrs.iter().map(target).collect::<Result<_, _>>()?;
     let first = addrs.first().copied().unwrap_or_default();
-    let endpoint = endpoint(first, options)?;
+    // A stream that nobody reads holds its whole window. A node takes 1,024 calls at once, so
+    // with these windows no number of such streams can block the other calls.
+    let endpoint = endpoint(first, options)?
+        .initial_stream_window_size(512 << 10)
+        .initial_connection_window_size(512 << 20);
     // All of them together may take as long as each.
     let tries = u32::try_from(addrs.len()).unwrap_or(u32::MAX);
     let endpoint = endpoint.connect_timeout(options.connect_timeout.saturating_mul(tries));

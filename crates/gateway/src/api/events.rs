@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use prost::Message as _;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::wire::WatchRequest;
@@ -27,6 +27,9 @@ use crate::node::{MOST_STREAMS, Node, within};
 
 /// How often a quiet stream says something, so that proxies keep it.
 const ALIVE: Duration = Duration::from_secs(15);
+
+/// How long a browser waits before it tries again to reach a node that is down.
+const RETRY: Duration = Duration::from_secs(2);
 
 /// A revision, and a place among its events from 1 on.
 type Id = (u64, u64);
@@ -54,7 +57,15 @@ pub(crate) async fn serve(
         .or(after.as_ref().map(|(_, id)| id.as_str()))
         .map(read_id)
         .transpose()?;
-    let events = watch(&node, query, after).await?;
+    let events = match watch(&node, query, after).await {
+        // A browser that reconnects gives up for good on any status but 200. After an empty
+        // stream it tries again, from the same event.
+        Err(problem) if last.is_some() && problem.status.is_server_error() => {
+            let again = Event::default().retry(RETRY).comment(&problem.reason);
+            return Ok(Sse::new(stream::iter([Ok::<_, Infallible>(again)])).into_response());
+        }
+        events => events?,
+    };
     if let Ok(upgrade) = upgrade {
         let upgrade = upgrade
             .max_message_size(1024)
@@ -69,9 +80,9 @@ pub(crate) async fn serve(
             .unwrap_or_default();
         Ok::<_, Infallible>(event.data(json.to_string()))
     });
-    Ok(Sse::new(events)
-        .keep_alive(KeepAlive::new().interval(ALIVE))
-        .into_response())
+    let events = Sse::new(events).keep_alive(KeepAlive::new().interval(ALIVE));
+    // Without this header nginx holds events back until its buffer is full.
+    Ok(([("x-accel-buffering", "no")], events).into_response())
 }
 
 /// `WatchResponse`s, events with their `id`; an error is the last.
