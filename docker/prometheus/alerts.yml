@@ -126,6 +126,14 @@ groups:
         annotations:
           summary: "none of a node's endpoints answers, or all show an old block"
           runbook: docs/alerts.md#quoratechainunavailable
+      - alert: QuorateTooFewTrustees
+        expr: 'max by (job) (quorate_not_ready{cause="too_few_trustees"}) > 0'
+        for: 10s
+        labels:
+          severity: critical
+        annotations:
+          summary: "so many trustees are banned that fewer than t can vote"
+          runbook: docs/alerts.md#quoratetoofewtrustees
       - alert: QuorateEndpointRefuses
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="refused"}) > 0'
         for: 10s

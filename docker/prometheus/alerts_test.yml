@@ -1182,6 +1182,26 @@ tests:
             exp_annotations:
               summary: "none of a node's endpoints answers, or all show an old block"
               runbook: docs/alerts.md#quoratechainunavailable
+  # A second ban leaves fewer than t trustees.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_not_ready{job="quorate",instance="node1",cause="too_few_trustees"}'
+        values: '0x10 1x30'
+      - series: 'quorate_not_ready{job="quorate",instance="node2",cause="stopping"}'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateTooFewTrustees
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateTooFewTrustees
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+            exp_annotations:
+              summary: "so many trustees are banned that fewer than t can vote"
+              runbook: docs/alerts.md#quoratetoofewtrustees
   # Node 1's trustee is late.
   - interval: 5s
     input_series:

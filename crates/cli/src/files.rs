@@ -7,11 +7,15 @@ use quorate_crypto::file;
 use crate::failure::{Failure, Outcome};
 
 /// Puts a readable file in place, whole or not at all, and makes the directories on
-/// the way.
+/// the way. The path `-` means standard output.
 ///
 /// # Errors
 /// When the directory or the file cannot be written.
 pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Outcome {
+    if path == Path::new("-") {
+        crate::output::write_file(bytes);
+        return Ok(());
+    }
     if let Some(parent) = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())

@@ -46,7 +46,7 @@ fn main() -> ExitCode {
             runtime.shutdown_background();
             done
         });
-    let code = match done {
+    let code = match done.and_then(|()| output::all_written()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             out.failure(&failure);

@@ -60,6 +60,19 @@ impl<A> Round<A> {
         self.end("acted")
     }
 
+    /// The same for an act that takes t operators. Once `is_reached` holds for any answer, the
+    /// nodes that have not acted are not needed any more, and the command has succeeded.
+    pub(crate) fn shown_until(
+        self,
+        is_reached: impl Fn(&A) -> bool,
+        out: Out,
+        told: impl Fn(&A) -> String,
+    ) -> Outcome {
+        let is_reached = self.good().any(is_reached);
+        let shown = self.shown(out, told);
+        if is_reached { Ok(()) } else { shown }
+    }
+
     /// Success if every node gave an answer. The failures were shown.
     ///
     /// # Errors
@@ -127,5 +140,17 @@ mod tests {
         assert_eq!(some.message(), "1 of 2 nodes have not acted");
         let none = round(&[false, false]).end("acted").unwrap_err();
         assert_eq!(none.exit(), Exit::Unavailable);
+    }
+
+    #[test]
+    fn nodes_that_were_not_needed_do_not_make_the_command_fail() {
+        let end = |first: bool| {
+            let answers = vec![
+                ("a".into(), Ok(first)),
+                ("b".into(), Err(Failure::failed("it is down"))),
+            ];
+            Round { answers }.shown_until(|is_done| *is_done, Out::new(true), bool::to_string)
+        };
+        assert!(end(true).is_ok() && end(false).is_err());
     }
 }

@@ -264,7 +264,7 @@ fn one_bans_for_its_node_and_all_for_the_cluster_and_all_lift_it() {
     home.run(&["unban", "node4", "--pardon", &wrong]).expect(2);
     home.run(&["unban", "node4", "--pardon", "00"]).expect(2);
     let one = json(&home, &["unban", "node4", "--pardon", &digest]);
-    fields(&one, &["trustee", "lifted", "nodes"]);
+    fields(&one, &["trustee", "hand_on", "lifted", "nodes"]);
     assert_eq!(one["lifted"], false);
     fields(
         &one["nodes"][0]["answer"],

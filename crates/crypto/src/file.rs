@@ -179,14 +179,21 @@ pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> 
         })
 }
 
-/// Puts `bytes` in the place of whatever is at `path`: a reader, even one after a
-/// crash, sees the old file or the new one, never a part. The file has this mode from
-/// its first moment.
+/// Replaces the file at `path` with `bytes`. A reader, even one after a crash, sees the old file
+/// or the new one, and never a part. The file has this mode from its first moment. A symbolic
+/// link stays, and its target is replaced. A named pipe or a device is written to.
 ///
 /// # Errors
 /// [`FileError::Io`]; then the old file is untouched.
 pub fn write_atomic(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
     let write = || FileError::io("write", path);
+    if fs::metadata(path).is_ok_and(|there| !there.is_file() && !there.is_dir()) {
+        let opened = OpenOptions::new().write(true).open(path);
+        return opened
+            .and_then(|mut file| file.write_all(bytes))
+            .map_err(write());
+    }
+    let path = &link_target(path).map_err(write())?;
     let mut suffix = [0; 8];
     getrandom::fill(&mut suffix)
         .map_err(io::Error::other)
@@ -203,6 +210,19 @@ pub fn write_atomic(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileErro
             write()(error)
         })?;
     sync_parent(path).map_err(write())
+}
+
+/// Follows symbolic links to the file that they name, which need not exist yet.
+fn link_target(path: &Path) -> io::Result<PathBuf> {
+    // Linux follows 40 links before it reports a loop.
+    let mut path = path.to_owned();
+    for _ in 0..40 {
+        match fs::read_link(&path) {
+            Ok(target) => path = path.parent().unwrap_or(Path::new("")).join(target),
+            Err(_) => return Ok(path),
+        }
+    }
+    Err(io::Error::other("its symbolic links form a loop"))
 }
 
 /// Makes a directory, and those above it, for its owner only. One that is there

@@ -151,7 +151,7 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, InitError> {
     let lines = tracing_subscriber::fmt::layer().with_writer(writer.clone());
     let lines = match settings.format {
         Format::Human => lines
-            .with_ansi(io::stderr().is_terminal())
+            .with_ansi(io::stderr().is_terminal() && wants_colours())
             .with_target(false)
             .boxed(),
         Format::Json => lines
@@ -177,6 +177,12 @@ pub fn lost_lines() -> u64 {
         .as_ref()
         .map(|(writer, _)| writer.error_counter().dropped_lines());
     u64::try_from(lost.unwrap_or(0)).unwrap_or(u64::MAX)
+}
+
+/// Whether the environment allows colours on a terminal.
+pub fn wants_colours() -> bool {
+    let is_refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    !is_refused && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
 /// Writes text to standard error: behind the lines of the log, if there is one, and waiting

@@ -6,7 +6,7 @@ use quorate_chain::ethereum::{Endpoints, simulate_call};
 use quorate_protocol::evm::{Call, Safe};
 use quorate_protocol::{TxId, Value};
 use quorate_wire::v1::simulate_request::Subject;
-use quorate_wire::v1::{Ballot, Choice, ListRequest, choice};
+use quorate_wire::v1::{Ballot, Choice, DissentPolicy, ListRequest, choice};
 use tonic::Code;
 
 use super::is_lost;
@@ -116,9 +116,28 @@ fn calls(ballot: &Ballot) -> impl Iterator<Item = Call> {
 
 pub(super) fn dissent(ballot: &Ballot, call: &Call) -> Option<Doubt> {
     let other = calls(ballot).find(|other| other != call)?;
+    let value = Some(Choice {
+        kind: Some(choice::Kind::Data(other.to_value())),
+    });
+    let voters = ballot
+        .trustees
+        .iter()
+        .filter(|trustee| trustee.choice == value);
+    let voters: Vec<_> = voters.map(|trustee| &*trustee.node_id).collect();
+    let bans = ballot
+        .rules
+        .as_ref()
+        .is_none_or(|rules| rules.dissent() != DissentPolicy::Outvote);
+    let consequence = match bans {
+        true => "Once t trustees agree, everyone who voted otherwise is banned",
+        false => "The value that t trustees agree on is paid",
+    };
+    let (tx_id, voters) = (&ballot.tx_id, voters.join(", "));
     let text = format!(
-        "in {} others vote for {other}: this vote would dissent",
-        ballot.tx_id
+        "in {tx_id}, {voters} voted for {other}, which is not this call, and nobody can change a \
+         vote. {consequence}. If that vote is the wrong one, do not vote in this ballot. Let all \
+         trustees run `quorate vote --again {tx_id}` with the right --call and --amount: only one \
+         of the two ballots can be paid"
     );
     Some(Doubt::new("DISSENT", text))
 }

@@ -52,7 +52,7 @@ pub(crate) async fn run(args: BanArgs, out: Out) -> Outcome {
         "banned": round.good().any(|answer| answer.banned),
         "nodes": round.json("BanResponse"),
     }));
-    round.shown(out, told)
+    round.shown_until(|answer| answer.banned, out, told)
 }
 
 fn told(answer: &BanResponse) -> String {

@@ -54,7 +54,7 @@ pub(crate) async fn run(args: ClusterArgs, out: Out) -> Outcome {
     let round = each(operator.targets()?, act).await;
     let moved = round.good().any(|answer| answer.coordinator == to.name());
     out.json_pretty(&json!({ "moved": moved, "nodes": round.json("MoveLogResponse") }));
-    let shown = round.shown(out, told);
+    let shown = round.shown_until(|answer| answer.coordinator == to.name(), out, told);
     if moved {
         out.line(format!(
             "set storage.coordinator = \"{to}\" on every node before the old store goes"

@@ -47,7 +47,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         "nodes": round.json("GiveUpResponse"),
     }));
     let is_said = round.good().next().is_some();
-    let shown = round.shown(out, told);
+    let shown = round.shown_until(|answer| answer.given_up, out, told);
     if is_said {
         out.line(format!(
             "until {tx_id} is FAILED, the payment may still come: quorate watch {tx_id} --until-final"

@@ -82,7 +82,7 @@ pub(crate) async fn run(args: MonitorArgs, out: Out) -> Outcome {
             Some(screen) => screen.draw(&view(&target.name, &look, args.interval, out))?,
             None => print(&target.name, &look, out),
         }
-        if args.count.is_some_and(|count| looks >= count) {
+        if args.count.is_some_and(|count| looks >= count) || crate::output::is_closed() {
             return Ok(());
         }
         tokio::select! {

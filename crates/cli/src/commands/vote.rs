@@ -28,7 +28,8 @@ Examples:
 
 Repeating the same vote is always safe. A second, different value for the same transaction is
 refused by the node's sign guard; `quorate test-byzantine` shows what happens to one that lies.
-An aborted ballot is an answer, not an error: the exit code is 0 once the vote is recorded.
+An aborted ballot is an answer, not an error: the exit code is 0 once the vote is recorded, unless
+--require-confirmed is given.
 
 A payment or a call (--call, --again) is shown first, compared with the ballots of the last day, and
 simulated by the node or at --rpc-url. You are asked if something looks wrong, or if the simulation
@@ -56,6 +57,10 @@ pub(crate) struct VoteArgs {
     /// How far to wait
     #[arg(long, value_enum, default_value_t = Wait::Recorded)]
     wait: Wait,
+
+    /// Wait until the ballot ends, and exit with 1 unless it is CONFIRMED
+    #[arg(long, conflicts_with = "wait")]
+    require_confirmed: bool,
 
     #[command(flatten)]
     call: CallArgs,
@@ -154,19 +159,40 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
         // Clap requires one where none follows from --again.
         tx_id: tx_id.map(|tx_id| tx_id.to_string()).unwrap_or_default(),
         vote: Some(vote),
-        wait: WaitFor::from(args.wait).into(),
+        wait: WaitFor::from(if args.require_confirmed {
+            Wait::Confirmed
+        } else {
+            args.wait
+        })
+        .into(),
     };
-    cast(&targets, request, out).await
+    let answers = cast(&targets, request, out).await?;
+    let mut ballots = answers.iter().filter_map(|answer| answer.ballot.as_ref());
+    match ballots
+        .find(|ballot| args.require_confirmed && ballot.state() != v1::BallotState::Confirmed)
+    {
+        None => Ok(()),
+        Some(ballot) => {
+            let (tx_id, (state, _)) = (&ballot.tx_id, state_word(ballot.state()));
+            Err(
+                Failure::failed(format!("{tx_id} is {state}: {}", ballot.reason)).hint(format!(
+                    "the vote is recorded. `quorate status {tx_id}` says more"
+                )),
+            )
+        }
+    }
 }
 
 /// Hands one vote to each node, and shows what came of it.
-pub(super) async fn cast(targets: &[Target], request: SubmitRequest, out: Out) -> Outcome {
+pub(super) async fn cast(
+    targets: &[Target],
+    request: SubmitRequest,
+    out: Out,
+) -> Outcome<Vec<SubmitResponse>> {
     // All at once: with --wait, one of them alone would wait for the others.
     let answers = join_all(targets.iter().map(|target| submit(target, request.clone()))).await;
     print(out, targets, &answers);
-    answers
-        .into_iter()
-        .try_for_each(|answer| answer.map(|_| ()))
+    answers.into_iter().collect()
 }
 
 async fn submit(target: &Target, request: SubmitRequest) -> Outcome<SubmitResponse> {

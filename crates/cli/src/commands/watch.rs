@@ -9,7 +9,7 @@ use tokio_stream::StreamExt;
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, event_line, message_json, message_json_as, message_line};
+use crate::output::{Out, event_line, is_closed, message_json, message_json_as, message_line};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -71,9 +71,15 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
             out.line(message_line(out, message));
             out.json(&json!({ "message": message_json("MessageReceived", message) }));
         }
+        if is_closed() {
+            return Ok(());
+        }
         let Some(event) = answer.event else { continue };
         out.line(event_line(out, encoding, &event));
         out.json(&message_json_as(encoding, "BoardEvent", &event));
+        if is_closed() {
+            return Ok(());
+        }
         if args.until_final && is_end(&event) {
             return Ok(());
         }

@@ -128,6 +128,19 @@ fn one(node: &Seen, findings: &mut Findings) {
         let found = format!("its stream to {} is: {word}", peer.node_id);
         findings.warn("streams", (name, found), advice);
     }
+    let banned = node.peers.iter().filter(|peer| peer.banned).count();
+    let spare = info
+        .rules
+        .as_ref()
+        .map(|rules| rules.total_nodes.saturating_sub(rules.threshold));
+    if banned > 0 && spare == u32::try_from(banned).ok() {
+        let found = "exactly t trustees are not banned, so there is none to spare";
+        findings.warn(
+            "trustees",
+            (name, found),
+            "lift the bans that were mistakes: see `quorate unban --help`",
+        );
+    }
     if let Some(chain) = &info.chain_status {
         chain_of(name, chain, findings);
     }

@@ -8,6 +8,8 @@ mod words;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use comfy_table::{Cell, Color, ContentArrangement, Table, presets};
 use serde_json::Value;
@@ -57,10 +59,9 @@ impl Out {
     /// Looks at the terminal and NO_COLOR.
     pub(crate) fn new(json: bool) -> Self {
         let terminal = io::stdout().is_terminal();
-        let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         Self {
             json,
-            colour: terminal && !json && !refused,
+            colour: terminal && !json && quorate_telemetry::log::wants_colours(),
             terminal,
         }
     }
@@ -199,16 +200,51 @@ pub(crate) fn wrap(table: &mut Table) {
     }
 }
 
-/// Writes to standard output; when the reader has gone away there is nobody left to
-/// print for.
+/// Why standard output could not be written. Nothing more is written to it after that.
+static BROKEN: OnceLock<io::Error> = OnceLock::new();
+
+/// Standard output carries a file, so everything else goes to standard error.
+static TAKEN: AtomicBool = AtomicBool::new(false);
+
 fn write_out(text: &str) {
+    match TAKEN.load(Ordering::Relaxed) {
+        true => quorate_telemetry::log::write(text),
+        false => write_bytes(text.as_bytes()),
+    }
+}
+
+/// A failure does not end the command, because it may be halfway through a vote.
+fn write_bytes(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
-    if stdout
-        .write_all(text.as_bytes())
-        .and_then(|()| stdout.flush())
-        .is_err()
+    if !is_closed()
+        && let Err(error) = stdout.write_all(bytes).and_then(|()| stdout.flush())
     {
-        std::process::exit(0);
+        let _ = BROKEN.set(error);
+    }
+}
+
+/// Writes a file to standard output, as `-o -` asks.
+pub(crate) fn write_file(bytes: &[u8]) {
+    TAKEN.store(true, Ordering::Relaxed);
+    write_bytes(bytes);
+}
+
+/// Whether standard output takes nothing more. A command that only prints can then end.
+pub(crate) fn is_closed() -> bool {
+    BROKEN.get().is_some()
+}
+
+/// Fails if output was lost. A pipe's reader that has gone away, such as `head`, has lost none.
+pub(crate) fn all_written() -> Result<(), Failure> {
+    match BROKEN
+        .get()
+        .filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
+    {
+        None => Ok(()),
+        Some(error) => Err(Failure::failed(format!(
+            "the command has done its work, but its output could not be written: {error}"
+        ))
+        .hint("check where the output goes. If this was a vote, repeating the same vote is safe")),
     }
 }
 

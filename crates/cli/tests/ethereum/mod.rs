@@ -3,6 +3,7 @@
 mod cluster;
 mod dev;
 mod geth;
+mod lockout;
 mod owners;
 mod refusals;
 mod stored;

@@ -199,6 +199,16 @@ impl Engine {
             }
             None => self.state.collected(tx_id),
         };
+        // Such a ballot would abort at once, and its tx_id could never be used again.
+        if let (None, None, Some(why)) = (self.state.ballot(tx_id), ended, self.too_few_trustees())
+        {
+            let (reason, retry_ms) = ("TOO_FEW_TRUSTEES", 60_000);
+            return Err(Reject::Unavailable {
+                reason,
+                why,
+                retry_ms,
+            });
+        }
         if let Some(state) = ended {
             let tx_id = tx_id.clone();
             return Err(Reject::BallotClosed { tx_id, state });

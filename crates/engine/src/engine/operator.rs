@@ -45,6 +45,25 @@ impl Engine {
         self.refused.contains(node_id)
     }
 
+    /// How many trustees are not banned.
+    pub fn able_trustees(&self) -> usize {
+        let members = self.state.rules().members();
+        members
+            .filter(|member| !self.state.is_banned(&member.node_id))
+            .count()
+    }
+
+    /// Says why no ballot can reach the threshold, if so many trustees are banned.
+    pub fn too_few_trustees(&self) -> Option<String> {
+        let (able, t) = (self.able_trustees(), self.state.rules().threshold());
+        (able < t).then(|| {
+            format!(
+                "only {able} trustees are not banned, and {t} must agree, so no ballot is opened. \
+                 Lift a ban with `quorate unban`"
+            )
+        })
+    }
+
     /// The acts in hand that lift the ban in force of a member, by whom, ascending.
     pub fn unban_acts(&self, node_id: &NodeId) -> Vec<(NodeId, SignedStatement)> {
         let of_member = self.acts.iter().filter(|((of, _), _)| of == node_id);

@@ -74,6 +74,7 @@ causes! {
     Stopping, "stopping", "It is going down; ask another node.";
     NotInService, "not_in_service", "It reads the log, or puts its start on it; wait, and look at board_unavailable if it lasts.";
     SigningStopped, "signing_stopped", "Read the detail: a quarantine ends by itself, everything else needs an operator.";
+    TooFewTrustees, "too_few_trustees", "Read why trustees were banned with quorate violations, and lift the bans that were mistakes with quorate unban. No new ballot is opened until then.";
     NoRoom, "no_room", "The disk of data_dir is full: make room; the node goes on by itself.";
     ClockOff, "clock_off", "Set this machine's clock (NTP, chrony); votes are refused until it agrees with the other nodes'.";
     LogAhead, "board_ahead", "A node whose clock was wrong has written with it, and the log's time never runs back: wait until the time that the detail names, and see that all clocks are right.";

@@ -9,7 +9,9 @@ use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
-use quorate_wire::v1::{Abstention, ProposeRulesRequest, SubmitRequest, WaitFor};
+use quorate_wire::v1::{
+    Abstention, InfoRequest, PeersRequest, ProposeRulesRequest, SubmitRequest, WaitFor,
+};
 use serde_json::json;
 
 use super::review::Review;
@@ -152,10 +154,19 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
     let now = current(&Client::connect(&target)?.rules().await?)?;
     let document = args.document(&now)?;
-    let answer = Operator::connect(&target)?
-        .propose_rules(ProposeRulesRequest { document })
-        .await?;
-    let review = Review::new(&now, answer.proposal.unwrap_or_default())?;
+    let node = Operator::connect(&target)?;
+    let (info, peers) = (
+        node.info(InfoRequest {}).await?,
+        node.peers(PeersRequest {}).await?.peers,
+    );
+    let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
+    let mut review = Review::new(&now, answer.proposal.unwrap_or_default())?;
+    let running = peers
+        .iter()
+        .filter(|peer| peer.connected)
+        .map(|peer| &*peer.node_id);
+    let running: Vec<_> = running.chain([&*info.node_id]).collect();
+    review.at_present = super::review::at_present(&review.next, &info, &running);
     out.json_pretty(&review.json());
     review.print(out);
     Ok(())
@@ -241,5 +252,5 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
         }),
         wait: WaitFor::from(args.wait).into(),
     };
-    cast(&targets, request, out).await
+    cast(&targets, request, out).await.map(drop)
 }

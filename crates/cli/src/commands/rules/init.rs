@@ -254,6 +254,15 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     if let Some(warning) = weak_threshold(rules.threshold(), rules.total()) {
         out.note(format!("warning: {warning}"));
     }
+    let minutes = rules.vote_timeout_ms() / 60_000;
+    if minutes >= 60 {
+        out.note(format!(
+            "warning: a node that loses its disk cannot vote for at least as long as the vote \
+             timeout, which is {} h {} min, because it no longer knows how it has voted",
+            minutes / 60,
+            minutes % 60
+        ));
+    }
     let output = args.output.display();
     out.line(format!(
         "written to {output}. Next, at every trustee, after comparing the id:\n  quorate rules \

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use quorate_crypto::Ed25519Verifier;
+use quorate_pbft::quorum;
 use quorate_protocol::Rules;
 use quorate_protocol::ballot::state_name;
+use quorate_wire::v1::{BallotCount, InfoResponse};
 use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 
@@ -17,6 +19,42 @@ pub(super) struct Review {
     pub(super) proposal: RulesProposal,
     pub(super) next: Rules,
     now: Arc<Rules>,
+    /// Warnings that follow from how the cluster is at the moment.
+    pub(super) at_present: Vec<String>,
+}
+
+/// What a change would do to the cluster as an operator's node sees it. `running` are the
+/// members whose nodes it reaches, and itself.
+pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) -> Vec<String> {
+    let Some(now) = next.previous() else {
+        return Vec::new();
+    };
+    let leaving: Vec<_> = now
+        .members_not_in(next)
+        .map(|member| member.node_id.as_str())
+        .collect();
+    let stay = running.iter().filter(|id| !leaving.contains(id)).count();
+    let (n, needed) = (next.total(), quorum(next.total()));
+    let stops = (info.coordinator == "pbft" && stay < needed).then(|| {
+        format!(
+            "the replicated log will stop: PBFT needs {needed} of {n} nodes, and only {stay} of them \
+             run now. Nothing is decided, and no rules can change, until more of them run"
+        )
+    });
+    let is_open = |it: &&BallotCount| {
+        matches!(
+            it.state(),
+            BallotState::Collecting | BallotState::ThresholdReached
+        )
+    };
+    let open: u64 = info.ballots.iter().filter(is_open).map(|it| it.count).sum();
+    let fails = (open > 0 && now.safe().is_some()).then(|| {
+        format!(
+            "{open} ballots are open. Each one that has no nonce when the change is decided ends \
+             FAILED, and must be repeated with `quorate vote --again`"
+        )
+    });
+    stops.into_iter().chain(fails).collect()
 }
 
 /// What speaks against rules that are legal.
@@ -68,6 +106,7 @@ impl Review {
             proposal,
             next,
             now: now.clone(),
+            at_present: Vec::new(),
         })
     }
 
@@ -85,6 +124,7 @@ impl Review {
             proposal,
             next,
             now,
+            ..
         } = self;
         let tx_id = &proposal.tx_id;
         let mut steps = vec![match proposal.state() {
@@ -134,7 +174,7 @@ impl Review {
             "state": state.map(state_name),
             "voters": self.proposal.voters,
             "changes": self.next.changes_in_words(),
-            "warnings": warnings(&self.next),
+            "warnings": ([warnings(&self.next), self.at_present.clone()].concat()),
             "steps": self.steps(),
             "rules": rules_json(&self.next),
         })
@@ -145,6 +185,7 @@ impl Review {
             proposal,
             next,
             now,
+            ..
         } = self;
         out.line(format!(
             "{}, proposed by {}: {}",
@@ -154,8 +195,9 @@ impl Review {
         ));
         let (n, t) = (next.total(), next.threshold());
         out.line(format!(
-            "  decides  {t} of {n} ({} may be away); now {} of {}",
+            "  decides  {t} of {n} ({} may be unavailable, or {} with PBFT); now {} of {}",
             n - t,
+            n - t.max(quorum(n)),
             now.threshold(),
             now.total()
         ));
@@ -173,7 +215,7 @@ impl Review {
         if !proposal.voters.is_empty() {
             out.line(format!("  voted    {}", proposal.voters.join(", ")));
         }
-        for warning in warnings(next) {
+        for warning in warnings(next).iter().chain(&self.at_present) {
             out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
         }
         for step in self.steps() {
@@ -187,6 +229,26 @@ mod tests {
     use quorate_testkit::{Cluster, Options};
 
     use super::*;
+
+    #[test]
+    fn a_change_that_stops_pbft_is_announced() {
+        let now = Cluster::new(4, 3);
+        let next = now.successor(5, 3, Options::default());
+        let ids: Vec<_> = now
+            .rules()
+            .members()
+            .map(|it| it.node_id.as_str())
+            .collect();
+        let told = |coordinator: &str, running: usize| {
+            let info = InfoResponse {
+                coordinator: coordinator.into(),
+                ..InfoResponse::default()
+            };
+            at_present(next.rules(), &info, &ids[..running]).concat()
+        };
+        assert!(told("pbft", 3).contains("PBFT needs 4 of 5 nodes, and only 3"));
+        assert_eq!([told("pbft", 4), told("etcd", 3)], ["", ""]);
+    }
 
     #[test]
     fn rules_that_are_not_sensible_are_named() {

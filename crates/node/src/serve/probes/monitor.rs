@@ -119,6 +119,7 @@ impl Monitor {
                 name: match finding.cause {
                     Cause::LogUnavailable => Name::LogUnavailable,
                     Cause::AuditUnavailable => Name::AuditUnavailable,
+                    Cause::TooFewTrustees => Name::TooFewTrustees,
                     Cause::ClockOff | Cause::LogAhead => Name::Clock,
                     _ => return None,
                 },
@@ -146,7 +147,7 @@ impl Monitor {
         if let Some(off) = self.clocks.off() {
             findings.push(Finding::new(Cause::ClockOff, off.to_string()));
         }
-        let (stores, signing) = tokio::join!(self.stores(), self.engine());
+        let (stores, (signing, has_none_to_spare)) = tokio::join!(self.stores(), self.engine());
         findings.extend(signing);
         for (which, late) in self.beats.stalled() {
             let detail = format!("{which:?} has not moved for {} s", late.as_secs());
@@ -154,26 +155,43 @@ impl Monitor {
         }
         findings.extend(stores);
         findings.extend(self.certificates());
+        let mut warnings = self.payments.warnings();
+        if has_none_to_spare {
+            let detail = "exactly t trustees are not banned, so every one of them must vote";
+            warnings.push(("no_trustee_to_spare", detail.into()));
+        }
         Readiness {
             looked: true,
             findings,
-            warnings: self.payments.warnings(),
+            warnings,
         }
     }
 
-    /// Why nothing is signed or believed. A driver that does not answer is found by its beats.
-    async fn engine(&self) -> Vec<Finding> {
+    /// Why nothing is signed or decided, and whether bans have left exactly t trustees. A driver
+    /// that does not answer is found by its beats.
+    async fn engine(&self) -> (Vec<Finding>, bool) {
         let look = self.mailbox.look(|engine, now| {
             let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
-            (engine.signing_stopped(now), ahead)
+            let (able, rules) = (engine.able_trustees(), engine.state().rules());
+            let has_none_to_spare = able == rules.threshold() && able < rules.total();
+            (
+                engine.signing_stopped(now),
+                ahead,
+                engine.too_few_trustees(),
+                has_none_to_spare,
+            )
         });
         let answered = tokio::time::timeout(self.limits.answer, look).await;
-        let Ok(Ok((stopped, ahead))) = answered else {
-            return Vec::new();
+        let Ok(Ok((stopped, ahead, too_few, has_none_to_spare))) = answered else {
+            return (Vec::new(), false);
         };
         let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
         let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));
-        stopped.into_iter().chain(ahead).collect()
+        let too_few = too_few.map(|why| Finding::new(Cause::TooFewTrustees, why));
+        (
+            stopped.into_iter().chain(ahead).chain(too_few).collect(),
+            has_none_to_spare,
+        )
     }
 
     /// Asks all stores at once.

@@ -116,6 +116,8 @@ names! {
     EndpointLeftOut, "endpoint_left_out", "QuorateEndpointLeftOut", Warning;
     /// Blocks do not become final in time.
     FinalityLate, "finality_late", "QuorateFinalityLate", Warning;
+    /// So many trustees are banned that fewer than t can vote.
+    TooFewTrustees, "too_few_trustees", "QuorateTooFewTrustees", Critical;
     /// An endpoint refuses something that a payment needs.
     EndpointRefuses, "endpoint_refuses", "QuorateEndpointRefuses", Warning;
     /// A rate limit or the request budget delays requests.

@@ -1,0 +1,124 @@
+//! The HTTP gateway and clients that are slow, disconnected, or behind a proxy.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::Stdio;
+
+use serde_json::Value;
+
+use crate::common::{Dev, Home, PATIENCE, Running, until_streams};
+
+/// `quorate ui` for the first node.
+struct Ui {
+    _process: Running,
+    address: String,
+    token: String,
+}
+
+impl Ui {
+    fn start(home: &Home) -> Self {
+        let mut command = home.command();
+        command
+            .args(["ui", "--port", "0", "--no-open", "--json"])
+            .stdout(Stdio::piped());
+        let mut process = Running(command.spawn().expect("the binary runs"));
+        let mut line = String::new();
+        let stdout = process.0.stdout.take().expect("a pipe");
+        BufReader::new(stdout).read_line(&mut line).expect("a line");
+        let said: Value = serde_json::from_str(&line).expect("JSON");
+        let text = |name: &str| said[name].as_str().expect("a text").to_owned();
+        let address = text("url").trim_start_matches("http://").to_owned();
+        Self {
+            _process: process,
+            address,
+            token: text("token"),
+        }
+    }
+
+    /// Sends a request, and returns the connection and the head of the answer.
+    fn get(&self, path: &str, headers: &str) -> (BufReader<TcpStream>, String) {
+        let mut stream = TcpStream::connect(&self.address).expect("the gateway");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let host = &self.address;
+        write!(
+            stream,
+            "GET {path} HTTP/1.0\r\nHost: {host}\r\n{headers}\r\n"
+        )
+        .expect("a request");
+        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        while !head.ends_with("\r\n\r\n") {
+            assert!(
+                stream.read_line(&mut head).expect("an answer") > 0,
+                "{head}"
+            );
+        }
+        (stream, head)
+    }
+
+    fn bearer(&self) -> String {
+        format!("Authorization: Bearer {}\r\n", self.token)
+    }
+}
+
+fn is_ok(head: &str) -> bool {
+    head.split(' ').nth(1) == Some("200")
+}
+
+#[test]
+fn readers_that_stop_reading_block_nobody_and_one_that_reconnects_is_not_sent_away() {
+    let home = Home::new();
+    let dev = Dev::start(&home, &["--nodes", "2", "--threshold", "2"]);
+    until_streams(&home, "node1");
+    let ui = Ui::start(&home);
+    let stuck: Vec<_> = (0..4).map(|_| ui.get("/v1/events", &ui.bearer())).collect();
+    assert!(
+        stuck[0].1.contains("x-accel-buffering: no"),
+        "{}",
+        stuck[0].1
+    );
+    // Each direct message is an event of 64 KiB.
+    std::fs::write(home.path().join("message"), vec![b'x'; 65_536]).expect("a file");
+    for _ in 0..100 {
+        home.run(&["send", "node1", "@message", "--node", "node2"])
+            .expect(0);
+        let (_, head) = ui.get("/v1/rules", &ui.bearer());
+        assert!(is_ok(&head), "{head}");
+    }
+    drop(stuck);
+
+    // A proxy's own login and other sites' cookies do not hide the gateway's cookie.
+    let port = ui.address.rsplit(':').next().expect("a port");
+    let cookie = format!(
+        "Cookie: town=Zürich\r\nCookie: a=ü; quorate-{port}={}\r\n",
+        ui.token
+    );
+    let (_, head) = ui.get(
+        "/v1/rules",
+        &format!("Authorization: Basic YTpi\r\n{cookie}"),
+    );
+    assert!(is_ok(&head), "{head}");
+    let (mut answer, _) = ui.get(
+        "/v1/rules",
+        &format!("Origin: https://proxy.example\r\n{cookie}"),
+    );
+    let mut body = String::new();
+    answer.read_to_string(&mut body).expect("a body");
+    assert!(
+        body.contains("https://proxy.example") && body.contains(&ui.address),
+        "{body}"
+    );
+
+    // A browser gives up for good on any status but 200.
+    assert_eq!(dev.terminate(), 0);
+    let (mut answer, head) = ui.get(
+        "/v1/events",
+        &format!("{}Last-Event-ID: 1.1\r\n", ui.bearer()),
+    );
+    body.clear();
+    answer.read_to_string(&mut body).expect("a body");
+    assert!(
+        is_ok(&head) && body.contains("retry:") && !body.contains("id:"),
+        "{head}{body}"
+    );
+    assert!(!is_ok(&ui.get("/v1/events", &ui.bearer()).1));
+}
