@@ -58,6 +58,12 @@ impl FromStr for Endpoint {
         let text = text.trim();
         let (url, header) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         let (scheme, rest) = url.split_once("://").ok_or(BadEndpoint::Form)?;
+        if [",http", ";http"]
+            .iter()
+            .any(|second| rest.contains(second))
+        {
+            return Err(BadEndpoint::Header);
+        }
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let (user, place) = match authority.rsplit_once('@') {
             Some((user, place)) => (Some(user), place),

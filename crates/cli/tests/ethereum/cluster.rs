@@ -198,10 +198,8 @@ impl<'a> Cluster<'a> {
             );
         }
         for is_made in [true, false] {
-            assert_eq!(
-                run(home, "safe create --config alice/node.toml")["made"],
-                is_made
-            );
+            let made = home.run(&["safe", "create", "--config", "alice/node.toml", "--json"]);
+            assert_eq!(made.expect(0).json()["made"], is_made);
         }
         let account = address(&rules["account"]);
         (common.fund)(account, 100 * ETHER);

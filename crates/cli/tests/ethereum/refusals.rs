@@ -201,20 +201,40 @@ fn commands_that_simulate_name_a_bad_endpoint_or_ca_before_they_ask_anybody() {
         "{}",
         refused.stderr
     );
-    let rpc = [
-        "--transaction",
-        "--rpc-url",
-        "https://127.0.0.1:1",
-        "--rpc-ca-path",
-        "missing.crt",
-    ];
-    let vote = ["vote", "a", "--call", PAYEE, "--amount", "1wei"];
-    for command in [
-        &["certificate", "a", rpc[0]][..],
-        &["verify", "a.proof", rpc[0]],
-        &vote,
+    let url = "https://127.0.0.1:1";
+    for refused in [
+        home.run(&[
+            "certificate",
+            "a",
+            "--transaction",
+            "--rpc-url",
+            url,
+            "--rpc-ca-path",
+            "missing.crt",
+        ]),
+        home.run(&[
+            "verify",
+            "a.proof",
+            "--transaction",
+            "--rpc-url",
+            url,
+            "--rpc-ca-path",
+            "missing.crt",
+        ]),
+        home.run(&[
+            "vote",
+            "a",
+            "--call",
+            PAYEE,
+            "--amount",
+            "1wei",
+            "--rpc-url",
+            url,
+            "--rpc-ca-path",
+            "missing.crt",
+        ]),
     ] {
-        let refused = home.run(&[command, &rpc[1..]].concat()).expect(2);
-        assert!(refused.stderr.contains("missing.crt"), "{}", refused.stderr);
+        let said = refused.expect(2).stderr;
+        assert!(said.contains("missing.crt"), "{said}");
     }
 }

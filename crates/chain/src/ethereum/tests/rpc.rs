@@ -240,6 +240,10 @@ fn endpoints_elsewhere_need_tls() {
         ("http://10.0.0.1:8545", BadEndpoint::Plain),
         ("http://localhost.example", BadEndpoint::Plain),
         ("https://a.example https://b.example", BadEndpoint::Header),
+        (
+            "https://a.example/KEY,https://b.example",
+            BadEndpoint::Header,
+        ),
         ("https://a.example Bearer TOKEN", BadEndpoint::Header),
         ("wss://eth.example", BadEndpoint::Form),
         ("eth.example", BadEndpoint::Form),

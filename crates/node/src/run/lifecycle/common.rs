@@ -163,11 +163,8 @@ impl Common {
             alerts: self.alerts.clone(),
         };
         tokio::spawn(unexpected.run());
-        tokio::spawn(
-            self.payments
-                .clone()
-                .record_transactions(self.audit.clone()),
-        );
+        let (payments, audit) = (self.payments.clone(), self.audit.clone());
+        tokio::spawn(async move { payments.record_transactions(audit.store()).await });
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),

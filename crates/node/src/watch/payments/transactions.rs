@@ -1,13 +1,12 @@
 //! Tells people which Ethereum transaction carried a payment. Trustees sign only the Safe's own
 //! hash, which no block explorer knows, so each node reads the real one from its endpoints.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_audit::AuditStore;
 use quorate_protocol::wire::Ballot;
 
 use super::Payments;
-use crate::record::seen::SeenAudit;
 
 /// How long an answer to a client waits for the hash.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -38,7 +37,7 @@ impl Payments {
     }
 
     /// Writes each transaction that this node finds to the audit record, until the node stops.
-    pub(crate) async fn record_transactions(self: Arc<Self>, audit: Arc<SeenAudit>) {
+    pub(crate) async fn record_transactions(&self, audit: &dyn AuditStore) {
         let mut waiting = Vec::new();
         while self.chain.report().is_some() {
             tokio::time::sleep(EVERY).await;
@@ -47,7 +46,7 @@ impl Payments {
             if waiting.is_empty() {
                 continue;
             }
-            let failed = audit.store().record_transactions(&waiting).await.err();
+            let failed = audit.record_transactions(&waiting).await.err();
             let why = failed.map(|error| {
                 format!("transaction hashes are not written to the audit record: {error}")
             });
