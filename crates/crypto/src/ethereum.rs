@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use k256::ecdsa::SigningKey;
 use quorate_protocol::evm::{ChainAddress, keccak};
+use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
 
 use crate::file::{self, FileError};
@@ -122,16 +123,23 @@ impl EthereumKey {
             let Some(password) = password else {
                 return Err(EthereumKeyError::NoPassword(path.to_owned()));
             };
-            return keystore::open(text, &read_password(password)?).map_err(|source| {
-                let path = path.to_owned();
-                match source {
-                    KeystoreError::Password => EthereumKeyError::WrongPassword {
-                        path,
-                        password: password.to_owned(),
-                    },
-                    source => EthereumKeyError::Keystore { path, source },
-                }
-            });
+            let readings = read_passwords(password)?;
+            let mut opened = readings
+                .iter()
+                .map(|it| keystore::open(text, it.as_bytes()));
+            let opened = opened.find(|it| !matches!(it, Err(KeystoreError::Password)));
+            return opened
+                .unwrap_or(Err(KeystoreError::Password))
+                .map_err(|source| {
+                    let path = path.to_owned();
+                    match source {
+                        KeystoreError::Password => EthereumKeyError::WrongPassword {
+                            path,
+                            password: password.to_owned(),
+                        },
+                        source => EthereumKeyError::Keystore { path, source },
+                    }
+                });
         }
         let digits = digits(text);
         if hex::decode_to_slice(digits, &mut [0; 20]).is_ok() {
@@ -150,14 +158,14 @@ impl EthereumKey {
     pub fn write_new(&self, path: &Path, password: Option<&Path>) -> Result<(), EthereumKeyError> {
         let text = match password {
             Some(file) => {
-                let password = read_password(file)?;
+                let password = read_passwords(file)?.swap_remove(0);
                 if password.is_empty() {
                     return Err(EthereumKeyError::NotAPassword(file.to_owned()));
                 }
                 let mut random = [0; 64];
                 getrandom::fill(&mut random).map_err(EthereumKeyError::Randomness)?;
                 let path = path.to_owned();
-                keystore::seal(self, &password, &random)
+                keystore::seal(self, password.as_bytes(), &random)
                     .map_err(|source| EthereumKeyError::Keystore { path, source })?
             }
             None => hex::encode(Zeroizing::new(self.0.to_bytes())),
@@ -195,13 +203,34 @@ fn digits(text: &str) -> &str {
     digits.unwrap_or(text)
 }
 
-/// The first line of a file, as geth takes it.
-fn read_password(path: &Path) -> Result<Zeroizing<Vec<u8>>, EthereumKeyError> {
+/// The passwords that a file may mean, because the tools that write keystores disagree. The first
+/// is geth's reading, which is the first line as it is. Foundry takes the whole file without
+/// trailing white space, and ethers normalises a password to NFKC. For most files these are all
+/// the same, and only one is returned.
+fn read_passwords(path: &Path) -> Result<Vec<Zeroizing<String>>, EthereumKeyError> {
     let bytes = file::read_secret(path)?;
     let text = file::text(&bytes).map(Zeroizing::new);
     let text = text.ok_or_else(|| EthereumKeyError::NotAPassword(path.to_owned()))?;
-    let line = text.lines().next().unwrap_or_default();
-    Ok(Zeroizing::new(line.as_bytes().to_vec()))
+    let line = text.split('\n').next().unwrap_or_default();
+    let line = line.trim_end_matches('\r');
+    // The other tools take a byte-order mark for a part of the password.
+    let marked = match bytes.starts_with("\u{feff}".as_bytes()) {
+        true => format!("\u{feff}{line}"),
+        false => line.to_owned(),
+    };
+    let readings = [
+        line.to_owned(),
+        text.trim_end().to_owned(),
+        line.nfkc().collect(),
+        marked,
+    ];
+    let mut distinct = Vec::new();
+    for reading in readings.map(Zeroizing::new) {
+        if !distinct.contains(&reading) {
+            distinct.push(reading);
+        }
+    }
+    Ok(distinct)
 }
 
 #[cfg(test)]

@@ -39,6 +39,24 @@ fn a_key_is_read_however_it_was_saved() {
 }
 
 #[test]
+fn a_password_file_is_read_as_the_tool_read_it_that_wrote_the_keystore() {
+    let files = Files::new();
+    let key = files.key(SECRET).unwrap();
+    for (tool, saved, used) in [
+        ("geth", "secret \r\nnotes\r\n", "secret "),
+        ("geth", "\u{feff}secret\r\n", "\u{feff}secret"),
+        ("Foundry", "secret \r\n", "secret"),
+        ("Foundry", "two\nlines\n", "two\nlines"),
+        ("ethers", "Zu\u{308}rich \u{fb01}\n", "Zürich fi"),
+    ] {
+        let keystore = keystore::seal(&key, used.as_bytes(), &[7; 64]).unwrap();
+        let (keystore, password) = (files.put("a.json", keystore), files.put("password", saved));
+        let read = EthereumKey::read(&keystore, Some(&password));
+        assert_eq!(read.expect(tool).address(), key.address());
+    }
+}
+
+#[test]
 fn what_is_no_key_is_refused_by_name() {
     let files = Files::new();
     for text in [
