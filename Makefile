@@ -99,6 +99,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	tools/check-protos
 	tools/check-alerts
 	tools/check-links
+	tools/check-scripts
 	tools/mutants --check-patches
 	tools/pbft-mutants --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
@@ -154,6 +155,7 @@ interop: build-tested ## Drive a dev cluster with the real grpcurl and with clie
 browser: build-tested ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures
 	@tools/setup browser
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: trace
 trace: build-tested ## Drive four transactions with a real Jaeger beside the nodes, and check their traces

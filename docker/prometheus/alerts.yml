@@ -188,7 +188,7 @@ groups:
         expr: |
           min by (job, endpoint) (quorate_etcd_member_up) == 0
           or
-          min by (job, instance) (quorate_store_up{store="board"}) == 0
+          (min by (job, instance) (quorate_store_up{store="board"}) == 0 and on (job, instance) quorate_etcd_member_up)
         for: 10s
         labels:
           severity: critical

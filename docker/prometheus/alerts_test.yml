@@ -595,9 +595,13 @@ tests:
             exp_annotations:
               summary: "a member of etcd, or what keeps the log, does not answer or has an alarm"
               runbook: docs/alerts.md#quorateetcdunhealthy
-  # The log is away, whatever keeps it.
+  # Node 1 cannot use the log in etcd. Node 2 cannot reach its log either, but it has no etcd.
   - interval: 5s
     input_series:
+      - series: 'quorate_etcd_member_up{job="quorate",instance="node1",endpoint="a:2379"}'
+        values: '1x25'
+      - series: 'quorate_store_up{job="quorate",instance="node2",store="board"}'
+        values: '1x5 0x20'
       - series: 'quorate_store_up{job="quorate",instance="node1",store="board"}'
         values: '1x5 0x20'
       - series: 'quorate_store_up{job="quorate",instance="node1",store="audit"}'

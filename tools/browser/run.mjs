@@ -246,7 +246,7 @@ test("on Ethereum: a payment, the account, and giving up", OPTIONS, async (t) =>
   await press("Vote on invoice-17");
   await sees("#state", "certified");
   await follow("Health");
-  await sees("dl", /Balance\d+.*Next nonce0.*Next to goinvoice-17/);
+  await sees("dl", /Balance\d+.*Next nonce0.*Next paymentinvoice-17/);
   await inspect(page, "account");
   await follow("invoice-17");
   await follow("Give up");

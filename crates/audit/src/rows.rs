@@ -308,3 +308,20 @@ impl Filter {
         }
     }
 }
+
+/// A row of `vote_requests`: a client asked its node for a vote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VoteRequest {
+    /// The transaction.
+    pub tx_id: TxId,
+    /// The trustee whose node was asked.
+    pub node_id: NodeId,
+    /// The identity in the client's TLS certificate.
+    pub client: String,
+    /// That certificate's serial number in hexadecimal, as `quorate certs revoke` takes it.
+    pub serial: String,
+    /// A decimal number, `0x` and the bytes in hexadecimal, or `abstention`.
+    pub choice: String,
+    /// The node's time of the request, in milliseconds since the Unix epoch.
+    pub requested_ms: u64,
+}

@@ -16,7 +16,7 @@ use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRow,
+    SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 
@@ -145,6 +145,12 @@ pub trait AuditStore: Send + Sync + 'static {
     /// [`AuditError::Unavailable`], or [`AuditError::Refused`] when the table is missing and
     /// this role cannot create it.
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError>;
+
+    /// Records which clients asked for votes. A repeated request keeps its first time.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError>;
 
     /// How many submissions are PENDING, and how many are archived. Counts rows: ask it
     /// seldom.

@@ -97,9 +97,15 @@ fn readers_that_stop_reading_block_nobody_and_one_that_reconnects_is_not_sent_aw
         &format!("Authorization: Basic YTpi\r\n{cookie}"),
     );
     assert!(is_ok(&head), "{head}");
+    let browser = "Origin: https://proxy.example\r\nSec-Fetch-Site: same-origin\r\n";
+    let (_, head) = ui.get(
+        "/v1/rules",
+        &format!("Authorization: Bearer proxy\r\n{browser}{cookie}"),
+    );
+    assert!(is_ok(&head), "{head}");
     let (mut answer, _) = ui.get(
         "/v1/rules",
-        &format!("Origin: https://proxy.example\r\n{cookie}"),
+        &format!("Sec-Fetch-Site: same-site\r\nOrigin: https://proxy.example\r\n{cookie}"),
     );
     let mut body = String::new();
     answer.read_to_string(&mut body).expect("a body");
@@ -121,4 +127,45 @@ fn readers_that_stop_reading_block_nobody_and_one_that_reconnects_is_not_sent_aw
         "{head}{body}"
     );
     assert!(!is_ok(&ui.get("/v1/events", &ui.bearer()).1));
+}
+
+#[test]
+fn an_early_reconnect_misses_nothing_and_every_tx_id_has_a_url() {
+    let home = Home::new();
+    let _dev = Dev::start(&home, &["--nodes", "1", "--threshold", "1"]);
+    let ui = Ui::start(&home);
+    let body = |path: &str, more: &str| {
+        let (mut answer, head) = ui.get(path, &format!("{}{more}", ui.bearer()));
+        assert!(is_ok(&head), "{path}: {head}");
+        let mut body = Vec::new();
+        answer.read_to_end(&mut body).expect("a body");
+        body
+    };
+    let (stream, _) = ui.get("/v1/events", &ui.bearer());
+    let first = stream.lines().next().expect("a line").expect("a text");
+    let id = first.strip_prefix("id: ").expect("an id before any event");
+    home.vote(&["vote", "..", "--value", "7", "--wait", "confirmed"]);
+    let missed = body(
+        "/v1/events?past_only=true",
+        &format!("Last-Event-ID: {id}\r\n"),
+    );
+    let all = body("/v1/events?past_only=true&tx_id=..", "");
+    let (missed, all) = (
+        String::from_utf8_lossy(&missed),
+        String::from_utf8_lossy(&all),
+    );
+    let opening = all.lines().find(|line| line.starts_with("data:"));
+    assert!(missed.contains(opening.expect("an event")), "{missed}");
+
+    let ballot: Value = serde_json::from_slice(&body("/v1/ballot?tx_id=..", "")).expect("JSON");
+    assert_eq!(ballot["ballot"]["txId"], "..");
+    home.run(&["certificate", "..", "-o", "it.proof"]).expect(0);
+    let saved = std::fs::read(home.path().join("it.proof")).expect("a file");
+    assert_eq!(body("/v1/ballot/proof?tx_id=..", ""), saved);
+    let api: Value = serde_json::from_slice(&body("/v1/openapi.json", "")).expect("JSON");
+    let proof = &api["paths"]["/v1/ballots/{tx_id}/proof"]["get"]["responses"]["200"];
+    assert_eq!(
+        proof["content"]["application/octet-stream"]["schema"]["format"],
+        "binary"
+    );
 }

@@ -25,8 +25,13 @@ fn five_changes_of_the_rules() {
 }
 
 #[test]
-fn a_gateway_and_curl() {
-    is_true(&["docs/setup.md", "docs/http.md"]);
+fn a_gateway_with_curl_and_behind_nginx() {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools");
+    let tools = std::env::var("QUORATE_TOOLS_DIR").unwrap_or(root.into());
+    let own = std::path::Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("");
+    let others = std::env::var("PATH").expect("a PATH");
+    let path = format!("PATH={}:{tools}/bin:{others}", own.display());
+    is_true(&[&path, "docs/setup.md", "docs/http.md", "docs/proxy.md"]);
 }
 
 #[test]

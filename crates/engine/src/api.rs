@@ -361,6 +361,9 @@ pub enum Effect {
     Believed {
         /// The entries, in order.
         entries: Vec<BoardEntry>,
+        /// True if the entries come from this node's own files at its start, so that an earlier
+        /// run has reported them already.
+        replayed: bool,
     },
     /// Tell an operator.
     Alert(Alert),

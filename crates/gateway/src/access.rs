@@ -1,5 +1,5 @@
-//! Who calls: by a token in the `Authorization` header or in a cookie, or by a client
-//! certificate. Each stands for one certificate that the node knows.
+//! Authenticates callers by a token in the `Authorization` header or in a cookie, or by a TLS
+//! client certificate. Each caller stands for one TLS certificate that the node knows.
 
 use std::collections::HashMap;
 use std::io;
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use crate::error::Problem;
 use crate::node::Node;
 
-/// A token has at least so many characters, for nothing limits guessing.
+/// The minimum length of a token. It is long because nothing limits how often one can guess.
 pub const LEAST_TOKEN_LEN: usize = 32;
 
 /// 192 random bits.
@@ -53,7 +53,7 @@ impl Access {
         let fits = |c: char| c.is_ascii_alphanumeric() || "-._~+/=".contains(c);
         if token.len() < LEAST_TOKEN_LEN || !token.chars().all(fits) {
             return Err(format!(
-                "a token is {LEAST_TOKEN_LEN} or more of A-Z a-z 0-9 - . _ ~ + / = on one line: `openssl rand -hex 24` makes one"
+                "a token must be one line of at least {LEAST_TOKEN_LEN} characters from A-Z a-z 0-9 - . _ ~ + / =. `openssl rand -hex 24` makes one"
             ));
         }
         only_once(self.tokens.insert(hash(token.as_bytes()), node))
@@ -65,7 +65,8 @@ impl Access {
     /// When there is none, or it is another caller's.
     pub fn allow_certificate(&mut self, pem: &str, node: Arc<Node>) -> Result<(), String> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes());
-        let der = der.map_err(|error| format!("no certificate: {error}"))?;
+        let der =
+            der.map_err(|error| format!("the file holds no valid TLS certificate: {error}"))?;
         only_once(self.certificates.insert(hash(&der), node))
     }
 
@@ -85,7 +86,12 @@ impl Access {
 }
 
 fn only_once(before: Option<Arc<Node>>) -> Result<(), String> {
-    before.map_or(Ok(()), |node| Err(format!("{} has the same", node.caller)))
+    before.map_or(Ok(()), |node| {
+        Err(format!(
+            "the caller {} has the same token or certificate",
+            node.caller
+        ))
+    })
 }
 
 fn unknown(message: &str) -> Problem {
@@ -96,8 +102,16 @@ fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
     Some(headers.get(name)?.to_str().unwrap_or_default())
 }
 
-/// A browser sends cookies and certificates for any page that asks it to, and says which.
+/// Refuses requests that a page of another site has made, because a browser attaches cookies and
+/// certificates to those too.
 fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
+    // Only the browser can set this header, and it holds even if a proxy has changed `Host`.
+    if headers
+        .get("sec-fetch-site")
+        .is_some_and(|it| it == "same-origin")
+    {
+        return Ok(());
+    }
     let own = format!(
         "{}://{}",
         site.scheme(),
@@ -118,14 +132,13 @@ fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
 
 fn caller(site: &Site, request: &Request) -> Result<Arc<Node>, Problem> {
     let (access, headers) = (&site.access, request.headers());
-    // A proxy may use this header for a login of its own, with another scheme.
-    let authorization =
-        text(headers, header::AUTHORIZATION).and_then(|value| value.split_once(' '));
-    if let Some((_, token)) =
-        authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-    {
-        let node = access.by_token(token.trim()).cloned();
-        return node.ok_or_else(|| unknown("this token is not known here"));
+    // A proxy may use this header for a login of its own, so an unknown value does not hide
+    // a valid cookie.
+    let bearer = text(headers, header::AUTHORIZATION)
+        .and_then(|value| value.split_once(' '))
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    if let Some(node) = bearer.and_then(|(_, token)| access.by_token(token.trim())) {
+        return Ok(node.clone());
     }
     check_origin(site, headers)?;
     // Other applications on the same host set cookies too, and theirs need not be ASCII.
@@ -138,9 +151,13 @@ fn caller(site: &Site, request: &Request) -> Result<Arc<Node>, Problem> {
             .certificates
             .get(&request.extensions().get::<Shown>()?.0?)
     };
-    let node = own.find_map(|token| access.by_token(token)).or_else(shown);
-    node.cloned()
-        .ok_or_else(|| unknown("no token or certificate that is known here was sent"))
+    let node = match (own.find_map(|token| access.by_token(token)), bearer) {
+        (None, Some(_)) => return Err(unknown("this gateway does not know the token")),
+        (node, _) => node.or_else(shown),
+    };
+    node.cloned().ok_or_else(|| {
+        unknown("the request has no token or TLS certificate that this gateway knows")
+    })
 }
 
 /// Gives a request its caller's [`Node`], or refuses it.
@@ -167,11 +184,9 @@ pub(crate) struct Entry {
 
 fn signed_in(site: &Site, token: &str) -> Response {
     let secure = if site.is_tls { "; Secure" } else { "" };
-    let cookie = format!(
-        "{}={token}; Path=/; HttpOnly; SameSite=Lax{secure}",
-        site.cookie
-    );
-    ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+    // Without `Path`, the cookie covers the directory of `/enter`, with any prefix of a proxy.
+    let cookie = format!("{}={token}; HttpOnly; SameSite=Lax{secure}", site.cookie);
+    ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
 }
 
 pub(crate) async fn enter_by_link(
@@ -185,9 +200,9 @@ pub(crate) async fn enter_by_link(
         .take_if(|(link, _)| *link == hash(entry.token.as_bytes()));
     match link {
         Some((_, token)) => Ok(signed_in(&site, &token)),
-        None if caller(&site, &request).is_ok() => Ok(Redirect::to("/").into_response()),
+        None if caller(&site, &request).is_ok() => Ok(Redirect::to("./").into_response()),
         None => Err(unknown(
-            "this link was used before, or is of an earlier start. If you did not use it, end the command that printed it",
+            "this link has been used already, or it is from an earlier start. If you did not use it, stop the command that printed it",
         )),
     }
 }
@@ -201,7 +216,7 @@ pub(crate) async fn enter_by_token(
     let token = entry.token.trim();
     site.access
         .by_token(token)
-        .ok_or_else(|| unknown("this token is not known here"))?;
+        .ok_or_else(|| unknown("this gateway does not know the token"))?;
     Ok(signed_in(&site, token))
 }
 
@@ -210,7 +225,7 @@ pub(crate) struct Site {
     pub(crate) access: Access,
     pub(crate) is_tls: bool,
     pub(crate) jaeger_url: Option<String>,
-    /// Named after the port: browsers keep cookies by host.
+    /// The cookie's name. It contains the port, because browsers keep cookies per host only.
     pub(crate) cookie: String,
 }
 

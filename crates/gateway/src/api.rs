@@ -1,5 +1,5 @@
-//! `/v1`: each route is one method of the node, in protobuf's own JSON mapping. Path, query and
-//! body fill the fields of its request.
+//! The JSON API under `/v1`. Each route is one gRPC method of the node, in protobuf's JSON mapping.
+//! The path, the query and the body fill the fields of the method's request.
 
 mod events;
 mod openapi;
@@ -77,7 +77,8 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
             get(async || openapi::document().map(Json)),
         )
         .route(EVENTS, get(events::serve))
-        .route(PROOF, get(download));
+        .route(PROOF, get(download))
+        .route(&by_query(PROOF), get(download));
     ROUTES.into_iter().fold(own, |router, (verb, path, name)| {
         let handler = move |Extension(node): Extension<Arc<Node>>,
                             Path(path): Path<Pairs>,
@@ -88,15 +89,23 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
             let answer = node.call(name, request.encode_to_vec()).await?;
             write(method.output(), &answer).map(Json)
         };
-        router.route(
-            path,
-            if verb == "get" {
-                get(handler)
-            } else {
-                post(handler)
-            },
-        )
+        let handler = if verb == "get" {
+            get(handler)
+        } else {
+            post(handler)
+        };
+        match path.contains("{tx_id}") {
+            true => router.route(&by_query(path), handler.clone()),
+            false => router,
+        }
+        .route(path, handler)
     })
+}
+
+/// The twin of a route that takes the `tx_id` from the query. Clients and proxies resolve `.` and
+/// `..` in a path, and both are valid as a `tx_id`.
+fn by_query(path: &str) -> String {
+    path.replace("/ballots/{tx_id}", "/ballot")
 }
 
 /// A request of its parameters and its body.
@@ -112,7 +121,10 @@ pub(crate) fn read(
     {
         [] => DynamicMessage::new(kind.clone()),
         body => read_body(kind, body).map_err(|why| {
-            Problem::invalid(format!("the body is no {} in JSON: {why}", kind.name()))
+            Problem::invalid(format!(
+                "the body is not a valid {} in JSON: {why}",
+                kind.name()
+            ))
         })?,
     };
     for (name, text) in parameters {
@@ -144,7 +156,7 @@ pub(crate) fn read(
         };
         if !field.is_list() && rivals.iter().any(differs) {
             return Err(Problem::invalid(format!(
-                "{name} contradicts what else the request says"
+                "{name} contradicts another part of the request"
             )));
         }
         request.transcode_from(&one).map_err(Problem::internal)?;
@@ -170,7 +182,7 @@ fn json_of(kind: &Kind, text: &str) -> Value {
 fn read_body(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, String> {
     let fields: Map<String, Value> =
         serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    // A vote for a number that was rounded on its way is a dissent, and that bans.
+    // A number that was rounded on its way would be a dissent, which gets the trustee banned.
     let is_exact =
         |value: &Value| !value.is_number() || value.as_u64().is_some_and(|number| number < 1 << 53);
     if let Some((name, _)) = fields.iter().find(|(_, value)| !is_exact(value)) {
@@ -194,6 +206,7 @@ pub(crate) fn write(kind: MessageDescriptor, answer: &[u8]) -> Result<Value, Pro
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Which {
+    tx_id: Option<String>,
     /// The first, second, … evidence instead of the certificate.
     evidence: Option<std::num::NonZeroUsize>,
 }
@@ -201,9 +214,17 @@ struct Which {
 /// The file that `quorate verify` reads.
 async fn download(
     Extension(node): Extension<Arc<Node>>,
-    Path(tx_id): Path<String>,
+    Path(path): Path<Pairs>,
     Query(which): Query<Which>,
 ) -> Result<impl IntoResponse, Problem> {
+    let tx_id = match (path.into_iter().next(), which.tx_id) {
+        (Some((_, tx_id)), None) | (None, Some(tx_id)) => tx_id,
+        _ => {
+            return Err(Problem::invalid(
+                "give the tx_id once, in the path or in the query",
+            ));
+        }
+    };
     let request = GetCertificateRequest {
         tx_id: tx_id.clone(),
     };
@@ -285,7 +306,7 @@ mod tests {
             (&[("number", "1")], r#"{"abstention": {}}"#, "contradicts"),
             (&[], r#"{"numbre": 1}"#, "numbre"),
             (&[("wiat", "1")], "", "there are: tx_id"),
-            (&[], &"[".repeat(60_000), "no SubmitRequest"),
+            (&[], &"[".repeat(60_000), "not a valid SubmitRequest"),
         ] {
             let why = vote(query, body).unwrap_err();
             assert!(why.contains(words), "{why}");

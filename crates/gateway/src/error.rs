@@ -1,4 +1,4 @@
-//! Errors as HTTP status, stable reason and advice.
+//! Turns every error into an HTTP status, a stable reason, and advice on what to do.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -48,26 +48,32 @@ impl Problem {
             ("BANNED", _) => "the operators of t trustees can lift the ban",
             ("NOT_A_MEMBER", _) => "/v1/rules says who the trustees are",
             ("NODE_UNREACHABLE", _) => {
-                "see whether the node runs: `quorate doctor` tells what is wrong"
+                "check that the node is running. `quorate doctor` says what is wrong"
             }
             ("CROSS_ORIGIN", _) => {
                 "use the pages of this address, or send a token in the Authorization header"
             }
-            ("NO_SUCH_ROUTE", _) | (_, 405) => "/v1/openapi.json lists what there is",
+            ("NO_SUCH_ROUTE", _) | (_, 405) => {
+                "/v1/openapi.json lists all routes and their methods"
+            }
             (_, 401) => {
                 "send `Authorization: Bearer <token>`, or a client certificate that the gateway knows"
             }
             (_, 403) => "ask the trustee for a token or certificate of an operator",
             (_, 404) => {
-                "check the tx_id: a ballot is there from its first vote on, and its proof a moment after its end"
+                "check the tx_id: a ballot exists from its first vote, and its proof exists a moment after its end"
             }
-            (_, 409) => "look at the ballot or the trustee as it is now; repeating will not help",
-            (_, 429 | 503) => "wait a moment and repeat the same request: that is safe",
-            (_, 504) => "a vote stays recorded: ask for its ballot, or repeat the request",
+            (_, 409) => {
+                "check the current state of the ballot or the trustee, because repeating the request will not help"
+            }
+            (_, 429 | 503) => "wait a moment and repeat the same request, which is safe",
+            (_, 504) => {
+                "a vote may have been recorded. Fetch its ballot, or repeat the same request, which is safe"
+            }
             (_, 400..500) => {
                 "correct what the message names; /v1/openapi.json describes each field"
             }
-            _ => "the node's log says more",
+            _ => "the node's log output has the details",
         }
     }
 }
@@ -127,7 +133,7 @@ impl IntoResponse for Problem {
         if self.status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
-        // For who shows it as a page.
+        // The server renders it as a page outside `/v1`.
         response.extensions_mut().insert(self);
         response
     }

@@ -1,8 +1,9 @@
-//! A node over HTTP: pages for people, and JSON for programs without gRPC. It calls the node
-//! as any client does, with its caller's certificate, so roles and limits are the node's.
+//! The HTTP gateway serves a node's API as JSON, and serves pages for people.
 //!
-//! `server` takes connections, `access` says who calls, `node` makes the calls; `api`, `events`
-//! and `openapi` are `/v1`, and `pages` all the rest.
+//! The gateway calls the node as any other client does, with a TLS certificate that stands for
+//! the caller, so the node enforces roles and limits. [`Gateway`] accepts connections, [`Access`]
+//! says who may call, and [`Node`] makes the gRPC calls. The module `api` serves `/v1`, and
+//! `pages` serves everything else.
 
 mod access;
 mod api;

@@ -1,5 +1,5 @@
-//! Calls to the node in one caller's name. Pages that refresh themselves share their answers,
-//! so the node does not feel how many are open.
+//! Makes gRPC calls to the node on behalf of one caller. Pages that refresh themselves share
+//! their answers, so the node's load does not grow with the number of open pages.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};

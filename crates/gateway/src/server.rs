@@ -1,4 +1,5 @@
-//! Connections, TLS, limits, and what every answer has in common.
+//! Accepts connections, terminates TLS, enforces the limits on requests, and adds the headers
+//! that every answer has.
 
 mod stall;
 
@@ -69,13 +70,13 @@ impl Tls {
             let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
             all.ok()
                 .filter(|all| !all.is_empty())
-                .ok_or_else(|| format!("{what} is no certificate in PEM"))
+                .ok_or_else(|| format!("{what} is not a valid TLS certificate in PEM format"))
         };
         let clients = match clients_ca {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(pem) => {
                 let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(certificates("the clients' CA", pem)?);
+                roots.add_parsable_certificates(certificates("clients_ca_path", pem)?);
                 let verifier = WebPkiClientVerifier::builder(roots.into()).allow_unauthenticated();
                 verifier
                     .build()
@@ -83,11 +84,11 @@ impl Tls {
             }
         };
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-            .map_err(|_| "the key is no private key in PEM")?;
+            .map_err(|_| "key_path is not a valid private key in PEM format")?;
         let config = ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
             .with_client_cert_verifier(clients)
-            .with_single_cert(certificates("the gateway's own", chain)?, key)
-            .map_err(|error| format!("certificate and key do not fit: {error}"))?;
+            .with_single_cert(certificates("cert_path", chain)?, key)
+            .map_err(|error| format!("the TLS certificate and the key do not match: {error}"))?;
         Ok(Self(Arc::new(config).into()))
     }
 }
@@ -150,13 +151,13 @@ impl Gateway {
 }
 
 async fn connect(stream: TcpStream, tls: Option<Tls>, router: Router) {
-    // Only events would come later without.
+    // If this fails, events merely arrive a little later.
     let _ = stream.set_nodelay(true);
     let stream = Impatient::new(stream, UNREAD);
     let Some(Tls(acceptor)) = tls else {
         return speak(stream, Shown(None), router).await;
     };
-    // Who fails here is told by TLS itself.
+    // TLS itself tells a client why its handshake failed.
     if let Ok(Ok(stream)) = timeout(SLOWEST, acceptor.accept(stream)).await {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let shown = Shown(chain.first().map(|leaf| blake3::hash(leaf)));
@@ -170,7 +171,7 @@ async fn speak(
     router: Router,
 ) {
     let service = TowerToHyperService::new(Extension(shown).layer(router));
-    // A caller that goes away is no news.
+    // A caller that disconnects is not worth a log line.
     let _ = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(SLOWEST)
@@ -182,7 +183,8 @@ async fn speak(
 
 /// Reads a request whole, and gives every error one shape: JSON under `/v1`, else a page.
 async fn frame(request: Request, next: Next) -> Response {
-    let is_api = request.uri().path().starts_with("/v1/");
+    let path = request.uri().path().to_owned();
+    let is_api = path.starts_with("/v1/");
     let is_safe = request.method().is_safe();
     let (parts, body) = request.into_parts();
     let mut response = match timeout(SLOWEST, to_bytes(body, MAX_BODY_LEN)).await {
@@ -190,13 +192,13 @@ async fn frame(request: Request, next: Next) -> Response {
         Ok(Err(_)) => Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "TOO_LARGE",
-            format!("a body has at most {MAX_BODY_LEN} bytes"),
+            format!("the request's body is larger than the limit of {MAX_BODY_LEN} bytes"),
         )
         .into_response(),
         Err(_) => Problem::new(
             StatusCode::REQUEST_TIMEOUT,
             "TOO_SLOW",
-            "the body did not come within 10 s",
+            "the request's body did not arrive within 10 s",
         )
         .into_response(),
     };
@@ -207,15 +209,17 @@ async fn frame(request: Request, next: Next) -> Response {
             .await
             .unwrap_or_default();
         response = match status {
-            StatusCode::METHOD_NOT_ALLOWED => {
-                Problem::new(status, "WRONG_METHOD", "this path takes another method")
-            }
+            StatusCode::METHOD_NOT_ALLOWED => Problem::new(
+                status,
+                "WRONG_METHOD",
+                "this path does not accept this HTTP method",
+            ),
             _ => Problem::invalid(String::from_utf8_lossy(&said)),
         }
         .into_response();
     }
     if !is_api && let Some(problem) = response.extensions().get::<Problem>() {
-        response = pages::problem(problem, is_safe);
+        response = pages::problem(problem, is_safe, &path);
     }
     for (name, value) in HEADERS {
         response

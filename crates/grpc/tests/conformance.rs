@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 186] = messages![
+const MESSAGES: [(&str, Again); 188] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -161,6 +161,8 @@ const MESSAGES: [(&str, Again); 186] = messages![
     ReadLogRequest,
     ReadLogResponse,
     RecordVoteOp,
+    RelayUnbanRequest,
+    RelayUnbanResponse,
     ReleaseOp,
     ReputationChanged,
     ReputationRequest,

@@ -21,12 +21,14 @@
 mod api;
 mod archive;
 mod committee;
+mod handover;
 mod parts;
 mod replica;
 
 pub use api::{Cause, Config, Notice, Output, Signer, To};
 pub use archive::{Archive, serve};
 pub use committee::{MAX_MEMBERS, quorum, tolerated};
+pub use handover::vouched_handover;
 pub use parts::MAX_PAYLOAD;
 pub use quorate_protocol::wire::pbft_message::Kind as Message;
 pub use quorate_protocol::wire::pbft_record::Kind as Record;

@@ -47,6 +47,17 @@ pub fn goodbye_word(reason: GoodbyeReason) -> &'static str {
     without("GOODBYE_REASON_", reason.as_str_name())
 }
 
+/// The stored reason of a ballot's move, as it is shown to people.
+///
+/// Some stored reasons advise a new `tx_id`. They are part of the log's digest and cannot change.
+/// On Ethereum that advice is unsafe, because trustees who pick different names can pay twice.
+pub fn shown_reason(stored: &str) -> String {
+    stored.replace(
+        "vote again, under a new tx_id",
+        "vote again, on Ethereum only with `quorate vote --again`, which cannot pay twice",
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

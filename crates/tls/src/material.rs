@@ -40,6 +40,43 @@ pub struct TlsPaths {
 }
 
 impl TlsPaths {
+    /// Describes each revocation list that lies beside a CA's certificate, where
+    /// `quorate certs revoke` writes it, and that revokes a certificate which `crl` does not.
+    ///
+    /// Such a list is reported and not applied, because a forgotten list that has expired would
+    /// refuse every certificate of its CA.
+    pub fn ignored_revocations(&self) -> Vec<String> {
+        let revoked = |path: &std::path::Path| {
+            let lists = crate::pki::show_crls(path).unwrap_or_default();
+            let serials = lists.into_iter().flat_map(|list| list.revoked);
+            serials.map(|(serial, _)| serial).collect::<Vec<_>>()
+        };
+        let authorities = [Some(&self.ca_cert), self.clients_ca.as_ref()];
+        let lists = authorities
+            .into_iter()
+            .flatten()
+            .map(|ca| ca.with_extension("crl"));
+        let describe = |list: PathBuf| {
+            let applied = self.crl.as_deref().map(revoked).unwrap_or_default();
+            let serial = revoked(&list)
+                .into_iter()
+                .find(|it| !applied.contains(it))?;
+            let advice = match &self.crl {
+                None => "Set mtls.crl_path to that file and restart the node".to_owned(),
+                Some(crl) => format!(
+                    "Put that list into {} (mtls.crl_path), in place of the same CA's older list",
+                    crl.display()
+                ),
+            };
+            let list = list.display();
+            Some(format!(
+                "{list} revokes the TLS certificate {serial}, but this node still accepts it. {advice}"
+            ))
+        };
+        let others = lists.filter(|list| Some(list) != self.crl.as_ref() && list.exists());
+        others.filter_map(describe).collect()
+    }
+
     fn files(&self) -> [Option<&PathBuf>; 5] {
         [
             Some(&self.ca_cert),
@@ -103,6 +140,16 @@ impl TlsMaterial {
             client: Arc::new(client),
             read: Mutex::new(read),
         }))
+    }
+
+    /// See [`TlsPaths::ignored_revocations`].
+    pub fn ignored_revocations(&self) -> Vec<String> {
+        self.paths.ignored_revocations()
+    }
+
+    /// Whether a file of revocation lists is configured.
+    pub fn has_revocation_list(&self) -> bool {
+        self.paths.crl.is_some()
     }
 
     /// Whether a file is another than when the files were last read.

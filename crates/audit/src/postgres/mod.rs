@@ -25,7 +25,7 @@ use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRow,
+    SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::store::AuditStore;
@@ -254,6 +254,11 @@ impl AuditStore for PostgresAudit {
 
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         self.run(async |client| write::transactions(client, found).await)
+            .await
+    }
+
+    async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
+        self.run(async |client| write::vote_requests(client, rows).await)
             .await
     }
 

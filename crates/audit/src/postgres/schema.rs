@@ -43,6 +43,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("lost_pasts", "SELECT, INSERT"),
     ("lost_rows", "SELECT, INSERT"),
     ("chain_transactions", "SELECT, INSERT, UPDATE"),
+    ("vote_requests", "SELECT, INSERT"),
 ];
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.
@@ -90,31 +91,35 @@ async fn apply(all: &Transaction<'_>, migrations: &[&str]) -> Result<u32, AuditE
     Ok(known)
 }
 
-/// Creates the table that has no schema version, if it is missing. Returns whether it did.
-pub(super) async fn add_unversioned(all: &Transaction<'_>) -> Result<bool, AuditError> {
-    let sql = "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_class
-                   WHERE relname = 'chain_transactions' AND pg_table_is_visible(oid)),
-                   pg_has_role(relowner, 'USAGE')
-               FROM pg_catalog.pg_class WHERE relname = 'audit_schema' AND pg_table_is_visible(oid)";
-    let row = all.query_one(sql, &[]).await.map_err(away)?;
-    let (is_there, is_owner): (bool, bool) = (row.get(0), row.get(1));
-    if is_there {
-        return Ok(false);
-    }
-    if !is_owner {
-        return Err(AuditError::Refused(
-            "the table chain_transactions is missing, and this role does not own the audit \
-             tables. Run `quorate audit migrate` as their owner. Older nodes keep working"
-                .into(),
-        ));
-    }
+/// Creates the tables that have no schema version, where they are missing.
+pub(super) async fn add_unversioned(all: &Transaction<'_>) -> Result<(), AuditError> {
     all.execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
         .await
         .map_err(away)?;
-    all.batch_execute(include_str!("../chain_transactions.sql"))
+    all.batch_execute(include_str!("../unversioned.sql"))
         .await
-        .map_err(away)?;
-    Ok(true)
+        .map_err(away)
+}
+
+/// Makes sure that one of those tables exists, before a node writes to it.
+pub(super) async fn need_unversioned(all: &Transaction<'_>, table: &str) -> Result<(), AuditError> {
+    let sql = "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_class
+                   WHERE relname = $1 AND pg_table_is_visible(oid)),
+                   pg_has_role(relowner, 'USAGE')
+               FROM pg_catalog.pg_class WHERE relname = 'audit_schema' AND pg_table_is_visible(oid)";
+    let row = all.query_one(sql, &[&table]).await.map_err(away)?;
+    let (is_there, is_owner): (bool, bool) = (row.get(0), row.get(1));
+    if is_there {
+        return Ok(());
+    }
+    if !is_owner {
+        return Err(AuditError::Refused(format!(
+            "the table {table} is missing, and this role does not own the audit tables. Run \
+             `quorate audit migrate` as their owner. Older nodes keep working"
+        )));
+    }
+    add_unversioned(all).await?;
+    grant_again(all).await
 }
 
 async fn version(all: &Transaction<'_>) -> Result<u32, AuditError> {

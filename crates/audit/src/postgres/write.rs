@@ -437,9 +437,7 @@ pub(super) async fn transactions(
     found: &[ChainTransaction],
 ) -> Result<(), AuditError> {
     let all = client.transaction().await.map_err(away)?;
-    if super::schema::add_unversioned(&all).await? {
-        super::schema::grant_again(&all).await?;
-    }
+    super::schema::need_unversioned(&all, "chain_transactions").await?;
     // All nodes write the same rows, and one order keeps them from deadlocking.
     let found: BTreeMap<_, _> = found.iter().map(|it| (it.tx_hash, it)).collect();
     let hashes: Vec<&[u8]> = found.values().map(|it| &it.tx_hash[..]).collect();
@@ -457,5 +455,34 @@ pub(super) async fn transactions(
     all.execute(sql, &[&hashes, &real, &blocks])
         .await
         .map_err(away)?;
+    all.commit().await.map_err(away)
+}
+
+/// Records which clients asked for votes.
+pub(super) async fn vote_requests(
+    client: &mut Client,
+    rows: &[crate::rows::VoteRequest],
+) -> Result<(), AuditError> {
+    let all = client.transaction().await.map_err(away)?;
+    super::schema::need_unversioned(&all, "vote_requests").await?;
+    let tx_ids: Vec<_> = rows.iter().map(|it| it.tx_id.as_str()).collect();
+    let node_ids: Vec<_> = rows.iter().map(|it| it.node_id.as_str()).collect();
+    let clients: Vec<_> = rows.iter().map(|it| it.client.as_str()).collect();
+    let serials: Vec<_> = rows.iter().map(|it| it.serial.as_str()).collect();
+    let choices: Vec<_> = rows.iter().map(|it| it.choice.as_str()).collect();
+    let times: Vec<_> = rows
+        .iter()
+        .map(|it| it.requested_ms.cast_signed())
+        .collect();
+    let sql = "INSERT INTO vote_requests
+               SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[],
+                   $6::bigint[])
+               ON CONFLICT DO NOTHING";
+    all.execute(
+        sql,
+        &[&tx_ids, &node_ids, &clients, &serials, &choices, &times],
+    )
+    .await
+    .map_err(away)?;
     all.commit().await.map_err(away)
 }

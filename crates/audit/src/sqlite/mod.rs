@@ -23,7 +23,7 @@ use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRow,
+    SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::store::AuditStore;
@@ -129,7 +129,7 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
     let all = connection
         .transaction_with_behavior(TransactionBehavior::Immediate)
         .map_err(away)?;
-    all.execute_batch(&include_str!("../chain_transactions.sql").replace("BYTEA", "BLOB"))
+    all.execute_batch(&include_str!("../unversioned.sql").replace("BYTEA", "BLOB"))
         .map_err(away)?;
     let own = lineage.cluster_id();
     let found: Option<Vec<u8>> = all
@@ -202,6 +202,12 @@ impl AuditStore for SqliteAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         let found = found.to_vec();
         self.run(move |connection| write::transactions(connection, &found).map_err(away))
+            .await
+    }
+
+    async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
+        let rows = rows.to_vec();
+        self.run(move |connection| write::vote_requests(connection, &rows).map_err(away))
             .await
     }
 

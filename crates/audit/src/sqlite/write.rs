@@ -413,6 +413,22 @@ impl Writer<'_> {
     }
 }
 
+/// Records which clients asked for votes.
+pub(super) fn vote_requests(
+    connection: &mut Connection,
+    rows: &[crate::rows::VoteRequest],
+) -> rusqlite::Result<()> {
+    let all = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let sql = "INSERT OR IGNORE INTO vote_requests VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+    for it in rows {
+        let (tx_id, node_id) = (it.tx_id.as_str(), it.node_id.as_str());
+        let at = it.requested_ms.cast_signed();
+        let row = params![tx_id, node_id, it.client, it.serial, it.choice, at];
+        all.prepare_cached(sql)?.execute(row)?;
+    }
+    all.commit()
+}
+
 /// Records which Ethereum transaction carried each of the account's transactions.
 pub(super) fn transactions(
     connection: &mut Connection,

@@ -46,6 +46,21 @@ async fn transactions_are_recorded_once(place: &dyn Place) {
         .await
         .unwrap();
 
+    // A repeated request for a vote keeps its first time. The longest value fits into the key.
+    let request = |requested_ms| crate::rows::VoteRequest {
+        tx_id: quorate_protocol::TxId::new(&"t".repeat(128)).unwrap(),
+        node_id: rules.members().next().unwrap().node_id.clone(),
+        client: "app'; DROP TABLE bans".into(),
+        serial: "4f".repeat(20),
+        choice: (0..32_u8).map(|n| blake3::hash(&[n]).to_string()).collect(),
+        requested_ms,
+    };
+    let requests = [request(9), request(10)];
+    store.record_vote_requests(&requests).await.unwrap();
+    store.record_vote_requests(&requests[1..]).await.unwrap();
+    let sum = "INSERT INTO one SELECT sum(requested_ms) FROM vote_requests";
+    place.sql(sum).await.unwrap();
+
     // An older version has not made the table. Only a role that owns the others can add it.
     place.sql("DROP TABLE chain_transactions").await.unwrap();
     let store = place.open(rules).await.unwrap();

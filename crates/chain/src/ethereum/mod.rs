@@ -285,9 +285,12 @@ impl Ethereum {
     }
 }
 
-/// A trustee's key approves for that trustee only, and no such key pays for gas: the wallet's
-/// lies where anybody's payment can drain it.
-fn check_keys(
+/// Checks that the approver's key is this trustee's, and that the wallet's key approves for nobody.
+/// A wallet's key is more exposed, so it must not also be an owner of the account.
+///
+/// # Errors
+/// [`ChainError::Key`] names the key that is wrong.
+pub fn check_keys(
     rules: &Rules,
     node_id: &NodeId,
     approver: Option<&dyn Signer>,

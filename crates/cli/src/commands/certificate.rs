@@ -1,11 +1,15 @@
-//! `quorate certificate`: saves what proves how a ballot ended, and every lie in it.
+//! `quorate certificate` saves the proof of how a ballot ended, and the evidence of every lie in
+//! it. It asks a node, or reads a node's journal when no node runs.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prost::Message;
+use quorate_node::Config;
+use quorate_node::offline::proofs::{Found, from_journal};
+use quorate_protocol::TxId;
 use quorate_wire::v1::proof::Kind;
-use quorate_wire::v1::{BallotState, GetCertificateResponse, ListRequest, Proof};
+use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest, Proof};
 use serde_json::json;
 
 use crate::args::TxArg;
@@ -19,16 +23,17 @@ use crate::remote::RemoteArgs;
 const EXAMPLES: &str = "\
 Examples:
   quorate certificate tx_001 -o tx_001.proof
-  quorate certificate tx_002 --evidence-dir lies/      every proven lie in the ballot
-  quorate certificate tx_001 --json                    the proof itself, readable
-  quorate certificate invoice-17 --transaction         to be sent by any wallet
+  quorate certificate tx_002 --evidence-dir lies/      save the evidence of every lie in the ballot
+  quorate certificate tx_001 --json                    show the proof in readable form
+  quorate certificate invoice-17 --transaction         show a transaction that any wallet can send
+  quorate certificate invoice-17 --transaction --config node.toml      the same while no node runs
 
-Each file holds the bytes of one quorate.v1.Proof and is checked offline:
+Each file holds one quorate.v1.Proof, which anybody can verify offline:
   quorate verify tx_001.proof --cluster-id <64 hex digits>
-On Ethereum a certificate pays by itself, whoever sends it: --transaction shows how, here and in
-`quorate verify`. Nodes with a wallet do the same, so it is needed only when none can.";
+On Ethereum a decision certificate makes the payment, whoever sends it. Nodes that have a gas wallet
+send it themselves, so you need --transaction only when none of them can.";
 
-/// Save the certificate or abort proof of a transaction, and evidence of lies
+/// Save a ballot's decision certificate or abort proof, and the evidence of lies
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CertificateArgs {
@@ -43,15 +48,52 @@ pub(crate) struct CertificateArgs {
     #[arg(long, value_name = "DIR")]
     evidence_dir: Option<PathBuf>,
 
-    /// Print what pays it on Ethereum: to, data and gas, and what must go before it
+    /// Print the Ethereum transaction that makes the payment, and the ballots to be paid before it
     #[arg(long)]
     transaction: bool,
+
+    /// Read the journal of the node with this configuration, instead of asking a running node
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
 
     #[command(flatten)]
     rpc: RpcArgs,
 
     #[command(flatten)]
     remote: RemoteArgs,
+}
+
+/// Where the proofs come from.
+enum Source {
+    Node(Client),
+    Journal(Box<Found>),
+}
+
+async fn read_journal(config: &Path, tx_id: &str, out: Out) -> Outcome<Found> {
+    let tx_id = TxId::new(tx_id).map_err(Failure::usage)?;
+    let config = Config::load(Some(config), &[]).map_err(Failure::usage)?;
+    let dir = config.node.data_dir.display().to_string();
+    out.note(format!(
+        "reading the journal in {dir}; this takes longer the more ballots it holds"
+    ));
+    let found = from_journal(config, &tx_id)
+        .await
+        .map_err(Failure::failed)?;
+    found.ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("the journal in {dir} has no ballot {tx_id}"),
+        )
+        .hint("check the tx_id. If this node stopped before the ballot, ask another trustee")
+    })
+}
+
+fn offer_journal(failure: Failure) -> Failure {
+    match failure.exit() == Exit::Unavailable && failure.reason().is_none() {
+        true => failure
+            .hint("if the node does not run, add --config FILE on its machine to read its journal"),
+        false => failure,
+    }
 }
 
 pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
@@ -61,8 +103,17 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
         .then(|| args.rpc.open())
         .transpose()?
         .flatten();
-    let client = Client::connect(&args.remote.target()?)?;
-    let answer = client.certificate(&tx_id).await?;
+    let source = match &args.config {
+        Some(config) => Source::Journal(Box::new(read_journal(config, &tx_id, out).await?)),
+        None => Source::Node(Client::connect(&args.remote.target()?)?),
+    };
+    let (answer, client) = match &source {
+        Source::Journal(found) => (found.proofs.clone(), None),
+        Source::Node(client) => {
+            let answer = client.certificate(&tx_id).await.map_err(offer_journal)?;
+            (answer, Some(client))
+        }
+    };
     let mut files = Vec::new();
     if let Some(file) = &args.output {
         let what = save_proof(&tx_id, &answer, file)?;
@@ -80,8 +131,8 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
         map.insert("files".into(), json!(files));
     }
     if args.transaction {
-        let (mut sendable, before) = sendable(&client, &tx_id, &answer).await?;
-        sendable.measure(endpoint, Some(&client), out).await;
+        let (mut sendable, before) = sendable(&source, &tx_id, &answer).await?;
+        sendable.measure(endpoint, client, out).await;
         if let Some(map) = json.as_object_mut() {
             map.insert("transaction".into(), sendable.json(&before));
         }
@@ -105,41 +156,46 @@ fn proof_of<'a>(tx_id: &str, answer: &'a GetCertificateResponse) -> Outcome<&'a 
     answer.proof.as_ref().ok_or_else(|| {
         let message = format!("{tx_id} has no certificate and no abort proof yet");
         Failure::new(Exit::Failed, message).hint(format!(
-            "t members must sign one first: see `quorate status {tx_id}` and try again"
+            "t trustees must sign one first. `quorate status {tx_id}` says what the ballot waits for"
         ))
     })
 }
 
-/// What pays, and the transactions that must go before it.
+/// The transaction that pays, and the ballots that must be paid before it.
 async fn sendable(
-    client: &Client,
+    source: &Source,
     tx_id: &str,
     answer: &GetCertificateResponse,
 ) -> Outcome<(Sendable, Vec<String>)> {
     let proof = proof_of(tx_id, answer)?;
-    let rules = current(&client.rules().await?)?;
+    let (rules, submitted) = match source {
+        Source::Journal(found) => (found.rules.clone(), found.submitted.clone()),
+        Source::Node(client) => (current(&client.rules().await?)?, submitted(client).await?),
+    };
     let sendable = Sendable::of(proof, &verified(proof, &rules)?)?;
+    let behind = submitted.into_iter().filter(|it| sendable.is_behind(it));
+    let behind = behind.filter_map(|it| Some((it.submission?.reservation?.nonce, it.tx_id)));
+    let mut before: Vec<_> = behind.collect();
+    before.sort_unstable();
+    let before = before.into_iter().map(|(_, tx_id)| tx_id);
+    Ok((sendable, before.collect()))
+}
+
+async fn submitted(client: &Client) -> Outcome<Vec<Ballot>> {
     let mut request = ListRequest {
         states: vec![BallotState::Submitted.into()],
         page_size: 1000,
         ..ListRequest::default()
     };
-    let mut before = Vec::new();
+    let mut ballots = Vec::new();
     loop {
         let page = client.list(request.clone()).await?;
-        let behind = page.ballots.iter().filter(|b| sendable.is_behind(b));
-        before.extend(behind.filter_map(|ballot| {
-            let place = ballot.submission.as_ref()?.reservation.as_ref()?;
-            Some((place.nonce, ballot.tx_id.clone()))
-        }));
+        ballots.extend(page.ballots);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
-            break;
+            return Ok(ballots);
         }
     }
-    before.sort_unstable();
-    let before = before.into_iter().map(|(_, tx_id)| tx_id);
-    Ok((sendable, before.collect()))
 }
 
 /// Saves the proof of how a ballot ended, and says what it is.

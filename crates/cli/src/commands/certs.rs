@@ -214,6 +214,13 @@ fn init(args: InitArgs, out: Out) -> Outcome {
     Ok(())
 }
 
+/// The `--san` flags that `certs sign` needs for a request with these names.
+fn san_flags(node_id: &NodeId, names: &[String]) -> String {
+    let usual = pki::default_sans(node_id);
+    let others = names.iter().filter(|name| !usual.contains(name));
+    others.flat_map(|name| [" --san ", name]).collect()
+}
+
 fn sign(args: SignArgs, out: Out) -> Outcome {
     let files = NodeFiles::in_dir(&args.dir, &args.node_id);
     let output = args.output.unwrap_or(files.cert);

@@ -1,9 +1,11 @@
-//! `quorate config check`: what a node would run with, and where each value comes from.
+//! `quorate config check` shows the settings that a node would run with and where each comes from.
+//! It also opens the keys and TLS certificates as a start would.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_node::config::{Explained, Origin, Place, Setting};
+use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::configured_rules;
 use serde_json::json;
 
@@ -17,10 +19,11 @@ Examples:
   quorate config check --config config.toml --all
   quorate config check --config config.toml --set node.listen_addr=0.0.0.0:9001 --json
 
-Ends 0 when a node would start with it as far as files and rules tell, and 2 when not. Secrets are
-masked.";
+The command opens the rules, keys, keystores and TLS certificates as `quorate run` would. It exits
+with 0 if they are usable, and with 2 if they are not. It does not contact stores, signers or
+endpoints: `quorate doctor --config FILE` and `quorate chain check` do that. Secrets are masked.";
 
-/// Explain a node's configuration: what is in force, and from where
+/// Check a node's configuration, and show where each setting comes from
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CheckArgs {
@@ -28,16 +31,16 @@ pub(crate) struct CheckArgs {
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Sets one key over file and environment, as with `quorate run`; may be repeated
+    /// Override one key of the file and the environment, as with `quorate run`; may be repeated
     #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = parse_setting)]
     set: Vec<(String, String)>,
 
-    /// Also the keys that nobody set and that have no default
+    /// Also show the keys that are not set and have no default
     #[arg(long)]
     all: bool,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 struct Finding {
     what: String,
     trouble: Option<String>,
@@ -49,14 +52,17 @@ pub(crate) fn run(args: CheckArgs, out: Out) -> Outcome {
     })?;
     let findings = look(&explained);
     print(out, &explained, &findings, args.all);
+    for why in explained.config.mtls.paths().ignored_revocations() {
+        out.note(format!("warning: {why}"));
+    }
     let troubles = findings.iter().filter(|f| f.trouble.is_some()).count();
     match troubles {
         0 => Ok(()),
         1 => Err(Failure::usage(
-            "a node would not start with this: see above",
+            "a node would not start with this configuration; the line marked \"bad\" above says why",
         )),
         n => Err(Failure::usage(format!(
-            "a node would not start with this: {n} findings above"
+            "a node would not start with this configuration; the {n} lines marked \"bad\" above say why"
         ))),
     }
 }
@@ -85,10 +91,21 @@ fn look(explained: &Explained) -> Vec<Finding> {
             what: format!("{key}: {}", path.display()),
             trouble: unreadable(&key, &path),
         });
-    std::iter::once(rules).chain(files).collect()
+    let mut findings: Vec<_> = std::iter::once(rules).chain(files).collect();
+    // A file that cannot be read would only be reported twice.
+    if findings.iter().all(|finding| finding.trouble.is_none())
+        && let Ok(rules) = configured_rules(&explained.config)
+    {
+        let parts = rehearse(&explained.config, &rules).into_iter();
+        findings.extend(parts.map(|(part, error)| Finding {
+            what: part.to_owned(),
+            trouble: error.map(|error| error.to_string()),
+        }));
+    }
+    findings
 }
 
-/// Why the file of a key is no good, as far as one look tells.
+/// Why the file that a key names cannot be read, if it cannot.
 fn unreadable(key: &str, path: &Path) -> Option<String> {
     let holds_a_key = key.contains("key_path") || key.contains("password") || key.contains("url");
     match holds_a_key {

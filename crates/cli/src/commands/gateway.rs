@@ -1,4 +1,5 @@
-//! `quorate gateway`: the pages and the HTTP API for others, with TLS.
+//! `quorate gateway` serves the pages and the HTTP API over TLS, to the callers that its
+//! configuration file names.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,7 +27,7 @@ use crate::signals;
 const EXAMPLES: &str = r#"Example:
   quorate gateway --config gateway.toml
 
-with this in gateway.toml; paths count from its directory:
+gateway.toml looks like this. Relative paths count from its directory.
 
   listen_addr = "0.0.0.0:8443"
   cert_path = "gateway.crt"
@@ -40,13 +41,13 @@ with this in gateway.toml; paths count from its directory:
   [callers.alice]
   cert_path = "alice.crt"
   context = "node1"
-  operator = true                    # with its operator's instead"#;
+  operator = true                    # calls with the context's operator certificate instead"#;
 
 /// Serve the pages and the HTTP API to others, with TLS
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct GatewayArgs {
-    /// Where to listen, and who may call
+    /// The file that says where to listen and who may call
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 
@@ -77,7 +78,7 @@ struct Caller {
 impl Config {
     fn access(&self, dir: &Path) -> Outcome<Access> {
         let (contexts, mut access) = (Contexts::load(&Contexts::path()?)?, Access::default());
-        // A node takes few connections of one certificate.
+        // Callers share channels, because a node accepts only a few connections per certificate.
         let mut channels = BTreeMap::new();
         for (name, caller) in &self.callers {
             let mut target = Target {

@@ -1,8 +1,8 @@
-//! `quorate list`: ballots, newest first.
+//! `quorate list` shows the open ballots and those of the last day, newest first.
 
 use clap::{Args, ValueEnum};
 use comfy_table::ColumnConstraint;
-use quorate_wire::v1::{Ballot, BallotState, ListRequest};
+use quorate_wire::v1::{Ballot, BallotState, ListRequest, ListResponse, Standing};
 
 use crate::client::Client;
 use crate::failure::Outcome;
@@ -12,22 +12,27 @@ use crate::remote::RemoteArgs;
 const EXAMPLES: &str = "\
 Examples:
   quorate list
-  quorate list --state collecting,submitted       what is not over yet
+  quorate list --state collecting,submitted       ballots that are still under way
+  quorate list --unvoted                          open ballots that lack your vote
   quorate list --limit 10 --json | jq '.ballots[].tx_id'";
 
 /// List open ballots and those of the last day, newest first
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ListArgs {
-    /// Only in this state; may be repeated, or a list with commas
+    /// Show only ballots in this state; may be repeated, or given as a list with commas
     #[arg(long, value_enum, value_delimiter = ',', ignore_case = true)]
     state: Vec<State>,
 
-    /// At most this many
+    /// Show only open ballots on which this trustee has not voted
+    #[arg(long, conflicts_with = "state")]
+    unvoted: bool,
+
+    /// Show at most this many ballots
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
 
-    /// Go on where an earlier list ended
+    /// Continue an earlier list, with the token that it printed
     #[arg(
         long,
         value_name = "TOKEN",
@@ -72,24 +77,17 @@ impl From<State> for BallotState {
 }
 
 pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
-    let request = ListRequest {
-        states: args
-            .state
-            .iter()
-            .map(|state| BallotState::from(*state).into())
-            .collect(),
-        page_size: args.limit,
-        page_token: args.page_token,
-        ..ListRequest::default()
-    };
-    let page = Client::connect(&args.remote.target()?)?
-        .list(request)
-        .await?;
+    let client = Client::connect(&args.remote.target()?)?;
+    let own = client.rules().await?.node_id;
+    let page = fetch(&client, &args, &own).await?;
     out.json_pretty(&message_json("ListResponse", &page));
     if page.ballots.is_empty() {
-        out.line(match args.state.is_empty() {
-            true => "no ballots of the last day: open one with `quorate vote tx_001 --value 42`",
-            false => "no ballots of the last day in such a state",
+        out.line(match (args.unvoted, args.state.is_empty()) {
+            (true, _) => "no open ballot lacks this trustee's vote",
+            (_, true) => {
+                "no ballots of the last day: open one with `quorate vote tx_001 --value 42`"
+            }
+            (_, false) => "no ballots of the last day in such a state",
         });
         return Ok(());
     }
@@ -99,10 +97,11 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
         "state",
         "value",
         "votes",
+        "own vote",
         "opened",
         "violations",
     ]);
-    // One word; a long tx_id beside it gives way.
+    // A state must not be wrapped, so a long tx_id is wrapped instead.
     if let Some(states) = table.column_mut(1) {
         states.set_constraint(ColumnConstraint::ContentWidth);
     }
@@ -111,11 +110,12 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
         table.add_row([
             out.cell(Tone::Plain, &ballot.tx_id),
             out.cell(tone, state),
+            out.cell(Tone::Plain, value(ballot)),
+            out.cell(Tone::Plain, votes(ballot)),
             out.cell(
                 Tone::Plain,
-                choice_text(encoding_of(ballot), ballot.value.as_ref()),
+                if lacks(ballot, &own) { "missing" } else { "" },
             ),
-            out.cell(Tone::Plain, votes(ballot)),
             out.cell(Tone::Faint, ago(ballot.opened_ms, now)),
             out.cell(Tone::Bad, violators(ballot)),
         ]);
@@ -123,11 +123,62 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
     out.line(table);
     if !page.next_page_token.is_empty() {
         out.line(format!(
-            "more: quorate list --page-token {}",
+            "more: quorate list {}--page-token {}",
+            if args.unvoted { "--unvoted " } else { "" },
             page.next_page_token
         ));
     }
     Ok(())
+}
+
+/// Fetches one page. With `--unvoted`, the node's pages are filtered until that page is full.
+async fn fetch(client: &Client, args: &ListArgs, own: &str) -> Outcome<ListResponse> {
+    let states = match args.unvoted {
+        true => &[State::Collecting, State::ThresholdReached],
+        false => &args.state[..],
+    };
+    let mut found = ListResponse {
+        next_page_token: args.page_token.clone(),
+        ..ListResponse::default()
+    };
+    loop {
+        let request = ListRequest {
+            states: states
+                .iter()
+                .map(|it| BallotState::from(*it).into())
+                .collect(),
+            page_size: args.limit - found.ballots.len() as u32,
+            page_token: found.next_page_token,
+            ..ListRequest::default()
+        };
+        let page = client.list(request).await?;
+        let wanted = page
+            .ballots
+            .into_iter()
+            .filter(|it| !args.unvoted || lacks(it, own));
+        found.ballots.extend(wanted);
+        found.next_page_token = page.next_page_token;
+        let is_full = found.ballots.len() >= args.limit as usize;
+        if !args.unvoted || is_full || found.next_page_token.is_empty() {
+            return Ok(found);
+        }
+    }
+}
+
+/// Whether a ballot lacks a trustee's vote and would still record it.
+fn lacks(ballot: &Ballot, own: &str) -> bool {
+    let mut trustees = ballot.trustees.iter();
+    trustees.any(|it| it.node_id == own && it.standing() == Standing::Missing)
+}
+
+/// The decided value, or else every value that has votes, with the leading one first.
+fn value(ballot: &Ballot) -> String {
+    let text = |value| choice_text(encoding_of(ballot), value);
+    if ballot.value.is_some() || ballot.tally.is_empty() {
+        return text(ballot.value.as_ref());
+    }
+    let values = ballot.tally.iter().map(|tally| text(tally.value.as_ref()));
+    values.collect::<Vec<_>>().join(" or ")
 }
 
 fn votes(ballot: &Ballot) -> String {

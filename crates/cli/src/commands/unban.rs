@@ -1,13 +1,13 @@
-//! `quorate unban`: a node's part of lifting a ban; t of them lift it.
+//! `quorate unban` signs this trustee's wish to lift a ban. The ban is lifted once t trustees
+//! have signed.
 
 use clap::Args;
 use prost::Message as _;
 use quorate_protocol::NodeId;
-use quorate_wire::v1::{ReputationRequest, SignedStatement, UnbanRequest, UnbanResponse};
+use quorate_wire::v1::{SignedStatement, UnbanRequest, UnbanResponse};
 use serde_json::json;
 
 use crate::args::parse_node_id;
-use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::{Operator, OperatorArgs};
 use crate::output::Out;
@@ -16,29 +16,28 @@ use crate::rounds::in_turn;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate unban node3                    the part of the current context's trustee
-  quorate unban node3 --all              of every trustee whose operator certificate is held here
-  quorate unban node3 --pardon <digest>  only if the ban rests on this proof
+  quorate unban node3                    sign for the trustee of the current context
+  quorate unban node3 --all              sign for every trustee whose operator certificate is here
+  quorate unban node3 --pardon <digest>  sign only if the ban rests on this proof
 
-Lifting a ban takes t trustees, and banned ones count. Other nodes do not listen to a banned trustee,
-so its operator is given a command with --act to send to a colleague who is not banned.
-What is pardoned cannot ban again; `quorate violations` shows a ban's digest.";
+Each of t trustees runs this command on its own host. Banned trustees count too, also for their
+own ban. A pardoned proof cannot cause a ban again. `quorate violations` shows a ban's digest.";
 
-/// Say that a trustee's ban be lifted; t who say so lift it
+/// Sign that a trustee's ban should be lifted; this takes t trustees
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct UnbanArgs {
-    /// The trustee
+    /// The banned trustee
     #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
     trustee: NodeId,
 
-    /// Digest of the ban's proof, 64 hexadecimal digits; may be repeated [default: that of
-    /// the ban in force]
+    /// The digest of the ban's proof, as 64 hexadecimal digits; may be repeated [default: the
+    /// digest of the current ban]
     #[arg(long, value_name = "DIGEST", value_parser = parse_digest)]
     pardon: Vec<Digest>,
 
-    /// Hand in the signed act of a banned trustee too, as its `quorate unban` printed it; may be
-    /// repeated
+    /// Also pass on the signed act of a banned trustee whose node reached no other node, as its
+    /// `quorate unban` printed it; may be repeated
     #[arg(long, value_name = "HEX", value_parser = parse_act)]
     act: Vec<SignedStatement>,
 
@@ -62,18 +61,11 @@ fn parse_act(text: &str) -> Result<SignedStatement, String> {
     act.ok_or_else(|| "it is not a signed act. Copy all of what `quorate unban` printed".into())
 }
 
-/// The command that hands in a node's act, if the other nodes do not listen to that node.
-async fn to_hand_on(target: &Target, answer: &UnbanResponse) -> Option<String> {
-    let act = answer.act.as_ref().filter(|_| !answer.lifted)?;
-    let node_id = Client::connect(target).ok()?.rules().await.ok()?.node_id;
-    let own = Operator::connect(target)
-        .ok()?
-        .reputation(ReputationRequest { node_id })
-        .await
-        .ok()?;
+/// The command with which a colleague passes on an act that reached no other node.
+fn to_hand_on(answer: &UnbanResponse) -> Option<String> {
+    let act = answer.act.as_ref().filter(|_| answer.undelivered)?;
     let act = hex::encode(act.encode_to_vec());
-    let is_banned = own.trustees.iter().any(|trustee| trustee.banned);
-    is_banned.then(|| format!("quorate unban {} --act {act}", answer.node_id))
+    Some(format!("quorate unban {} --act {act}", answer.node_id))
 }
 
 pub(crate) async fn run(args: UnbanArgs, out: Out) -> Outcome {
@@ -87,7 +79,7 @@ pub(crate) async fn run(args: UnbanArgs, out: Out) -> Outcome {
         };
         let answer = Operator::connect(target)?.unban(request).await?;
         acts.extend(answer.act.clone());
-        hand_on.extend(to_hand_on(target, &answer).await);
+        hand_on.extend(to_hand_on(&answer));
         Ok(answer)
     };
     let round = in_turn(args.operator.targets()?, act).await;
@@ -105,8 +97,9 @@ pub(crate) async fn run(args: UnbanArgs, out: Out) -> Outcome {
     let shown = round.shown_until(|answer| answer.lifted, out, told);
     if !hand_on.is_empty() {
         out.line(
-            "This trustee is banned, so its act does not reach the other nodes by itself. Send this \
-             command to an operator who is not banned, and who agrees to lift the ban:",
+            "This trustee is banned, and its node could not reach any other node, so its act does \
+             not count yet. Run the command again later, or send this command to an operator who \
+             agrees to lift the ban:",
         );
         hand_on
             .iter()
@@ -123,7 +116,7 @@ fn told(answer: &UnbanResponse) -> String {
         return format!("{} is not banned (any more)", answer.node_id);
     }
     format!(
-        "said so; {} of {} have: {}",
+        "signed; {} of the {} trustees needed have signed: {}",
         answer.acts_by.len(),
         answer.threshold,
         answer.acts_by.join(", ")

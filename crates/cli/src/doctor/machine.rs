@@ -10,6 +10,7 @@ use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_node::offline::audit::{look_at_log, open_record};
+use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::configured_rules;
 use quorate_protocol::Rules;
 use quorate_protocol::state::StoreKind;
@@ -37,6 +38,22 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
     let rules = rules(&config, findings);
     keys(&config, rules.as_deref(), findings);
     certificate(&config, rules.as_deref(), findings);
+    for why in config.mtls.paths().ignored_revocations() {
+        findings.bad(
+            "certificate",
+            ("mtls.crl_path", why),
+            "do what the finding says",
+        );
+    }
+    for (part, error) in rules.iter().flat_map(|rules| rehearse(&config, rules)) {
+        if let Some(error) = error {
+            findings.bad(
+                "start",
+                (part, error),
+                "correct this, or the node will not start",
+            );
+        }
+    }
     data_dir(&config, findings);
     let runs = ports(&config, findings).await;
     stores(&config, findings).await;

@@ -49,6 +49,15 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
         one(node, findings);
     }
     together(&seen, findings);
+    let without_list = seen.iter().filter(|node| node.info.lacks_revocation_list);
+    let names: Vec<_> = without_list.map(|node| node.name.as_str()).collect();
+    if !names.is_empty() {
+        findings.warn(
+            "revocation",
+            (names.join(", "), "mtls.crl_path is not set, so `quorate certs revoke` has no effect"),
+            "make a list with `quorate certs crl --renew`, name it in mtls.crl_path, and restart the node",
+        );
+    }
 }
 
 fn unreachable_node(name: &str, failure: &Failure, findings: &mut Findings) {
@@ -87,6 +96,21 @@ fn one(node: &Seen, findings: &mut Findings) {
             _ => Level::Bad,
         };
         findings.add(level, "ready", (name, found), &cause.advice);
+    }
+    for warning in &info.warnings {
+        let level = match warning.cause.as_str() {
+            "revocations_ignored" => Level::Bad,
+            "transactions_unrecorded" | "vote_requests_unrecorded" => Level::Warn,
+            // The checks of the chain and of the trustees report the other warnings.
+            _ => continue,
+        };
+        let found = format!("{}: {}", warning.cause, warning.detail);
+        findings.add(
+            level,
+            "ready",
+            (name, found),
+            "do what the finding says on the node's machine",
+        );
     }
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),

@@ -58,7 +58,7 @@ pub(crate) fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone
                 BallotState::Unspecified => format!("opened: {to}"),
                 from => format!("{} → {to}", state_word(from).0),
             };
-            match change.reason.as_str() {
+            match quorate_protocol::words::shown_reason(&change.reason).as_str() {
                 "" => (tone, text),
                 reason => (tone, format!("{text}: {reason}")),
             }

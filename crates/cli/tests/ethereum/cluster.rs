@@ -112,29 +112,6 @@ impl<'a> Trustee<'a> {
         std::fs::write(self.home.path().join(self.config()), text).expect("a file");
     }
 
-    /// A home directory that holds this trustee's own client files, and nobody else's.
-    pub(super) fn own_home(&self) -> Home {
-        let home = Home::new();
-        for file in [
-            self.home.path().join("certs/ca.crt"),
-            self.dir().join("app.crt"),
-            self.dir().join("app.key"),
-        ] {
-            let name = file.file_name().expect("a name");
-            std::fs::copy(&file, home.path().join(name)).expect("a copy");
-        }
-        let (name, addr) = (self.name, self.addr());
-        run(
-            &home,
-            &format!(
-                "config set-context {name} --endpoint {addr} --cacert ca.crt --cert app.crt --key app.key \
-             --operator-cert app.crt --operator-key app.key"
-            ),
-        );
-        run(&home, &format!("config use-context {name}"));
-        home
-    }
-
     pub(super) fn start(&self) -> Running {
         self.start_with(env!("CARGO_BIN_EXE_quorate"), &[])
     }

@@ -3,7 +3,9 @@
 mod cluster;
 mod dev;
 mod geth;
-mod lockout;
+mod hosts;
+mod independent;
+mod keystores;
 mod owners;
 mod refusals;
 mod stored;

@@ -94,7 +94,10 @@ fn pay_and_hand_over(store: &str) {
     ];
     change_rules(&home, &flags, "bob,dave,erin");
     let open = until_status(&home, "bob", "open", |it| it["state"] == "FAILED");
-    assert!(open["reason"].to_string().contains("vote again"), "{open}");
+    assert!(
+        open["reason"].to_string().contains("quorate vote --again"),
+        "{open}"
+    );
     home.run(&["rules", "export", "--node", "bob", "-o", "cluster.rules"])
         .expect(0);
     home.run(&[

@@ -30,6 +30,11 @@ pub enum OperatorAct {
         /// Acts that others signed, carried here by hand.
         acts: Vec<SignedStatement>,
     },
+    /// Keep acts that other trustees signed to lift a ban. This trustee signs nothing.
+    KeepUnbans {
+        /// The signed acts. Their signatures are checked.
+        acts: Vec<SignedStatement>,
+    },
     /// Say, in this trustee's name, that a submission be given up.
     GiveUp {
         /// Which.

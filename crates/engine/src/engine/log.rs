@@ -148,7 +148,7 @@ impl Engine {
         if (state == wire::BallotState::Failed || undone) && self.is_live() {
             self.alert(Alert::Submission {
                 tx_id: tx_id.clone(),
-                detail: changed.reason.clone(),
+                detail: quorate_protocol::words::shown_reason(&changed.reason),
             });
         }
     }

@@ -81,6 +81,7 @@ impl Engine {
                 pardoned,
                 acts,
             } => self.operator_unban(now, node_id, pardoned, &acts),
+            OperatorAct::KeepUnbans { acts } => self.keep_unbans(now, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
             OperatorAct::Move { store } => self.check_live().map(|()| {
@@ -196,14 +197,7 @@ impl Engine {
             });
         }
         let rules = self.state.rules().clone();
-        for signed in acts {
-            let opened = statement::open::<OperatorActBody>(signed, &rules, self.verifier.as_ref());
-            let act = opened.map_err(|error| Reject::Invalid {
-                field: "acts",
-                detail: error.to_string(),
-            })?;
-            self.take_act(now, act);
-        }
+        self.keep_unbans(now, acts)?;
         let own = (node_id.clone(), self.config.node_id.clone());
         let said = self.acts.get(&own);
         if said.is_some_and(|act| self.state.lifts(&act.body) && act.body.pardoned == pardoned) {
@@ -217,6 +211,27 @@ impl Engine {
             nonce: 0,
         };
         self.sign(now, |_| Pending::SignAct, &rules, &body);
+        Ok(())
+    }
+
+    /// Checks and keeps acts that did not come over a stream, because their signers are banned.
+    fn keep_unbans(&mut self, now: Now, acts: &[SignedStatement]) -> Result<(), Reject> {
+        let rules = self.state.rules().clone();
+        let invalid = |detail| Reject::Invalid {
+            field: "acts",
+            detail,
+        };
+        for signed in acts {
+            let opened = statement::open::<OperatorActBody>(signed, &rules, self.verifier.as_ref());
+            let act = opened.map_err(|error| invalid(error.to_string()))?;
+            if act.body.kind != OperatorActKind::Unban {
+                return Err(invalid(format!(
+                    "the act of {} does not lift a ban",
+                    act.node_id
+                )));
+            }
+            self.take_act(now, act);
+        }
         Ok(())
     }
 

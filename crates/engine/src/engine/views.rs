@@ -19,35 +19,11 @@ impl Engine {
 
     /// The certificate or abort proof of a transaction, once there is one.
     pub fn proof(&self, tx_id: &TxId) -> Option<wire::Proof> {
-        use wire::proof::Kind;
-        let ballot = self.state.ballot(tx_id)?;
-        let rules = Some(ballot.rules.proof());
-        let kind = if let Some(proof) = ballot.certificate.clone() {
-            let proof = Some(proof);
-            Kind::Certificate(wire::Certificate { rules, proof })
-        } else if !ballot.aborts.is_empty() {
-            let aborts = ballot.aborts.clone();
-            Kind::Abort(wire::AbortProof { rules, aborts })
-        } else {
-            return None;
-        };
-        Some(wire::Proof { kind: Some(kind) })
+        self.state.proofs(tx_id)?.proof
     }
 
     /// Evidence of every proven lie in a transaction's ballot.
     pub fn evidence(&self, tx_id: &TxId) -> Vec<wire::Evidence> {
-        let Some(ballot) = self.state.ballot(tx_id) else {
-            return Vec::new();
-        };
-        let proven = ballot
-            .violations
-            .iter()
-            .filter_map(|v| v.misbehaviour.clone());
-        proven
-            .map(|misbehaviour| wire::Evidence {
-                rules: Some(ballot.rules.proof()),
-                misbehaviour: Some(misbehaviour),
-            })
-            .collect()
+        self.state.proofs(tx_id).unwrap_or_default().evidence
     }
 }

@@ -155,7 +155,10 @@ impl Engine {
             believed.extend(self.read_on(now, segment));
         }
         if !believed.is_empty() {
-            self.out.push(Effect::Believed { entries: believed });
+            self.out.push(Effect::Believed {
+                entries: believed,
+                replayed: true,
+            });
         }
     }
 
@@ -206,7 +209,10 @@ impl Engine {
         }
         self.look_at_unheld();
         if !believed.is_empty() {
-            self.out.push(Effect::Believed { entries: believed });
+            self.out.push(Effect::Believed {
+                entries: believed,
+                replayed: false,
+            });
         }
         self.caught_up(now);
     }

@@ -1,6 +1,7 @@
-//! `/v1/events`: the node's `Watch` as server-sent events, or over a WebSocket. One revision may
-//! have several events, so an event's id is `<revision>.<place>`: who names the last one that it
-//! has seen misses none, and gets none twice.
+//! `/v1/events` serves the node's `Watch` call as server-sent events or over a WebSocket.
+//!
+//! One revision can have several events, so an event's id is `<revision>.<index>`. A client that
+//! resumes with the last id that it received misses no event and gets none twice.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -31,7 +32,7 @@ const ALIVE: Duration = Duration::from_secs(15);
 /// How long a browser waits before it tries again to reach a node that is down.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// A revision, and a place among its events from 1 on.
+/// A revision, and the index of one of its events. Index 0 stands before its first event.
 type Id = (u64, u64);
 
 fn read_id(text: &str) -> Result<Id, Problem> {
@@ -39,7 +40,7 @@ fn read_id(text: &str) -> Result<Id, Problem> {
         .split_once('.')
         .and_then(|(revision, place)| Some((revision.parse().ok()?, place.parse().ok()?)));
     id.filter(|(revision, _)| *revision > 0)
-        .ok_or_else(|| Problem::invalid("an event's id is as 17.2"))
+        .ok_or_else(|| Problem::invalid("an event's id is a revision and an index, such as 17.2"))
 }
 
 pub(crate) async fn serve(
@@ -57,7 +58,7 @@ pub(crate) async fn serve(
         .or(after.as_ref().map(|(_, id)| id.as_str()))
         .map(read_id)
         .transpose()?;
-    let events = match watch(&node, query, after).await {
+    let (start, events) = match watch(&node, query, after).await {
         // A browser that reconnects gives up for good on any status but 200. After an empty
         // stream it tries again, from the same event.
         Err(problem) if last.is_some() && problem.status.is_server_error() => {
@@ -80,17 +81,21 @@ pub(crate) async fn serve(
             .unwrap_or_default();
         Ok::<_, Infallible>(event.data(json.to_string()))
     });
+    // An id without data is no event, but a browser resumes from it if it is cut off early.
+    let start = start.map(|revision| Ok(Event::default().id(format!("{revision}.0"))));
+    let events = stream::iter(start).chain(events);
     let events = Sse::new(events).keep_alive(KeepAlive::new().interval(ALIVE));
     // Without this header nginx holds events back until its buffer is full.
     Ok(([("x-accel-buffering", "no")], events).into_response())
 }
 
-/// `WatchResponse`s, events with their `id`; an error is the last.
+/// Returns the revision at which a watch "from now" begins, and the `WatchResponse`s as JSON.
+/// Events get their `id`, and an error ends the stream.
 async fn watch(
     node: &Node,
     query: Pairs,
     after: Option<Id>,
-) -> Result<BoxStream<'static, Value>, Problem> {
+) -> Result<(Option<u64>, BoxStream<'static, Value>), Problem> {
     let method = describe("VoteService/Watch")?;
     let mut request: WatchRequest = read(&method.input(), query, &[])?
         .transcode_to()
@@ -100,14 +105,18 @@ async fn watch(
         Problem::new(
             StatusCode::TOO_MANY_REQUESTS,
             "TOO_MANY_STREAMS",
-            format!("a caller has at most {MOST_STREAMS} streams of events"),
+            format!("this caller has {MOST_STREAMS} event streams open, which is the limit"),
         )
     })?;
     let mut client = VoteServiceClient::new(node.channel.clone());
-    let answers = within(ALIVE, async {
-        Ok(client.watch(request).await?.into_inner())
-    })
-    .await?;
+    let is_from_now = request.from_revision == 0 && request.tx_id.is_empty();
+    let answers = within(ALIVE, async { Ok(client.watch(request).await?) }).await?;
+    let start = answers
+        .metadata()
+        .get("quorate-from-revision")
+        .filter(|_| is_from_now);
+    let start = start.and_then(|value| value.to_str().ok()?.parse().ok());
+    let answers = answers.into_inner();
     let mut last: Id = (0, 0);
     let events = answers.filter_map(move |answer| {
         let _held = &permit;
@@ -129,7 +138,7 @@ async fn watch(
         });
         ready(json.unwrap_or_else(|problem| Some(Value::from(&problem))))
     });
-    Ok(events.boxed())
+    Ok((start, events.boxed()))
 }
 
 async fn pour(mut events: BoxStream<'static, Value>, mut socket: WebSocket) {

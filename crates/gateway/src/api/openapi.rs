@@ -1,4 +1,4 @@
-//! The OpenAPI document, made of the routes and the protos with their comments.
+//! Builds the OpenAPI document from the routes and from the proto files with their comments.
 
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
@@ -16,12 +16,12 @@ pub(crate) fn document() -> Result<Value, Problem> {
     let after = parameter(
         "after",
         "query",
-        "The id of the last event seen; the header Last-Event-ID wins over it.",
+        "The id of the last event that was received. The header Last-Event-ID overrides it.",
         &text,
     );
     let mut events = schemas.operation("get", EVENTS, "VoteService/Watch", Some(after))?;
     events["responses"]["200"] = json!({
-        "description": "Server-sent events; with `Upgrade: websocket`, text messages. Each is a WatchResponse, with an `id` if it has an event; or an Error, which is the last.",
+        "description": "Server-sent events, or text messages with `Upgrade: websocket`. Each is a WatchResponse, which has an `id` if it holds an event. An Error ends the stream.",
         "content": { "text/event-stream": { "schema": text } },
     });
     paths[EVENTS]["get"] = events;
@@ -29,7 +29,7 @@ pub(crate) fn document() -> Result<Value, Problem> {
     let evidence = parameter(
         "evidence",
         "query",
-        "The first, second, … evidence instead.",
+        "Download the piece of evidence with this number, counted from 1, instead of the ballot's proof.",
         &json!({ "type": "integer", "minimum": 1 }),
     );
     let mut proof =
@@ -37,13 +37,13 @@ pub(crate) fn document() -> Result<Value, Problem> {
     proof["operationId"] = "DownloadProof".into();
     proof["responses"]["200"] = json!({
         "description": "The file that `quorate verify` reads.",
-        "content": { "application/octet-stream": {} },
+        "content": { "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } },
     });
     paths[PROOF]["get"] = proof;
 
     let error = json!({ "type": "object", "properties": {
         "status": { "type": "integer" },
-        "reason": { "type": "string", "description": "Stable, in upper case." },
+        "reason": { "type": "string", "description": "A stable name of the error, in upper case." },
         "message": text,
         "advice": text,
         "metadata": { "type": "object", "additionalProperties": text },
@@ -54,7 +54,11 @@ pub(crate) fn document() -> Result<Value, Problem> {
     );
     Ok(json!({
         "openapi": "3.1.0",
-        "info": { "title": "Quorate", "version": env!("CARGO_PKG_VERSION") },
+        "info": {
+            "title": "Quorate",
+            "version": env!("CARGO_PKG_VERSION"),
+            "description": "A path cannot hold the tx_id `.` or `..`. Every route under `/v1/ballots/{tx_id}` is therefore also served under `/v1/ballot`, with `tx_id` in the query.",
+        },
         "security": [{ "token": [] }, { "certificate": [] }],
         "paths": paths,
         "components": {
@@ -123,12 +127,12 @@ impl Schemas {
             "parameters": parameters,
             "responses": {
                 "200": content("The answer.", self.message(&method.output())),
-                "default": content("Why there is none.", reference("Error")),
+                "default": content("The request failed.", reference("Error")),
             },
         });
         if verb == "post" {
             operation["requestBody"] = content(
-                "What the path names may be left out.",
+                "Fields that are in the path may be left out.",
                 self.message(&method.input()),
             );
         }

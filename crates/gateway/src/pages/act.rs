@@ -1,5 +1,7 @@
-//! Votes, bans, lifted bans and payments given up. `GET /act` names the consequence and does
-//! nothing; its button sends the same query by `POST`.
+//! The actions in the pages: voting, banning, lifting a ban, and giving a payment up.
+//!
+//! `GET /act` only explains the consequence. Its button repeats the same query as a `POST`, which
+//! carries the action out.
 
 use axum::extract::Query;
 use axum::http::StatusCode;
@@ -95,7 +97,7 @@ pub(super) fn vote_url(tx_id: &str, value: &wire::Choice) -> String {
         Ok(Value::Data(data)) => ("hex", hex::encode(data)),
         Err(_) => ("abstention", String::new()),
     };
-    format!("/act?do=vote&tx_id={tx_id}&kind={kind}&value={value}")
+    format!("./act?do=vote&tx_id={tx_id}&kind={kind}&value={value}")
 }
 
 #[derive(Deserialize)]
@@ -105,8 +107,8 @@ pub(super) struct Filled {
 
 pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
     let main = html! {
-        p { "In the name of " strong { (view.rules.node_id) } ". Nothing is signed before you confirm it on the next page." }
-        form action="/act" {
+        p { "You vote for the trustee " strong { (view.rules.node_id) } ". Nothing is signed before you confirm it on the next page." }
+        form action="./act" {
             input type="hidden" name="do" value="vote";
             label { "Transaction" input name="tx_id" value=[filled.tx_id] required maxlength="128" autocapitalize="off"; }
             label {
@@ -161,7 +163,7 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
             };
             let back = ballot
                 .as_ref()
-                .map_or("/".to_owned(), |_| ballot_url(tx_id));
+                .map_or("./".to_owned(), |_| ballot_url(tx_id));
             let vote = kind.read(value)?;
             // A late vote changes nothing, and its simulation would see the payment's own effects.
             let doubt = match ballot.as_ref().is_some_and(|it| it.submission.is_some()) {
@@ -176,23 +178,23 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
         }
         Act::Ban { node_id } => {
             let text = html! {
-                p { (own) " stops speaking with " (node_id) " at once, and accuses it in the log." }
+                p { (own) " disconnects from " (node_id) " at once, and accuses it in the replicated log." }
                 p .notice.warn {
-                    "When " (t) " trustees accuse it, it is banned: its votes count no more, and " (t) " of the other "
+                    "When " (t) " trustees have accused it, it is banned. Its votes then no longer count, and " (t) " of the other "
                     (rules.total_nodes - 1) " must agree on each ballot. You cannot take the accusation back alone."
                 }
             };
-            (format!("Ban {node_id}"), text, "/trustees".to_owned())
+            (format!("Ban {node_id}"), text, "./trustees".to_owned())
         }
         Act::Unban { node_id } => {
             let text = html! {
-                p { (own) " signs that the ban of " (node_id) " be lifted." }
-                p .notice.warn { "When " (t) " trustees have, its votes count again, and what it was banned for is pardoned for good." }
+                p { (own) " signs that the ban of " (node_id) " should be lifted." }
+                p .notice.warn { "When " (t) " trustees have signed, its votes count again, and the offence is pardoned permanently." }
             };
             (
                 format!("Lift the ban of {node_id}"),
                 text,
-                "/trustees".to_owned(),
+                "./trustees".to_owned(),
             )
         }
         Act::GiveUp { tx_id } => {
@@ -200,8 +202,8 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
             let text = html! {
                 p { (own) " approves cancelling " strong { (choice(rules.encoding(), ballot.value.as_ref())) } ". That cannot be taken back." }
                 p .notice.warn {
-                    "When " (t) " trustees have, an empty transaction races the payment for its nonce. "
-                    "Until the ballot is FAILED the payment may still come: do not vote for it again before."
+                    "When " (t) " trustees have approved, an empty transaction competes with the payment for its nonce. "
+                    "Until the ballot is FAILED the payment may still come. To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice."
                 }
             };
             (format!("Give up {tx_id}"), text, ballot_url(tx_id))
@@ -233,20 +235,20 @@ fn voting(view: &View, ballot: Option<Ballot>, chosen: &Choice) -> Markup {
         }
         p .notice.warn {
             @if let Some(before) = before {
-                (own) " has chosen " (words(&before.choice)) " already, and its node signs no other choice."
+                (own) " has chosen " (words(&before.choice)) " already, and its node will not sign another choice."
             } @else if !matches!(ballot.state(), BallotState::Unspecified | BallotState::Collecting) {
-                "The ballot is " (state_name(ballot.state())) " already; the vote goes on record."
+                "The ballot is " (state_name(ballot.state())) " already, so the vote is only recorded."
             } @else if chosen.value().is_none() {
-                "It counts for no value: " (t) " of the others must agree."
+                "An abstention counts for no value, so " (t) " of the others must agree."
             } @else if count >= t {
                 "This is vote " (count) " of the " (t) " needed: it decides, and the cluster submits the value to the chain."
             } @else {
-                "This is vote " (count) " of the " (t) " needed. With the last, the cluster submits the value to the chain."
+                "This is vote " (count) " of the " (t) " needed. After the last vote, the cluster submits the value to the chain."
             }
         }
         @if let (Some(other), Some(_)) = (others.first(), chosen.value()) {
             p .notice.bad {
-                (other.count) " voted for " (words(&other.value)) " instead. Who votes against " (t) " others "
+                (other.count) " voted for " (words(&other.value)) " instead. A trustee that votes against " (t) " others "
                 @if rules.dissent() == DissentPolicy::Abort {
                     "aborts an open ballot and can be banned, for a typing error too."
                 } @else {
@@ -278,7 +280,7 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
         Act::Ban { node_id } => {
             node.ask::<BanResponse>("OperatorService/Ban", BanRequest { node_id })
                 .await?;
-            "/trustees".to_owned()
+            "./trustees".to_owned()
         }
         Act::Unban { node_id } => {
             let request = UnbanRequest {
@@ -287,7 +289,7 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
             };
             node.ask::<UnbanResponse>("OperatorService/Unban", request)
                 .await?;
-            "/trustees".to_owned()
+            "./trustees".to_owned()
         }
         Act::GiveUp { tx_id } => {
             let done: GiveUpResponse = node
@@ -295,7 +297,7 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
                 .await?;
             // The ballot shows nothing of it before t have acted.
             let main = html! {
-                p .notice { (done.acts_by.len()) " of the " (done.threshold) " needed give it up: " (done.acts_by.join(", ")) "." }
+                p .notice { (done.acts_by.len()) " of the " (done.threshold) " trustees needed have given it up: " (done.acts_by.join(", ")) "." }
                 p { a href=(ballot_url(&done.tx_id)) { "Back to " (done.tx_id) } }
             };
             return Ok(view.show("Signed", &main).into_response());

@@ -1,4 +1,4 @@
-//! One ballot: who voted what and when, its time line, its proofs.
+//! The page of one ballot: who voted for what and when, its time line, and its proofs.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ pub(super) async fn page(
         .map(|(cluster_id, tx_id)| TraceId::of(&cluster_id, &tx_id).to_string())
         .unwrap_or_default();
     let encoding = view.summary().encoding();
-    let file = format!("/v1/ballots/{tx_id}/proof");
+    let file = format!("./v1/ballot/proof?tx_id={tx_id}");
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
             p #state { (state(ballot.state())) " " (ballot.reason) }
@@ -102,7 +102,7 @@ pub(super) async fn page(
                 dd {
                     @match &site.jaeger_url {
                         Some(url) => a href={ (url) "/trace/" (trace) } { code { (trace) } },
-                        None => { code { (trace) } " (a link with " code { "--jaeger-url" } ")" }
+                        None => { code { (trace) } " (start with " code { "--jaeger-url" } " to get a link)" }
                     }
                 }
             }
@@ -135,10 +135,10 @@ fn actions(view: &View, ballot: &Ballot) -> Markup {
             @for value in ballot.tally.iter().flat_map(|tally| &tally.value) {
                 a .button href=(vote_url(tx_id, value)) { "Vote for " (format!("{:.60}", choice(encoding, Some(value)))) "…" }
             }
-            a .button href={ "/vote?tx_id=" (tx_id) } { "Vote otherwise…" }
+            a .button href={ "./vote?tx_id=" (tx_id) } { "Vote for another value…" }
         }
         @if hangs && view.node.is_operator && encoding != PayloadEncoding::QuorateV1 {
-            a .button href={ "/act?do=give-up&tx_id=" (tx_id) } { "Give up…" }
+            a .button href={ "./act?do=give-up&tx_id=" (tx_id) } { "Give up…" }
         }
     }
 }
@@ -177,9 +177,9 @@ fn violations(
             @match violation.proven.then(|| evidence.next()).flatten() {
                 Some((evidence, number)) => {
                     (lie(evidence, encoding)) " "
-                    a href={ (file) "?evidence=" (number) } download { "Download the evidence" }
+                    a href={ (file) "&evidence=" (number) } download { "Download the evidence" }
                 }
-                None => "counted from the log; no signature proves it",
+                None => "This was counted from the replicated log. No signature proves it.",
             }
         };
         let tone = if violation.proven { "bad" } else { "warn" };
@@ -220,7 +220,7 @@ fn lie(evidence: &Evidence, encoding: PayloadEncoding) -> String {
     format!("It signed {one}, {link} {other}.")
 }
 
-/// Votes by their signers' clocks, states by the log's.
+/// Votes are placed by their signers' clocks, and changes of state by the log's clock.
 fn time_line(ballot: &Ballot) -> Markup {
     let voted = ballot.trustees.iter().filter(|it| it.time_ms > 0);
     let votes = voted.map(|it| (it.time_ms, html! { (it.node_id) " votes" }));

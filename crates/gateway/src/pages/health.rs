@@ -1,4 +1,4 @@
-//! What is wrong now: alerts, the node, its stores, and the account on the chain.
+//! The health page: the node's alerts, its stores, and the account on the chain.
 
 use maud::{Markup, html};
 use quorate_protocol::evm::Amount;
@@ -11,7 +11,7 @@ use super::{Page, View};
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;
 
-/// For the head of every page.
+/// The short summary in the header of every page.
 pub(super) fn at_a_glance(info: &InfoResponse) -> Markup {
     let firing = info
         .alerts
@@ -57,7 +57,7 @@ pub(super) async fn page(mut view: View) -> Page {
             }
             h2 { "Alerts" }
             @if info.alerts.is_empty() {
-                p { "None of this node's own alerts fires." }
+                p { "This node has no active alerts." }
             } @else {
                 (table(["Alert", "Severity", "What", "Since"], info.alerts.iter().map(alert)))
             }
@@ -70,9 +70,9 @@ pub(super) async fn page(mut view: View) -> Page {
                     Some(chain) => (account(chain)),
                     None => { dt { "Chain" } dd { "the embedded ledger, which has no balance and no fees" } }
                 }
-                dt { "On their way" } dd { a href="/?state=SUBMITTED" { (waiting) " SUBMITTED" } }
+                dt { "Payments under way" } dd { a href="./?state=SUBMITTED" { (waiting) " SUBMITTED" } }
                 @if let Some(first) = first {
-                    dt { "Next to go" @if !submitted.next_page_token.is_empty() { ", of the latest 200" } }
+                    dt { "Next payment" @if !submitted.next_page_token.is_empty() { ", of the latest 200" } }
                     dd { a href=(ballot_url(&first.tx_id)) { (first.tx_id) } ": " (first.reason) }
                 }
             }
@@ -83,7 +83,7 @@ pub(super) async fn page(mut view: View) -> Page {
                 dt { "Cluster" } dd { (info.cluster_name) ", " code { (hex::encode(&info.cluster_id)) } }
                 dt { "Version" } dd { (info.version) }
                 dt { "Started" } dd { (moment(info.started_ms)) }
-                dt { "Certificate ends" } dd { (moment(info.certificate_not_after_ms)) }
+                dt { "TLS certificate expires" } dd { (moment(info.certificate_not_after_ms)) }
             }
         }
     };
@@ -113,7 +113,7 @@ fn account(chain: &ChainStatus) -> Markup {
         dt { "Balance" } dd { @match chain.balance_wei.parse() { Ok(wei) => (Amount(wei)), Err(_) => "not known" } }
         dt { "Next nonce" } dd { (chain.next_nonce) }
         dt { "Blocks" }
-        dd { (chain.latest_block) " is the latest, " (chain.final_block) " is final; that takes " (span(chain.finality_ms)) }
+        dd { (chain.latest_block) " is the latest, " (chain.final_block) " is final; finality takes " (span(chain.finality_ms)) }
         dt { "Base fee" } dd { (format!("{:.3}", chain.base_fee_wei as f64 / WEI_IN_GWEI as f64)) " gwei" }
         dt { "Gas wallet" }
         dd {
@@ -122,7 +122,7 @@ fn account(chain: &ChainStatus) -> Markup {
                     code { (wallet.address) } " has " (Amount(u128::from(wallet.balance_gwei) * WEI_IN_GWEI))
                     ", enough for " (wallet.payments) " payments"
                 }
-                None => "none: other nodes deliver",
+                None => "none, so other nodes send the payments",
             }
         }
     }
@@ -147,7 +147,7 @@ fn stores(info: &InfoResponse) -> Markup {
     ];
     let rows = all.map(|(name, kind, prefix, detail)| {
         let cause = info.causes.iter().find(|it| it.cause.starts_with(prefix));
-        let state = cause.map_or_else(|| badge("good", "answers"), |it| badge("bad", &it.cause));
+        let state = cause.map_or_else(|| badge("good", "available"), |it| badge("bad", &it.cause));
         (
             "",
             [

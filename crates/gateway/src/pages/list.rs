@@ -1,4 +1,4 @@
-//! Ballots as they move, newest first, a page at a time.
+//! The list of ballots, newest first, with a search and a filter by state.
 
 use axum::extract::Query;
 use maud::{Markup, html};
@@ -30,7 +30,7 @@ pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
     let (states, text): (Vec<_>, _) = (wanted.map(i32::from).collect(), filter.q.trim());
     if states.is_empty() && !filter.state.is_empty() {
         return Err(Problem::invalid(format!(
-            "{} is no state of a ballot",
+            "{} is not a valid ballot state",
             filter.state
         )));
     }
@@ -46,9 +46,9 @@ pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
         list.ballots.extend(view.ballot(text).await);
     }
     // The node has checked all of these.
-    let first = format!("/?state={}&q={text}", filter.state);
+    let first = format!("./?state={}&q={text}", filter.state);
     let main = html! {
-        form role="search" action="/" {
+        form role="search" action="./" {
             label { "Transaction" input type="search" name="q" value=(text) placeholder="a part of its tx_id"; }
             label {
                 "State"
@@ -63,18 +63,18 @@ pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
         }
         p #counts data-live {
             @for count in view.info.iter().flat_map(|info| &info.ballots) {
-                a href={ "/?state=" (state_name(count.state())) } { (state(count.state())) " " (count.count) }
+                a href={ "./?state=" (state_name(count.state())) } { (state(count.state())) " " (count.count) }
             }
         }
         div #ballots data-live {
             @if !list.ballots.is_empty() {
-                (table(["Transaction", "State", "Votes", "Value", "Why, and what it waits for", "Opened"], list.ballots.iter().map(row)))
+                (table(["Transaction", "State", "Votes", "Value", "Reason", "Opened"], list.ballots.iter().map(row)))
             } @else if !list.next_page_token.is_empty() {
-                p .notice { "None of these 20,000 ballots fits; older ones may." }
+                p .notice { "None of the 20,000 ballots searched so far matches. Older ballots may match." }
             } @else if text.is_empty() && filter.state.is_empty() {
-                p .notice { "No ballot of the last day. One opens with its first " a href="/vote" { "vote" } "." }
+                p .notice { "No ballots were opened in the last day. A ballot opens with its first " a href="./vote" { "vote" } "." }
             } @else {
-                p .notice { "No ballot of the last day fits." }
+                p .notice { "No ballot of the last day matches." }
             }
             p .actions {
                 @if !filter.after.is_empty() { a .button href=(first) { "Newest" } }

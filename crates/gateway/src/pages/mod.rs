@@ -1,5 +1,9 @@
-//! Pages, rendered here. `maud` escapes all that goes into them, and nothing is ever marked as
-//! HTML. They work without script; with it, each part that has `data-live` follows the node.
+//! The HTML pages, rendered on the server.
+//!
+//! `maud` escapes everything that goes into a page, and nothing is ever marked as raw HTML. The
+//! pages work without JavaScript. With it, each element that has `data-live` refreshes itself.
+//! All pages are in one directory and all links are relative, so that a reverse proxy can serve
+//! them under any path prefix.
 
 mod act;
 mod ballot;
@@ -28,15 +32,15 @@ use crate::access::Site;
 use crate::error::Problem;
 use crate::node::Node;
 
-/// Path and name of what the navigation has.
+/// The link and the name of each entry in the navigation.
 const SECTIONS: [(&str, &str); 4] = [
-    ("/", "Ballots"),
-    ("/trustees", "Trustees"),
-    ("/health", "Health"),
-    ("/vote", "Vote"),
+    ("./", "Ballots"),
+    ("./trustees", "Trustees"),
+    ("./health", "Health"),
+    ("./vote", "Vote"),
 ];
 
-/// From this age on a page says how old it is.
+/// A page whose data is at least this old says so.
 const OLD: Duration = Duration::from_secs(3);
 
 type Page = Result<Html<String>, Problem>;
@@ -44,7 +48,7 @@ type Page = Result<Html<String>, Problem>;
 pub(crate) fn routes() -> Router<Arc<Site>> {
     Router::new()
         .route("/", get(list::page))
-        // In the query, for a browser reads the tx_id ".." in a path as a way up.
+        // The tx_id is in the query, because a browser would resolve the tx_id ".." in a path.
         .route("/ballot", get(ballot::page))
         .route("/trustees", get(trustees::page))
         .route("/health", get(health::page))
@@ -52,7 +56,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/act", get(act::confirm).post(act::carry_out))
 }
 
-/// What anybody may load.
+/// The files that can be loaded without signing in.
 pub(crate) fn assets() -> Router<Arc<Site>> {
     let file = |kind: &'static str, text: &'static str| {
         get(move || async move { ([(header::CONTENT_TYPE, kind)], text) })
@@ -63,16 +67,16 @@ pub(crate) fn assets() -> Router<Arc<Site>> {
         .route("/icon.svg", file("image/svg+xml", include_str!("icon.svg")))
 }
 
-/// One page in the making, with what every page shows.
+/// The data that every page needs, gathered while one page is rendered.
 struct View {
     node: Arc<Node>,
-    /// A person has asked for it, not a page that refreshes itself.
+    /// True if a person asked for the page, and false for an automatic refresh.
     fresh: bool,
-    /// Of the oldest answer in it.
+    /// The age of the oldest answer that the page uses.
     age: Duration,
     path: String,
     rules: GetRulesResponse,
-    /// For operators.
+    /// Present only for operators.
     info: Option<InfoResponse>,
 }
 
@@ -81,7 +85,8 @@ impl<S: Sync> FromRequestParts<S> for View {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         let node = parts.extensions.get::<Arc<Node>>().cloned();
-        let node = node.ok_or_else(|| Problem::internal("nobody was admitted"))?;
+        let node =
+            node.ok_or_else(|| Problem::internal("the request has no authenticated caller"))?;
         let fresh = !parts.headers.contains_key("x-refresh");
         let (rules, age) = node
             .look("VoteService/GetRules", GetRulesRequest {}, fresh)
@@ -90,7 +95,7 @@ impl<S: Sync> FromRequestParts<S> for View {
             node,
             fresh,
             age,
-            path: parts.uri.path().to_owned(),
+            path: format!(".{}", parts.uri.path()),
             rules,
             info: None,
         };
@@ -135,18 +140,18 @@ impl View {
             p #standing data-live {
                 (self.rules.node_id) " · " (rules.threshold) " of " (rules.total_nodes) " decide"
                 @if let Some(info) = &self.info {
-                    " · " a href="/health" { (health::at_a_glance(info)) }
+                    " · " a href="./health" { (health::at_a_glance(info)) }
                 }
                 @if self.age >= OLD {
                     " · as of " (self.age.as_secs()) " s ago"
                 }
             }
         };
-        Ok(document(title, &bar, main, self.path != "/act"))
+        Ok(document(title, &bar, main, self.path != "./act", "./"))
     }
 }
 
-fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool) -> Html<String> {
+fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool, root: &str) -> Html<String> {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -154,14 +159,14 @@ fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool) -> Html<Str
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " · Quorate" }
-                link rel="icon" href="/icon.svg";
-                link rel="stylesheet" href="/style.css";
-                @if is_live { script type="module" src="/live.js" {} }
+                link rel="icon" href={ (root) "icon.svg" };
+                link rel="stylesheet" href={ (root) "style.css" };
+                @if is_live { script type="module" src={ (root) "live.js" } {} }
             }
             body {
                 header {
                     a .skip href="#main" { "Skip to the content" }
-                    a .brand href="/" { "Quorate" }
+                    a .brand href=(root) { "Quorate" }
                     (bar)
                     label #switch hidden { input type="checkbox" checked; " Live" }
                 }
@@ -177,20 +182,25 @@ fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool) -> Html<Str
     Html(page.into_string())
 }
 
-/// An error as a page. One that only looked tries again by itself while the node is away.
-pub(crate) fn problem(problem: &Problem, only_looked: bool) -> Response {
+/// Renders an error as a page. After a GET, the page retries by itself while the node is down.
+pub(crate) fn problem(problem: &Problem, only_looked: bool, path: &str) -> Response {
+    // An error can be the answer to a path at any depth.
+    let root = format!(
+        "./{}",
+        "../".repeat(path.matches('/').count().saturating_sub(1))
+    );
     let signs_in = problem.status == StatusCode::UNAUTHORIZED;
     let main = html! {
         p #problem .notice.bad { (problem.message) " (" (problem.reason) ")" }
         @if signs_in {
-            form method="post" action="/enter" {
+            form method="post" action={ (root) "enter" } {
                 label { "Token" input type="password" name="token" required autofocus; }
                 button { "Sign in" }
             }
-            p { code { "quorate ui" } " prints a token; a gateway's come from who runs it." }
+            p { code { "quorate ui" } " prints a token. For a gateway, ask the person who runs it." }
         } @else {
-            p { "What next: " (problem.advice()) "." }
-            p { a href="/" { "All ballots" } }
+            p { "What to do: " (problem.advice()) "." }
+            p { a href=(root) { "All ballots" } }
         }
     };
     let title = if signs_in {
@@ -199,5 +209,9 @@ pub(crate) fn problem(problem: &Problem, only_looked: bool) -> Response {
         "That did not work"
     };
     let is_live = only_looked && problem.status.is_server_error();
-    (problem.status, document(title, &html! {}, &main, is_live)).into_response()
+    (
+        problem.status,
+        document(title, &html! {}, &main, is_live, &root),
+    )
+        .into_response()
 }

@@ -1,4 +1,4 @@
-//! The trustees: how each stands, and how its node is seen from here.
+//! The page of trustees: each trustee's standing, and how this node sees its node.
 
 use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
@@ -41,24 +41,24 @@ pub(super) async fn page(mut view: View) -> Page {
         div #trustees data-live {
             @for proposal in &view.rules.proposals {
                 p .notice {
-                    (proposal.node_id) " proposes other rules as " (proposal.tx_id)
+                    (proposal.node_id) " proposes new rules in ballot " (proposal.tx_id)
                     @if proposal.state() != BallotState::Unspecified { " (" (state_name(proposal.state())) ")" }
                     ": " code { "quorate rules diff" } " shows them."
                 }
             }
-            (table(["Trustee", "Standing", "Reputation", "Votes", "Violations", "Last heard", "Version", "Certificate", "Act"], rows))
+            (table(["Trustee", "Standing", "Reputation", "Votes", "Violations", "Last heard", "Version", "TLS certificate", "Action"], rows))
             h2 { "Latest violations" }
             @match &latest {
                 Ok(latest) if latest.violations.is_empty() => p { "None." },
                 Ok(latest) => (table(["Trustee", "Violation", "Ballot", "Found"], latest.violations.iter().map(violation))),
-                Err(problem) => p .notice.warn { "Not known: " (problem.message) },
+                Err(problem) => p .notice.warn { "The violations could not be loaded: " (problem.message) },
             }
         }
     };
     view.show("Trustees", &main)
 }
 
-/// Without a `peer` it is the node that answers.
+/// `peer` is `None` for the trustee whose node is being asked.
 fn row(
     trustee: &TrusteeReputation,
     peer: Option<&PeerNode>,
@@ -68,7 +68,7 @@ fn row(
     let ends_ms = peer.map_or(info.certificate_not_after_ms, |it| {
         it.certificate_not_after_ms
     });
-    let ends = format!("ends in {}", span(ends_ms.saturating_sub(now_ms)));
+    let ends = format!("expires in {}", span(ends_ms.saturating_sub(now_ms)));
     let cells = [
         html! { (name) },
         html! {
@@ -102,9 +102,9 @@ fn row(
         },
         html! {
             @if trustee.banned {
-                a .whole href={ "/act?do=unban&node_id=" (name) } { "Lift the ban" span .unseen { " of " (name) } "…" }
+                a .whole href={ "./act?do=unban&node_id=" (name) } { "Lift the ban" span .unseen { " of " (name) } "…" }
             } @else if peer.is_some_and(|it| !it.refused) {
-                a href={ "/act?do=ban&node_id=" (name) } { "Ban" span .unseen { " " (name) } "…" }
+                a href={ "./act?do=ban&node_id=" (name) } { "Ban" span .unseen { " " (name) } "…" }
             }
         },
     ];

@@ -1,4 +1,4 @@
-//! Times, states, values and tables, as all pages show them.
+//! Formats times, states, values and tables in the same way for all pages.
 
 use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 
 /// Where a ballot's page is. A tx_id that a node has taken needs no escaping in a query.
 pub(super) fn ballot_url(tx_id: &str) -> String {
-    format!("/ballot?tx_id={tx_id}")
+    format!("./ballot?tx_id={tx_id}")
 }
 
 /// Milliseconds since the Unix epoch; a dash for 0.

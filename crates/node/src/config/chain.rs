@@ -202,11 +202,7 @@ impl Reader {
         let in_file = self.take("chain", "endpoints_path", |raw| match raw {
             Raw::Text(path) => {
                 let text = text_of(Path::new(path))?;
-                let urls = text
-                    .lines()
-                    .map(|line| line.split(" #").next().unwrap_or(line));
-                let urls = urls.map(str::trim);
-                let urls = urls.filter(|line| !line.is_empty() && !line.starts_with('#'));
+                let urls = super::lists::endpoints(&text);
                 let urls: Vec<_> = (1..).zip(urls).map(|(n, url)| read(n, url)).collect();
                 match urls.is_empty() {
                     true => Err(format!("names {path}, which holds no URL: one a line")),

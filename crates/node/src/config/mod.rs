@@ -6,6 +6,8 @@ mod chain;
 mod error;
 mod etcd;
 mod explain;
+mod lists;
+mod paths;
 pub(crate) mod peer_address;
 mod reader;
 mod source;
@@ -83,6 +85,19 @@ pub struct MtlsSection {
     pub node_key_path: PathBuf,
     /// Revoked certificates; none if it is not given.
     pub crl_path: Option<PathBuf>,
+}
+
+impl MtlsSection {
+    /// The same files as the TLS layer takes them.
+    pub fn paths(&self) -> quorate_tls::TlsPaths {
+        quorate_tls::TlsPaths {
+            ca_cert: self.ca_cert_path.clone(),
+            clients_ca: Some(self.clients_ca_path.clone()),
+            node_cert: self.node_cert_path.clone(),
+            node_key: self.node_key_path.clone(),
+            crl: self.crl_path.clone(),
+        }
+    }
 }
 
 /// `[network]`: peers and limits.

@@ -45,6 +45,9 @@ pub(super) fn settings(
     }
     source::read_environment(environment, &mut settings)?;
     source::read_flags(flags, &mut settings)?;
+    if let Some((path, _)) = file {
+        super::paths::anchor(Path::new(path), &mut settings);
+    }
     Ok(settings)
 }
 
@@ -173,7 +176,7 @@ impl Reader {
         let votes_per_sec = self.limit("rate_limit_votes_per_sec", 1000)?;
         let data_dir: PathBuf = self
             .text("node", "data_dir")?
-            .unwrap_or_else(|| "data".into());
+            .unwrap_or_else(|| super::paths::DATA.into());
         let chosen = self.take("storage", "coordinator", |raw| match raw {
             Raw::Text(text) => text
                 .to_ascii_lowercase()

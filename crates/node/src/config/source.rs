@@ -296,9 +296,20 @@ fn read_value(key: &Key, value: &DeValue<'_>) -> Option<Raw> {
         Kind::List => value
             .as_array()?
             .iter()
-            .map(|item| item.get_ref().as_str().map(str::to_owned))
-            .collect::<Option<_>>()
-            .map(Raw::List),
+            .map(|item| item.get_ref().as_str().map(|text| items(key, text)))
+            .collect::<Option<Vec<_>>>()
+            .map(|lists| Raw::List(lists.concat())),
+    }
+}
+
+/// The items of a list that is written as one text.
+fn items(key: &Key, text: &str) -> Vec<String> {
+    match key.0 {
+        "chain" => super::lists::endpoints(text)
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        _ => super::lists::words(text).map(str::to_owned).collect(),
     }
 }
 
@@ -323,7 +334,7 @@ fn wrong_kind(key: &Key, place: Place, found: &str) -> ConfigError {
 }
 
 /// A setting from its text, without blanks and line ends around it: shells and secret
-/// stores leave them. A list is separated by commas.
+/// stores leave them.
 fn of_text(key: &Key, text: &str) -> Option<Raw> {
     let text = text.trim();
     match key.2 {
@@ -331,13 +342,7 @@ fn of_text(key: &Key, text: &str) -> Option<Raw> {
         Kind::Number => text.parse().ok().map(Raw::Number),
         Kind::Flag => text.parse().ok().map(Raw::Flag),
         Kind::Ratio => ratio(text),
-        Kind::List => Some(Raw::List(
-            text.split(',')
-                .map(str::trim)
-                .filter(|item| !item.is_empty())
-                .map(str::to_owned)
-                .collect(),
-        )),
+        Kind::List => Some(Raw::List(items(key, text))),
     }
 }
 

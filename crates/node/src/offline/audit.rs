@@ -335,11 +335,15 @@ impl Log {
 
     /// Derives the log to its end, and gives its last revision.
     pub(crate) async fn read_all(&mut self) -> Result<u64, String> {
-        while self.go_on().await? {
-            let spare = self.entries.len().saturating_sub(KEPT as usize);
-            self.entries.drain(..spare);
-        }
+        while self.skip_on().await? {}
         Ok(self.state.revision())
+    }
+
+    /// Derives more of the log without keeping its older entries. Returns false at its end.
+    pub(crate) async fn skip_on(&mut self) -> Result<bool, String> {
+        let spare = self.entries.len().saturating_sub(KEPT as usize);
+        self.entries.drain(..spare);
+        self.go_on().await
     }
 
     /// Derives more of the log; false at its end.

@@ -1,11 +1,12 @@
-//! The store that keeps the log now. The configuration names the first; the log itself says when
-//! it moves to another, or to PBFT among other members.
+//! Routes every call to the store that holds the replicated log now.
+//!
+//! The configuration names the first store. The log itself says when it moves to another store,
+//! or to PBFT among other members, and this module then opens and seeds the new one.
 
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, Pbft, StoreError};
-use quorate_pbft::tolerated;
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{Custody, StoreKind};
 use quorate_protocol::wire::BoardEntry;
@@ -15,11 +16,11 @@ use tokio::sync::{Mutex, watch};
 use crate::config::StorageSection;
 use crate::record::journal::SegmentReader;
 
-/// What the engine knew when the log last changed hands, or at the start.
+/// The engine's state at the log's last handover, or at the node's start.
 #[derive(Clone)]
 struct Told {
     custody: Custody,
-    /// The log has come to `pbft.restart_at`, and that counts.
+    /// The log has reached `pbft.restart_at`, so a new PBFT committee begins there.
     restarts: bool,
     rules: Arc<Rules>,
     is_member: bool,
@@ -70,7 +71,7 @@ impl Switch {
         }
     }
 
-    /// Called before anything is done that the engine wants.
+    /// Learns of handovers and bans. The driver calls this before it carries out any effect.
     pub(crate) fn follow(&self, engine: &Engine) {
         let (state, position) = (engine.state(), engine.position());
         let (custody, rules) = (state.custody(), state.rules());
@@ -105,7 +106,8 @@ impl Switch {
         }
     }
 
-    /// Another process has this member's keys: votes of both would convict it.
+    /// Stops voting in PBFT because another process runs with this member's keys. Votes of both
+    /// processes would get the member convicted.
     pub(crate) fn retire(&self) {
         self.pbft.retire();
     }
@@ -130,19 +132,9 @@ impl Switch {
         [self.kind(), self.storage.coordinator].contains(&StoreKind::Pbft)
     }
 
-    /// The latest place at which the log has changed hands by the word of more peers than may lie.
+    /// The latest handover of the log that peers or this node's operator vouch for.
     pub(crate) fn vouched(&self, bases: &[Head], rules: &Rules) -> Option<Head> {
-        // Those who have just joined cannot tell yet.
-        let liars = tolerated(
-            rules
-                .total()
-                .min(rules.previous().map_or(usize::MAX, |it| it.total())),
-        );
-        let is_vouched = |base: &&Head| {
-            Some(base.number) == self.storage.pbft.restart_at
-                || bases.iter().filter(|it| it == base).count() > liars
-        };
-        bases.iter().filter(is_vouched).max().copied()
+        quorate_pbft::vouched_handover(bases, rules, self.storage.pbft.restart_at)
     }
 
     /// The store in charge, opened.
@@ -187,7 +179,7 @@ impl Switch {
             self.seed(store.as_ref(), base.number).await?;
         }
         if kind != self.storage.coordinator {
-            tracing::warn!(coordinator = %kind, "log.moved: set storage.coordinator to this before the old store goes");
+            tracing::warn!(coordinator = %kind, "log.moved: set storage.coordinator to the new store before you shut the old store down");
         }
         Ok(store)
     }
@@ -209,7 +201,7 @@ impl Switch {
         }
     }
 
-    /// Has a store begin with the segment that moved the log there.
+    /// Makes a store begin with the segment that moved the log there.
     async fn seed(&self, store: &dyn LogStore, number: u64) -> Result<(), StoreError> {
         let own = self.own.first_of(number..=number).await.map_err(away)?;
         let there = match store.read(number).await {
@@ -233,7 +225,7 @@ impl LogStore for Switch {
                 .as_ref()
                 .is_some_and(|it| number <= it.custody.base.number)
         };
-        // A batch of the time before is not for PBFT to order; and its end is no outage.
+        // PBFT must not order a batch from before the handover, and the handover is not an outage.
         match store.backend() == StoreKind::Pbft.name() {
             true if is_over() => Ok(Written::Taken),
             true => store

@@ -9,5 +9,6 @@ pub(crate) mod own_copy;
 pub(crate) mod projector;
 pub(crate) mod put_back;
 pub(crate) mod replica;
+pub(crate) mod requests;
 pub(crate) mod seen;
 pub(crate) mod shown;

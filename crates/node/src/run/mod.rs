@@ -5,5 +5,6 @@ pub(crate) mod driver;
 pub(crate) mod follower;
 pub mod lifecycle;
 pub mod parts;
+pub mod rehearsal;
 pub mod rules;
 pub mod stores;

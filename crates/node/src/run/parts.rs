@@ -13,7 +13,7 @@ use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::{Address, NodeId, Rules};
 use quorate_telemetry::LogHandle;
-use quorate_tls::{OutwardTls, TlsError, TlsMaterial, TlsPaths};
+use quorate_tls::{OutwardTls, TlsError, TlsMaterial};
 
 use crate::config::peer_address::default_address;
 use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetrySection};
@@ -193,13 +193,7 @@ impl Parts {
         let (store, audit, outward) =
             open_stores(config, rules.first(), rules.clone().into(), Purpose::Follow)?;
         let chain = open_chain(config, &rules)?;
-        let tls = TlsMaterial::load(TlsPaths {
-            ca_cert: config.mtls.ca_cert_path.clone(),
-            clients_ca: Some(config.mtls.clients_ca_path.clone()),
-            node_cert: config.mtls.node_cert_path.clone(),
-            node_key: config.mtls.node_key_path.clone(),
-            crl: config.mtls.crl_path.clone(),
-        })?;
+        let tls = TlsMaterial::load(config.mtls.paths())?;
         let vote_key = config.keys.vote_key_path.as_deref().map(read_key);
         let node_key = read_key(&config.keys.node_key_path)?.into();
         let bind = |addr: std::net::SocketAddr, key: &str| {
@@ -263,34 +257,12 @@ impl Parts {
     /// # Errors
     /// [`StartError`] when a key, a certificate or the rules are another trustee's.
     pub fn check(&self) -> Result<(), StartError> {
-        let rules = &self.rules;
-        let own = &self.node_id;
-        let member = rules
-            .member(own)
-            .ok_or_else(|| StartError::NotAMember(own.clone()))?;
-        let keys = [
-            (KeyRole::Node, Some(&*self.node_key), "node"),
-            (KeyRole::Vote, self.vote_key.as_ref(), "vote"),
-        ];
-        for (role, key, name) in keys {
-            let ruled = match role {
-                KeyRole::Node => &member.node_key,
-                KeyRole::Vote => &member.vote_key,
-            };
-            if key.is_some_and(|key| key.public_key() != *ruled) {
-                return Err(StartError::WrongKey {
-                    key: name,
-                    node_id: own.clone(),
-                });
-            }
+        let (rules, own) = (&self.rules, &self.node_id);
+        check_key(rules, own, KeyRole::Node, &self.node_key)?;
+        if let Some(key) = &self.vote_key {
+            check_key(rules, own, KeyRole::Vote, key)?;
         }
-        let identity = self.tls.own().identity;
-        if identity.node_id != *own || identity.cluster != rules.cluster_name() {
-            return Err(StartError::OtherIdentity {
-                found: identity.to_string(),
-                own: format!("{own} of {}", rules.cluster_name()),
-            });
-        }
+        check_identity(rules, own, &self.tls)?;
         let (n, t) = (rules.total(), rules.threshold());
         if 2 * t <= n {
             tracing::warn!(
@@ -307,4 +279,42 @@ impl Parts {
         }
         Ok(())
     }
+}
+
+/// Checks that a key is the one that the rules name for this trustee.
+pub(crate) fn check_key(
+    rules: &Rules,
+    own: &NodeId,
+    role: KeyRole,
+    key: &SigningKey,
+) -> Result<(), StartError> {
+    let member = rules.member(own);
+    let member = member.ok_or_else(|| StartError::NotAMember(own.clone()))?;
+    let (ruled, name) = match role {
+        KeyRole::Node => (&member.node_key, "node"),
+        KeyRole::Vote => (&member.vote_key, "vote"),
+    };
+    match key.public_key() == *ruled {
+        true => Ok(()),
+        false => Err(StartError::WrongKey {
+            key: name,
+            node_id: own.clone(),
+        }),
+    }
+}
+
+/// Checks that the TLS certificate names this trustee in this cluster.
+pub(crate) fn check_identity(
+    rules: &Rules,
+    own: &NodeId,
+    tls: &TlsMaterial,
+) -> Result<(), StartError> {
+    let identity = tls.own().identity;
+    if identity.node_id != *own || identity.cluster != rules.cluster_name() {
+        return Err(StartError::OtherIdentity {
+            found: identity.to_string(),
+            own: format!("{own} of {}", rules.cluster_name()),
+        });
+    }
+    Ok(())
 }

@@ -178,7 +178,7 @@ fn options(section: &EtcdSection, genesis: &Rules) -> Options {
     options
 }
 
-fn outward(storage: &StorageSection) -> Result<Option<Arc<OutwardTls>>, StartError> {
+pub(crate) fn outward(storage: &StorageSection) -> Result<Option<Arc<OutwardTls>>, StartError> {
     let (StoreKind::Etcd, Ok(section)) = (storage.coordinator, &storage.etcd) else {
         return Ok(None);
     };

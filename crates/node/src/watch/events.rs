@@ -3,7 +3,7 @@
 
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BoardEntry, board_event};
-use quorate_protocol::words::violation_word;
+use quorate_protocol::words::{shown_reason, violation_word};
 use quorate_protocol::{ClusterId, Rules, TxId, Value};
 use quorate_telemetry::TraceId;
 
@@ -29,7 +29,7 @@ pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
         match &event.event {
             Some(E::StateChanged(change)) => tracing::info!(
                 revision, %tx_id, trace_id = trace(), from = state_name(change.from()),
-                to = state_name(change.to()), row = change.row, reason = %change.reason,
+                to = state_name(change.to()), row = change.row, reason = shown_reason(&change.reason),
                 "ballot.state_changed"
             ),
             Some(E::VoteRecorded(vote)) => tracing::debug!(

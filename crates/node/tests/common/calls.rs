@@ -50,7 +50,7 @@ impl Callers {
     pub fn who_may(&self, method: &str) -> &Channel {
         match method.starts_with("/quorate.v1.OperatorService/") {
             true => &self.operator,
-            false if method.ends_with("/ReadLog") => &self.node,
+            false if method.ends_with("/ReadLog") || method.ends_with("/RelayUnban") => &self.node,
             false => &self.client,
         }
     }

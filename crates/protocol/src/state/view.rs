@@ -101,11 +101,35 @@ impl LogState {
         }
     }
 
+    /// The certificate or abort proof of a ballot, once there is one, and the evidence of every
+    /// proven lie in it. Returns `None` for a ballot that is unknown or was collected.
+    pub fn proofs(&self, tx_id: &TxId) -> Option<wire::GetCertificateResponse> {
+        let ballot = self.ballot(tx_id)?;
+        let rules = || ballot.rules.proof();
+        let proof = match (&ballot.certificate, &ballot.aborts[..]) {
+            (Some(decided), _) => Some(crate::proof::certificate(rules(), decided.clone())),
+            (None, []) => None,
+            (None, aborts) => Some(crate::proof::abort_proof(rules(), aborts.to_vec())),
+        };
+        let proven = ballot
+            .violations
+            .iter()
+            .filter_map(|it| it.misbehaviour.clone());
+        let evidence = proven.map(|misbehaviour| wire::Evidence {
+            rules: Some(rules()),
+            misbehaviour: Some(misbehaviour),
+        });
+        Some(wire::GetCertificateResponse {
+            proof,
+            evidence: evidence.collect(),
+        })
+    }
+
     /// One sentence: why it is in this state, and what it waits for.
     fn reason(&self, ballot: &Ballot, tally: &[(&Value, usize)]) -> String {
         let why = match self.proposal(&ballot.tx_id) {
             Some(proposal) => format!("{}: {}", proposal.rules.changes_in_words(), ballot.reason),
-            None => ballot.reason.clone(),
+            None => crate::words::shown_reason(&ballot.reason),
         };
         if let (BallotState::ThresholdReached, Some(change)) = (ballot.state, &self.changing) {
             return format!("{why}; it waits until {change} has changed the rules, or has failed");

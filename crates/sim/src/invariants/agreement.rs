@@ -61,7 +61,7 @@ impl Invariant for Agreement {
             }
             // A store that lies may show t nodes another log than the one that it keeps.
             Happening::Effect {
-                effect: Effect::Believed { entries },
+                effect: Effect::Believed { entries, .. },
                 ..
             } if !honest_store(world) => {
                 entries.iter().for_each(|entry| self.entry(entry));

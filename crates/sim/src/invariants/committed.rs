@@ -37,7 +37,7 @@ impl Invariant for Committed {
         match what {
             Happening::Effect {
                 place,
-                effect: Effect::Believed { entries },
+                effect: Effect::Believed { entries, .. },
             } => {
                 for event in entries.iter().flat_map(|entry| &entry.events) {
                     let nonce = match &event.event {

@@ -55,7 +55,7 @@ impl Invariant for Once {
             // A store that lies may show t nodes another log than the one that it keeps.
             Happening::Effect {
                 place,
-                effect: Effect::Believed { entries },
+                effect: Effect::Believed { entries, .. },
             } if !honest_store(world) => {
                 let Some(engine) = world.places()[*place].engine() else {
                     return Ok(());

@@ -106,10 +106,13 @@ fn ask_again(args: &RenewArgs, dir: &Path, node_id: &NodeId, out: Out) -> Outcom
     .map_err(Failure::failed)?;
     out.json_pretty(&json!({ "cert": null, "key": key, "csr": csr, "sans": sans }));
     print_files(out, &[("new key (secret)", &key), ("request", &csr)]);
-    let files = NodeFiles::in_dir(dir, node_id);
+    let (files, san_flags) = (
+        NodeFiles::in_dir(dir, node_id),
+        super::san_flags(node_id, &sans),
+    );
     out.line(format!(
         "names in the request: {}\nNext: send {} to the cluster CA, which runs\n  quorate certs \
-         sign --node-id {node_id} --csr {}-next.csr -o {node_id}-next.crt\nand, when {} is here, \
+         sign --node-id {node_id} --csr {}-next.csr -o {node_id}-next.crt{san_flags}\nand, when {} is here, \
          put both in their places:\n  mv {} {} && mv {} {}",
         sans.join(", "),
         csr.display(),

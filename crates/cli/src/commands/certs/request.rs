@@ -148,10 +148,11 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
         out.line(advice(address, chain_file, password));
     }
     out.line(format!(
-        "Next: send {} to the cluster CA, which runs\n  quorate certs sign --node-id {}\nand {} to \
+        "Next: send {} to the cluster CA, which runs\n  quorate certs sign --node-id {}{}\nand {} to \
          whoever makes the rules with\n  quorate rules init --cluster {}{} …",
         files.csr.display(),
         args.node_id,
+        super::san_flags(&args.node_id, &made.sans),
         files.member.display(),
         args.cluster,
         match address {

@@ -117,7 +117,8 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
     print_list(out, &facts);
     out.line(format!(
         "Next: give {} to every node that trusts this CA, as its [mtls] crl_path (lists of several \
-         CAs one after the other in one file)",
+         CAs one after the other in one file).\nA node that had no crl_path must be restarted. Until \
+         then it still accepts the revoked certificate, and `quorate doctor` says so.",
         crl.display()
     ));
     Ok(())

@@ -151,14 +151,16 @@ impl Driver {
                     time_ms: self.clock.wall_ms(),
                 });
             }
-            Effect::Believed { entries } => {
+            Effect::Believed { entries, replayed } => {
                 self.ports
                     .meter
                     .believed(&entries, self.engine.state().rules());
                 self.ports.alerts.believed(&entries);
                 self.ports.quota.believed(&self.engine, &entries);
                 let (rules, values) = (self.engine.state().rules(), self.ports.shows_values);
-                entries.iter().for_each(|entry| tell(rules, values, entry));
+                if !replayed {
+                    entries.iter().for_each(|entry| tell(rules, values, entry));
+                }
                 let (state, now) = (self.engine.state(), self.clock.now());
                 let in_service = self.engine.is_in_service();
                 self.traces.believed(&entries, state, now, in_service);

@@ -145,6 +145,7 @@ pub(super) async fn assemble(
         store: parts.store,
         audit,
         payments,
+        requests: Arc::default(),
         chain: parts.chain,
         doors: listener.counters(),
         messages: broadcast::Sender::new(MESSAGES),

@@ -27,6 +27,7 @@ use crate::record::custody::Switch;
 use crate::record::feed::Feed;
 use crate::record::journal::{SegmentReader, SharedJournal};
 use crate::record::replica::{Replica, keep};
+use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
 use crate::record::{projector, shown};
 use crate::run::driver::{Driver, Ports};
@@ -78,6 +79,7 @@ pub(super) struct Common {
     pub(super) audit: Arc<SeenAudit>,
     pub(super) chain: Arc<dyn Chain>,
     pub(super) payments: Arc<Payments>,
+    pub(super) requests: Arc<VoteRequests>,
     pub(super) feed: Arc<Feed>,
     pub(super) kept: Arc<Replica>,
     pub(super) doors: Arc<quorate_tls::Counters>,
@@ -146,6 +148,7 @@ impl Common {
             audit: self.audit.clone(),
             chain: self.chain.clone(),
             payments: self.payments.clone(),
+            requests: self.requests.clone(),
             tls: self.tls.clone(),
             outward: self.outward.clone(),
             meter: self.meter.clone(),
@@ -165,6 +168,8 @@ impl Common {
         tokio::spawn(unexpected.run());
         let (payments, audit) = (self.payments.clone(), self.audit.clone());
         tokio::spawn(async move { payments.record_transactions(audit.store()).await });
+        let (requests, audit) = (self.requests.clone(), self.audit.clone());
+        tokio::spawn(async move { requests.record(audit.store()).await });
         let wanted = Wanted::new(
             self.meter.clone(),
             self.mailbox.clone(),
@@ -242,6 +247,7 @@ impl Common {
             addr,
             health_addr,
             started_ms: wall_ms(),
+            peers: self.peers.clone(),
             alerts: self.alerts.clone(),
             clocks: self.clocks.clone(),
             switch: self.switch.clone(),
@@ -280,6 +286,7 @@ impl Common {
             next_request: self.next_request.clone(),
             messages: self.messages.clone(),
             payments: self.payments.clone(),
+            requests: self.requests.clone(),
         });
         let gate = Arc::new(GateRules::new(
             self.node_id.clone(),

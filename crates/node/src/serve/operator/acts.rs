@@ -14,7 +14,7 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{NodeId, TxId};
 
-use super::{Operators, node_id};
+use super::{Operators, node_id, relay};
 use crate::serve::service::proposals;
 use crate::shared::mailbox::{Gone, Message};
 use crate::shared::status::ApiError;
@@ -103,16 +103,19 @@ pub(super) async fn unban(
     if was_banned {
         tracing::warn!(operator = by, node_id = %whom, "operator.unban");
     }
+    let undelivered = !is_delivered(node, whom.clone()).await?;
     let wanted = whom.clone();
     let said = move |engine: &Engine| {
-        let answer = lifted(engine, &wanted);
+        let answer = lifted(engine, &wanted, undelivered);
         let complete = answer.acts_by.len() >= answer.threshold as usize;
         Some(answer).filter(|answer| answer.lifted || (answer.act.is_some() && !complete))
     };
     if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
         return Ok(answer);
     }
-    let answer = node.look(move |engine| lifted(engine, &whom)).await?;
+    let answer = node
+        .look(move |engine| lifted(engine, &whom, undelivered))
+        .await?;
     if answer.act.is_some() {
         return Ok(answer);
     }
@@ -123,7 +126,23 @@ pub(super) async fn unban(
     })
 }
 
-fn lifted(engine: &Engine, whom: &NodeId) -> UnbanResponse {
+/// Whether this trustee's act has reached other nodes, or will. Streams carry the act unless the
+/// trustee is banned, and then it is relayed here.
+async fn is_delivered(node: &Operators, whom: NodeId) -> Result<bool, ApiError> {
+    let to_relay = move |engine: &Engine| {
+        let answer = lifted(engine, &whom, false);
+        match engine.state().is_banned(engine.node_id()) && !answer.lifted {
+            true => answer.act.map(Some),
+            false => Some(None),
+        }
+    };
+    Ok(match node.until(SHOWN_WITHIN, to_relay).await?.flatten() {
+        Some(act) => relay::to_peers(node, &act).await,
+        None => true,
+    })
+}
+
+fn lifted(engine: &Engine, whom: &NodeId, undelivered: bool) -> UnbanResponse {
     let state = engine.state();
     let ban = state.member(whom).and_then(|member| member.ban.as_ref());
     let acts = engine.unban_acts(whom);
@@ -138,6 +157,7 @@ fn lifted(engine: &Engine, whom: &NodeId) -> UnbanResponse {
         acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
         threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
         lifted: ban.is_none(),
+        undelivered: undelivered && ban.is_some(),
     }
 }
 

@@ -52,6 +52,14 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         detail: finding.detail.clone(),
         advice: finding.cause.advice().to_owned(),
     });
+    let warnings = readiness
+        .warnings
+        .iter()
+        .map(|(word, detail)| NotReadyCause {
+            cause: (*word).to_owned(),
+            detail: detail.clone(),
+            advice: String::new(),
+        });
     let audit_revision = node.audit.known().revision;
     let load = seen.load;
     let rules = node.rules.get();
@@ -95,6 +103,8 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
             streams: count(load.streams),
             audit_lag: seen.revision.saturating_sub(audit_revision),
         }),
+        warnings: warnings.collect(),
+        lacks_revocation_list: !node.tls.has_revocation_list(),
         alerts: node.alerts.firing(),
         chain_status: node.chain.report().map(|report| status(node, report)),
     })

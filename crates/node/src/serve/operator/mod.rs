@@ -6,6 +6,7 @@ mod info;
 mod members;
 mod moving;
 mod process;
+mod relay;
 mod violations;
 
 use std::net::SocketAddr;
@@ -29,7 +30,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::peers::clocks::PeerClocks;
+use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::pbft::Streams;
 use crate::record::custody::Switch;
 use crate::record::seen::SeenAudit;
@@ -52,6 +53,7 @@ pub(crate) struct Operators {
     pub(crate) tls: Arc<TlsMaterial>,
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) clocks: Arc<PeerClocks>,
+    pub(crate) peers: Whereabouts,
     pub(crate) registry: Registry,
     pub(crate) addr: SocketAddr,
     pub(crate) health_addr: Option<SocketAddr>,

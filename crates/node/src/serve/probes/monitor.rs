@@ -41,6 +41,7 @@ pub(crate) struct Monitor {
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) payments: Arc<Payments>,
+    pub(crate) requests: Arc<crate::record::requests::VoteRequests>,
     pub(crate) tls: Arc<TlsMaterial>,
     pub(crate) outward: Option<Arc<OutwardTls>>,
     pub(crate) meter: Arc<Meter>,
@@ -128,7 +129,17 @@ impl Monitor {
                 after: WORTH_AN_ALERT,
             })
         });
-        found.collect()
+        let mut found: Vec<_> = found.collect();
+        if self.store.backend() == quorate_protocol::state::StoreKind::Etcd.name()
+            && let Some(log) = found.iter().find(|it| it.name == Name::LogUnavailable)
+        {
+            let name = Name::EtcdUnhealthy;
+            found.push(Found {
+                name,
+                ..log.clone()
+            });
+        }
+        found
     }
 
     /// One look at everything.
@@ -156,6 +167,9 @@ impl Monitor {
         findings.extend(stores);
         findings.extend(self.certificates());
         let mut warnings = self.payments.warnings();
+        warnings.extend(self.requests.warning());
+        let ignored = self.tls.ignored_revocations().into_iter();
+        warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
         if has_none_to_spare {
             let detail = "exactly t trustees are not banned, so every one of them must vote";
             warnings.push(("no_trustee_to_spare", detail.into()));
@@ -243,6 +257,12 @@ impl Monitor {
 
     /// What members of the log's store say of themselves.
     fn members(&self, members: &[MemberStatus]) -> Vec<Finding> {
+        // After the log has moved, the last state of its former etcd must not raise alerts.
+        if self.store.backend() != quorate_protocol::state::StoreKind::Etcd.name() {
+            self.meter.etcd_member_up.clear();
+            self.meter.etcd_db_size.clear();
+            self.meter.etcd_db_quota.clear();
+        }
         for member in members {
             let label = || [member.endpoint.clone()];
             let up = f64::from(u8::from(member.trouble.is_none()));

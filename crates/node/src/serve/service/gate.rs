@@ -34,6 +34,8 @@ const FORGET_EVERY: u32 = 4096;
 enum Allowed {
     /// Nodes.
     Nodes,
+    /// Nodes, even banned ones.
+    AllNodes,
     /// Clients and operators of this node.
     OwnPeople,
     /// Operators of this node.
@@ -49,6 +51,7 @@ fn allowed(path: &str) -> Allowed {
     }
     match path.strip_prefix("/quorate.v1.VoteService/") {
         Some("Exchange" | "ReadLog") => Allowed::Nodes,
+        Some("RelayUnban") => Allowed::AllNodes,
         Some(_) => Allowed::OwnPeople,
         None => Allowed::Anybody,
     }
@@ -121,8 +124,8 @@ impl Rules {
         match allowed {
             _ if caller.cluster != self.cluster => Err(wrong("this cluster's")),
             Allowed::Anybody => Ok(()),
-            Allowed::Nodes if caller.role != Role::Node => Err(wrong("nodes")),
-            Allowed::Nodes if self.admission.is_cut(&caller.node_id) => {
+            Allowed::Nodes | Allowed::AllNodes if caller.role != Role::Node => Err(wrong("nodes")),
+            Allowed::Nodes | Allowed::AllNodes if self.admission.is_cut(&caller.node_id) => {
                 Err(ApiError::Unavailable {
                     reason: "NETWORK_CUT",
                     why: format!(
@@ -138,7 +141,7 @@ impl Rules {
                     reason: "misbehaviour: see GetCertificate and List for the evidence".into(),
                 }))
             }
-            Allowed::Nodes => Ok(()),
+            Allowed::Nodes | Allowed::AllNodes => Ok(()),
             Allowed::OwnOperators if caller.role != Role::Operator => {
                 Err(wrong("operators of this node"))
             }
@@ -258,11 +261,12 @@ where
 }
 
 /// The methods that are measured by name; whatever else is called is one.
-const METHODS: [&str; 23] = [
+const METHODS: [&str; 24] = [
     "Replicate",
     "MoveLog",
     "Exchange",
     "ReadLog",
+    "RelayUnban",
     "Submit",
     "Status",
     "Watch",
@@ -362,6 +366,8 @@ mod tests {
             ("Exchange", &client, PermissionDenied),
             ("Exchange", &operator, PermissionDenied),
             ("Exchange", &foreign, PermissionDenied),
+            ("RelayUnban", &node, Ok),
+            ("RelayUnban", &client, PermissionDenied),
             ("ReadLog", &node, Ok),
             ("ReadLog", &client, PermissionDenied),
             ("Submit", &node, PermissionDenied),

@@ -7,6 +7,7 @@ mod patience;
 mod quota;
 mod route;
 mod simulate;
+mod unban;
 mod watch;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::peers::clocks::PeerClocks;
 use crate::record::compaction::serve;
 use crate::record::feed::Feed;
+use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
@@ -77,6 +79,7 @@ pub(crate) struct Api {
     /// Where direct messages are shown.
     pub(crate) messages: broadcast::Sender<MessageReceived>,
     pub(crate) payments: Arc<Payments>,
+    pub(crate) requests: Arc<VoteRequests>,
 }
 
 impl From<Gone> for ApiError {
@@ -373,6 +376,15 @@ impl VoteService for Api {
         )?))
     }
 
+    async fn relay_unban(
+        &self,
+        request: Request<wire::RelayUnbanRequest>,
+    ) -> Result<Response<wire::RelayUnbanResponse>, Status> {
+        Ok(Response::new(
+            unban::relayed(self, request.into_inner()).await?,
+        ))
+    }
+
     async fn submit(
         &self,
         request: Request<SubmitRequest>,
@@ -383,11 +395,15 @@ impl VoteService for Api {
         let link = request.metadata().get(trace::HEADER);
         let link = link.and_then(|text| text.to_str().ok()?.parse().ok());
         let client = request.extensions().get::<PeerInfo>();
-        let client = client.map(|peer| peer.identity.clone());
+        let client = client.cloned();
         let submit = read_submit(request.into_inner()).inspect_err(|_| {
             self.meter.client_votes.of(["refused"]).inc();
         })?;
-        let client = client.as_ref();
+        if let Some((client, tx_id)) = client.as_ref().zip(named(&submit)) {
+            self.requests
+                .note(client, tx_id, &submit.handed, self.clock.wall_ms());
+        }
+        let client = client.as_ref().map(|peer| &peer.identity);
         let mut answer = self
             .submit_vote(client, submit, deadline, (arrived, link))
             .await?;
@@ -453,8 +469,13 @@ impl VoteService for Api {
             from_revision: request.from_revision,
             last,
         };
-        let stream = watch::watch(&self.feed, &self.ending, wanted, messages);
-        Ok(Response::new(stream))
+        let (stream, first) = watch::watch(&self.feed, &self.ending, wanted, messages);
+        let mut response = Response::new(stream);
+        // A watcher that is cut off before its first event resumes from here.
+        response
+            .metadata_mut()
+            .insert("quorate-from-revision", first.into());
+        Ok(response)
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
@@ -473,13 +494,7 @@ impl VoteService for Api {
                 if engine.state().collected(&wanted).is_some() {
                     return Some(None);
                 }
-                let known = engine.state().ballot(&wanted).is_some();
-                known.then(|| {
-                    Some(GetCertificateResponse {
-                        proof: engine.proof(&wanted),
-                        evidence: engine.evidence(&wanted),
-                    })
-                })
+                engine.state().proofs(&wanted).map(Some)
             })
             .await?;
         let found = match found {
@@ -515,93 +530,4 @@ impl VoteService for Api {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_question_to_a_node_that_is_stuck_ends() {
-        let (mailbox, _nobody_reads) = Mailbox::new();
-        let asked = in_time(mailbox.look(|_, _| ())).await;
-        assert!(matches!(asked, Err(ApiError::DeadlineExceeded)));
-    }
-
-    fn field_of(error: ApiError) -> String {
-        match error {
-            ApiError::Invalid { field, .. } => field.to_owned(),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn request(tx_id: &str, vote: Option<submit_request::Vote>) -> SubmitRequest {
-        SubmitRequest {
-            tx_id: tx_id.to_owned(),
-            vote,
-            wait: 0,
-        }
-    }
-
-    #[test]
-    fn submit_names_the_field_that_is_wrong() {
-        use submit_request::Vote;
-        let number = || Some(Vote::Number(1));
-        for (request, field) in [
-            (request("tx", None), "vote"),
-            (request("", number()), "tx_id"),
-            (request("a b", number()), "tx_id"),
-            (request(&"a".repeat(129), number()), "tx_id"),
-            (request("tx", Some(Vote::Data(Vec::new()))), "data"),
-            (request("tx", Some(Vote::Data(vec![0; 1025]))), "data"),
-            (
-                SubmitRequest {
-                    wait: 77,
-                    ..request("tx", number())
-                },
-                "wait",
-            ),
-        ] {
-            assert_eq!(field_of(read_submit(request).unwrap_err()), field);
-        }
-        let statement = Some(Vote::Statement(wire::SignedStatement::default()));
-        assert!(
-            read_submit(request("", statement.clone()))
-                .unwrap()
-                .tx_id
-                .is_none()
-        );
-        assert!(
-            read_submit(request("tx", statement))
-                .unwrap()
-                .tx_id
-                .is_some()
-        );
-        let max = read_submit(request("tx", Some(Vote::Data(vec![0; 1024])))).unwrap();
-        assert_eq!(max.wait, Wait::Recorded);
-    }
-
-    #[test]
-    fn timeouts_are_read_as_the_protocol_writes_them() {
-        for (text, expected) in [
-            ("1H", Some(Duration::from_secs(3600))),
-            ("2M", Some(Duration::from_secs(120))),
-            ("3S", Some(Duration::from_secs(3))),
-            ("250m", Some(Duration::from_millis(250))),
-            ("5u", Some(Duration::from_micros(5))),
-            ("99999999n", Some(Duration::from_nanos(99_999_999))),
-            ("", None),
-            ("S", None),
-            ("1", None),
-            ("1s", None),
-            ("-1S", None),
-            ("123456789S", None),
-            ("1é", None),
-        ] {
-            assert_eq!(parse_timeout(text), expected, "{text}");
-        }
-        let mut metadata = MetadataMap::new();
-        assert_eq!(deadline(&metadata), DEADLINE);
-        metadata.insert("grpc-timeout", "10S".parse().unwrap());
-        assert_eq!(deadline(&metadata), Duration::from_millis(9500));
-        metadata.insert("grpc-timeout", "100m".parse().unwrap());
-        assert_eq!(deadline(&metadata), Duration::from_millis(90));
-    }
-}
+mod tests;

@@ -34,13 +34,13 @@ pub(super) struct Wanted {
     pub(super) last: u64,
 }
 
-/// Starts a watch.
+/// Starts a watch, and returns it with the revision at which it begins.
 pub(super) fn watch(
     feed: &Arc<Feed>,
     ending: &CancellationToken,
     wanted: Wanted,
     messages: Option<broadcast::Receiver<MessageReceived>>,
-) -> WatchStream {
+) -> (WatchStream, u64) {
     let (sender, receiver) = mpsc::channel(BUFFER);
     let (feed, ending) = (feed.clone(), ending.clone());
     // The place is taken now: what happens from this moment on will be seen.
@@ -61,7 +61,7 @@ pub(super) fn watch(
             let _ = sender.send(Err(error.into())).await;
         }
     });
-    Box::pin(ReceiverStream::new(receiver))
+    (Box::pin(ReceiverStream::new(receiver)), after + 1)
 }
 
 /// Sends direct messages until the watcher goes away; who is too slow misses some, for

@@ -99,7 +99,9 @@ names! {
     /// A peer speaks no version of the protocol that this node speaks.
     NoCommonVersion, "no_common_version", "QuorateNoCommonVersion", Warning;
     /// What keeps the log does not answer.
-    LogUnavailable, "board_unavailable", "QuorateEtcdUnhealthy", Critical;
+    LogUnavailable, "board_unavailable", "QuorateLogUnavailable", Critical;
+    /// The replicated log is unavailable, and etcd is what stores it.
+    EtcdUnhealthy, "etcd_unhealthy", "QuorateEtcdUnhealthy", Critical;
     /// The audit store does not answer.
     AuditUnavailable, "audit_unavailable", "QuoratePostgresDown", Critical;
     /// Old rows could not be archived.

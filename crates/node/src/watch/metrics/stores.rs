@@ -300,6 +300,7 @@ audit_methods! {
     fn quarantine(&self, parting: Arc<Divergence>) -> LostFork;
     fn losses(&self) -> Losses;
     fn record_transactions(&self, found: &[ChainTransaction]) -> ();
+    fn record_vote_requests(&self, rows: &[quorate_audit::rows::VoteRequest]) -> ();
     fn lease(&self, holder: &NodeId, ttl: Duration) -> bool;
     fn archivable(&self, horizon: Horizon) -> Archived;
     fn archive(&self, horizon: Horizon, limit: u32) -> Archived;

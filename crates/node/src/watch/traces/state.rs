@@ -167,7 +167,8 @@ impl Traces {
             self.end_submission(tx_id, state_name(state));
             let round = log_state.ballot(tx_id).map_or(0, |ballot| ballot.round);
             let reason = is_aborted(state) || state == BallotState::Failed;
-            let reason = reason.then(|| changed.reason.as_str().into());
+            let reason =
+                reason.then(|| quorate_protocol::words::shown_reason(&changed.reason).into());
             self.closed(tx_id, event, state_name(state), reason, round);
             self.ended.push_back(tx_id.clone());
             while self.ended.len() > ENDED {

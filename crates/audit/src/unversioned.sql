@@ -1,0 +1,22 @@
+-- These tables have no schema version, because older nodes refuse a newer version and must be
+-- able to share the database.
+
+-- The Ethereum transaction that carried each of the account's transactions. `tx_hash` is the
+-- Safe's own hash, as in blockchain_submissions.
+CREATE TABLE IF NOT EXISTS chain_transactions (
+    tx_hash BYTEA PRIMARY KEY,
+    chain_tx_hash BYTEA NOT NULL,
+    block_number BIGINT NOT NULL
+);
+
+-- Which client certificate asked a node for a vote, and when it first did. Requests that the node
+-- refused are here too. vote_history says which choice was recorded.
+CREATE TABLE IF NOT EXISTS vote_requests (
+    tx_id TEXT NOT NULL,
+    node_id TEXT NOT NULL,
+    client TEXT NOT NULL,
+    serial TEXT NOT NULL,
+    choice TEXT NOT NULL,
+    requested_ms BIGINT NOT NULL,
+    PRIMARY KEY (tx_id, node_id, serial, choice)
+);

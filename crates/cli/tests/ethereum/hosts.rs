@@ -1,0 +1,184 @@
+//! Trustees that share nothing but the network. Each has a home directory of its own, and only
+//! public files travel between the homes. Nodes are started from `/`, as systemd starts them.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::Stdio;
+
+use quorate_protocol::evm::ChainAddress;
+use quorate_testkit::servers::{Anvil, Etcd, free_listener, free_port, stop_listening};
+use serde_json::Value;
+
+use super::cluster::{ETHER, run};
+use crate::common::{Home, Running, until};
+
+/// One trustee's machine.
+pub(super) struct Host {
+    pub(super) name: &'static str,
+    pub(super) home: Home,
+    pub(super) wallet: ChainAddress,
+    socket: TcpListener,
+    health: u16,
+}
+
+/// Copies a file to another machine. A secret must never need to travel.
+fn send(from: &Home, file: &str, to: &Home) {
+    let bytes = std::fs::read(from.path().join(file)).expect(file);
+    assert!(!String::from_utf8_lossy(&bytes).contains("PRIVATE KEY"));
+    std::fs::create_dir_all(to.path().join("certs")).expect("a directory");
+    std::fs::write(to.path().join(file), bytes).expect(file);
+}
+
+fn address(json: &Value) -> ChainAddress {
+    let text = json.as_str().expect("a text");
+    text.parse().expect("an address")
+}
+
+impl Host {
+    /// Makes a trustee's keys, and has the CA run the command that `certs request` prints.
+    fn enrol(name: &'static str, ca: &Home) -> Self {
+        let home = Home::new();
+        let request = format!(
+            "certs request --cluster bridge --chain ethereum --node-id {name} --san {name}.example"
+        );
+        let said = home.run(&request.split(' ').collect::<Vec<_>>()).expect(0);
+        let mut lines = said.stdout.lines().map(str::trim);
+        let sign = lines.find(|line| line.starts_with("quorate certs sign"));
+        send(&home, &format!("certs/{name}.csr"), ca);
+        run(ca, &sign.expect("the next step")["quorate ".len()..]);
+        send(ca, &format!("certs/{name}.crt"), &home);
+        send(ca, "certs/ca.crt", &home);
+        run(
+            &home,
+            &format!("certs issue --node-id {name} --name app --role operator"),
+        );
+        let wallet = address(&run(&home, "keygen --kind ethereum -o gas.key")["address"]);
+        let host = Self {
+            name,
+            home,
+            wallet,
+            socket: free_listener(),
+            health: free_port(),
+        };
+        host.run(&format!(
+            "config set-context {name} --endpoint {} --cacert certs/ca.crt --cert certs/app.crt \
+             --key certs/app.key --operator-cert certs/app.crt --operator-key certs/app.key",
+            host.addr()
+        ));
+        host.run(&format!("config use-context {name}"));
+        host
+    }
+
+    fn addr(&self) -> String {
+        self.socket.local_addr().expect("it is bound").to_string()
+    }
+
+    fn configure(&self, first: &Self, anvil: &Anvil, etcd: &str) {
+        let (name, addr, health) = (self.name, self.addr(), self.health);
+        let text = format!(
+            "[node]\nnode_id = {name:?}\nlisten_addr = {addr:?}\nhealth_addr = '127.0.0.1:{health}'\n\
+             [keys]\nvote_key_path = 'certs/{name}-vote.key'\nnode_key_path = 'certs/{name}-node.key'\n\
+             chain_key_path = 'certs/{name}-chain.key'\n\
+             [mtls]\nca_cert_path = 'certs/ca.crt'\nclients_ca_path = 'certs/{name}-clients-ca.crt'\n\
+             node_cert_path = 'certs/{name}.crt'\nnode_key_path = 'certs/{name}.key'\n\
+             [network]\nbootstrap_peers = ['{}@{}']\n\
+             [storage]\ncoordinator = 'pbft'\n{etcd}\n\
+             [chain]\nendpoints = [{:?}]\nwallet_key_path = 'gas.key'\n",
+            first.name,
+            first.addr(),
+            anvil.endpoint(),
+        );
+        std::fs::write(self.home.path().join("node.toml"), text).expect("a file");
+    }
+
+    /// Runs a command that must succeed, and returns its JSON. "Not now" is repeated.
+    #[track_caller]
+    pub(super) fn run(&self, words: &str) -> Value {
+        let words: Vec<_> = words.split_whitespace().chain(["--json"]).collect();
+        self.home.vote(&words).json()
+    }
+
+    /// Starts the node. Dropping the result kills it with SIGKILL.
+    pub(super) fn start(&self) -> Running {
+        let mut log = std::fs::File::options();
+        let log = log
+            .create(true)
+            .append(true)
+            .open(self.home.path().join("log"));
+        let mut command = self.home.command();
+        command.args(["run", "--set", "logging.format=json", "--config"]);
+        command
+            .arg(self.home.path().join("node.toml"))
+            .current_dir("/");
+        command.stdout(Stdio::null()).stderr(log.expect("a file"));
+        Running(command.spawn().expect("the binary runs"))
+    }
+
+    /// The lines that the node has logged in all its runs and that contain all these words.
+    pub(super) fn logged(&self, words: &[&str]) -> usize {
+        let log = std::fs::read_to_string(self.home.path().join("log")).expect("a log");
+        let has_all = |line: &&str| words.iter().all(|word| line.contains(word));
+        log.lines().filter(has_all).count()
+    }
+
+    /// Waits until the node's `/ready` contains a word.
+    #[track_caller]
+    pub(super) fn until_ready_says(&self, word: &str) {
+        until(word, || {
+            let mut stream = TcpStream::connect(("127.0.0.1", self.health)).ok()?;
+            stream
+                .write_all(b"GET /ready HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")
+                .ok()?;
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).ok()?;
+            answer.contains(word).then_some(())
+        });
+    }
+
+    /// Waits until the JSON of a command is as wanted.
+    #[track_caller]
+    pub(super) fn until(&self, words: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+        let args: Vec<_> = words.split(' ').chain(["--json"]).collect();
+        until(&format!("`{words}` at {}", self.name), || {
+            let run = self.home.run(&args);
+            (run.code == 0).then(|| run.json()).filter(&is_so)
+        })
+    }
+}
+
+/// Sets up five trustees, of whom four decide, on PBFT. They could move their log to etcd.
+pub(super) fn set_up(anvil: &Anvil) -> [Host; 5] {
+    let ca = Home::new();
+    run(&ca, "certs init --cluster bridge");
+    let hosts = ["alice", "bob", "carol", "dave", "erin"].map(|name| Host::enrol(name, &ca));
+    let [alice, others @ ..] = &hosts;
+    for host in others {
+        send(
+            &host.home,
+            &format!("certs/{}.member", host.name),
+            &alice.home,
+        );
+    }
+    let rules = alice.run(&format!(
+        "rules init --cluster bridge --threshold 4 --members certs -o genesis.rules \
+         --chain-id 31337 --endpoint {}",
+        anvil.endpoint()
+    ));
+    let cluster_id = rules["cluster_id"].as_str().expect("an id");
+    let etcd = Etcd::shared();
+    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
+    let etcd = format!("etcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}");
+    for host in &hosts {
+        send(&alice.home, "genesis.rules", &host.home);
+        host.configure(alice, anvil, &etcd);
+        host.run(&format!(
+            "rules accept genesis.rules --cluster-id {cluster_id} --config node.toml"
+        ));
+        anvil.set_balance(host.wallet, ETHER);
+    }
+    alice.run("safe create --config node.toml");
+    anvil.set_balance(address(&rules["account"]), 100 * ETHER);
+    alice.until("chain check --config node.toml", |_| true);
+    hosts.iter().for_each(|host| stop_listening(&host.socket));
+    hosts
+}

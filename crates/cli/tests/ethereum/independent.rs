@@ -1,0 +1,241 @@
+//! Every command that needs several trustees works although nobody holds another trustee's files.
+//! One cluster goes through all of them, because setting it up takes longer than each step.
+
+use std::time::Duration;
+
+use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
+use serde_json::{Value, json};
+
+use super::cluster::ETHER;
+use super::hosts::{Host, set_up};
+use crate::common::{Running, until};
+
+const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+
+#[test]
+fn trustees_with_only_their_own_files_can_run_every_joint_command() {
+    let anvil = Anvil::start(&AnvilOptions {
+        blocks: Blocks::Every(Duration::from_secs(1)),
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    });
+    let hosts = set_up(&anvil);
+    let nodes = start(&hosts);
+    pay_and_find_the_missing_vote(&hosts);
+    lock_out_and_lift_the_bans(&hosts);
+    ban_by_hand_and_lift_that(&hosts);
+    give_up_a_payment_that_no_node_can_send(&hosts, &anvil, nodes);
+    let _nodes = start(&hosts);
+    change_the_rules_and_move_the_log(&hosts);
+    // The restart has not logged the payment a second time.
+    let paid = ["ballot.state_changed", r#""first""#, r#""to":"CONFIRMED""#];
+    assert_eq!(hosts[0].logged(&paid), 1);
+    revoke_a_client_of_a_node_without_a_list(&hosts[0]);
+}
+
+fn start(hosts: &[Host; 5]) -> [Running; 5] {
+    let nodes = hosts.each_ref().map(Host::start);
+    for host in hosts {
+        host.until("peers", |it| {
+            let peers = it["peers"].as_array().expect("peers");
+            peers.iter().all(|peer| peer["connected"] == true)
+        });
+    }
+    nodes
+}
+
+fn vote<'a>(hosts: impl IntoIterator<Item = &'a Host>, tx_id: &str, amount: &str) {
+    for host in hosts {
+        host.run(&format!(
+            "vote {tx_id} --call {PAYEE} --amount {amount} --yes"
+        ));
+    }
+}
+
+fn until_state(hosts: &[Host], tx_id: &str, state: &str) {
+    for host in hosts {
+        host.until(&format!("status {tx_id}"), |it| it["state"] == state);
+    }
+}
+
+fn until_banned(hosts: &[Host], name: &str, banned: bool) {
+    let is_so = |it: &Value| it.to_string().contains(r#""banned":true"#) == banned;
+    for host in hosts {
+        host.until(&format!("reputation {name}"), is_so);
+    }
+}
+
+fn pay_and_find_the_missing_vote(hosts: &[Host; 5]) {
+    let [alice, bob, carol, dave, erin] = hosts;
+    vote([alice], "first", "1gwei");
+    bob.until("list --unvoted", |it| it["ballots"][0]["tx_id"] == "first");
+    let listed = bob.home.run(&["list"]).expect(0).stdout;
+    assert!(
+        listed.contains("0x5aAeb6") && listed.contains("missing"),
+        "{listed}"
+    );
+    assert_eq!(alice.run("list --unvoted")["ballots"], json!([]));
+    vote([bob, carol, erin], "first", "1gwei");
+    vote([alice, bob, carol, dave], "second", "2gwei");
+    until_state(hosts, "first", "CONFIRMED");
+    until_state(hosts, "second", "CONFIRMED");
+
+    // The log output and the audit record name the client certificate that asked for the vote.
+    let shown = alice.home.certificate("certs/app.crt");
+    let serial = shown["serial"].as_str().expect("a serial number");
+    assert!(alice.logged(&["vote.requested", r#""first""#, "app", serial]) > 0);
+    let audit = rusqlite::Connection::open(alice.home.path().join("data/audit.db"));
+    let audit = audit.expect("the audit record");
+    let sql = "SELECT serial FROM vote_requests JOIN vote_history USING (tx_id, node_id)
+               WHERE tx_id = 'first'";
+    let recorded: String = until("the row", || {
+        audit.query_row(sql, [], |row| row.get(0)).ok()
+    });
+    assert_eq!(recorded, serial);
+}
+
+/// Two wrong late votes leave three trustees, and a ballot needs four.
+fn lock_out_and_lift_the_bans(hosts: &[Host; 5]) {
+    let [alice, bob, carol, dave, erin] = hosts;
+    let wrong = ["vote", "first", "--call", PAYEE, "--amount", "9gwei"];
+    let warned = dave.home.run(&wrong).expect(2).stderr;
+    assert!(
+        warned.contains("alice, bob, carol") && warned.contains("banned"),
+        "{warned}"
+    );
+    vote([dave], "first", "9gwei");
+    alice.until_ready_says("no_trustee_to_spare");
+    assert!(alice.home.run(&["doctor"]).stdout.contains("to spare"));
+    vote([erin], "second", "9gwei");
+    until_banned(hosts, "dave", true);
+    until_banned(hosts, "erin", true);
+    alice.until_ready_says("too_few_trustees");
+    assert!(
+        alice
+            .home
+            .run(&["doctor"])
+            .expect(1)
+            .stdout
+            .contains("too_few_trustees")
+    );
+    alice.until("info", |it| {
+        it.to_string().contains("QuorateTooFewTrustees")
+    });
+    let third = [
+        "vote", "third", "--call", PAYEE, "--amount", "3gwei", "--json",
+    ];
+    assert_eq!(
+        alice.home.run(&third).expect(3).error()["reason"],
+        "TOO_FEW_TRUSTEES"
+    );
+
+    // A banned trustee's act counts, whether it comes first or last.
+    let first = erin.run("unban dave");
+    assert_eq!(
+        (&first["lifted"], &first["hand_on"]),
+        (&json!(false), &json!([]))
+    );
+    for host in [alice, bob, carol] {
+        host.run("unban dave");
+    }
+    until_banned(hosts, "dave", false);
+    for host in [alice, bob, carol, erin] {
+        host.run("unban erin");
+    }
+    until_banned(hosts, "erin", false);
+
+    // The tx_id that was refused is still free.
+    vote([alice, bob, dave, erin], "third", "3gwei");
+    until_state(hosts, "third", "CONFIRMED");
+}
+
+/// An act can also be passed on by hand, for a node that reaches no other node.
+fn ban_by_hand_and_lift_that(hosts: &[Host; 5]) {
+    let [alice, bob, carol, _, erin] = hosts;
+    for host in &hosts[..4] {
+        host.run("ban erin");
+    }
+    until_banned(hosts, "erin", true);
+    bob.home.run(&["unban", "erin", "--act", "zz"]).expect(2);
+    for host in [erin, alice, bob, carol] {
+        host.run("unban erin");
+    }
+    until_banned(hosts, "erin", false);
+}
+
+fn give_up_a_payment_that_no_node_can_send(hosts: &[Host; 5], anvil: &Anvil, nodes: [Running; 5]) {
+    let fund = |wei| {
+        hosts
+            .iter()
+            .for_each(|host| anvil.set_balance(host.wallet, wei))
+    };
+    fund(0);
+    vote(&hosts[..4], "stuck", "4gwei");
+    for host in hosts {
+        host.until("status stuck", |it| it["submission"]["certified"] == true);
+    }
+    let command = "certificate stuck --transaction";
+    let online = hosts[4].run(command);
+    for host in &hosts[1..] {
+        host.run("give-up stuck");
+    }
+    hosts[0].until("status stuck", |it| it["submission"]["given_up"] == true);
+
+    // With all nodes killed, a trustee still gets the transaction from its own journal.
+    drop(nodes);
+    let refused = hosts[4]
+        .home
+        .run(&["certificate", "stuck"])
+        .expect(3)
+        .stderr;
+    assert!(refused.contains("--config"), "{refused}");
+    let offline = hosts[4].run(&format!("{command} --config node.toml"));
+    assert_eq!(offline["proof"], online["proof"]);
+    assert_eq!(
+        offline["transaction"]["data"],
+        online["transaction"]["data"]
+    );
+    let unknown = ["certificate", "none", "--config", "node.toml"];
+    hosts[4].home.run(&unknown).expect(4);
+    fund(ETHER);
+}
+
+fn change_the_rules_and_move_the_log(hosts: &[Host; 5]) {
+    let is_over = |it: &Value| it["state"] == "FAILED" || it["state"] == "CONFIRMED";
+    hosts[0].until("status stuck", is_over);
+    let proposed = hosts[0].run("rules propose --threshold 3");
+    let tx_id = proposed["tx_id"].as_str().expect("a ballot");
+    for host in &hosts[1..] {
+        host.until("rules diff", |it| it.to_string().contains(tx_id));
+        host.run(&format!("rules vote {tx_id}"));
+    }
+    for host in hosts {
+        host.until("rules show", |it| it["threshold"] == 3);
+    }
+    for host in &hosts[2..] {
+        host.run("cluster move --to etcd");
+    }
+    for host in hosts {
+        host.until("info", |it| {
+            it.to_string().contains(r#""coordinator":"etcd""#)
+        });
+    }
+    vote(&hosts[..3], "last", "5gwei");
+    until_state(hosts, "last", "CONFIRMED");
+}
+
+fn revoke_a_client_of_a_node_without_a_list(host: &Host) {
+    assert!(
+        host.home
+            .run(&["doctor"])
+            .stdout
+            .contains("mtls.crl_path is not set")
+    );
+    host.run(&format!("certs issue --node-id {} --name lost", host.name));
+    host.run("certs revoke certs/lost.crt");
+    host.until_ready_says("revocations_ignored");
+    for doctor in [&["doctor"][..], &["doctor", "--config", "node.toml"]] {
+        let said = host.home.run(doctor).expect(1).stdout;
+        assert!(said.contains("alice-clients-ca.crl"), "{said}");
+    }
+}

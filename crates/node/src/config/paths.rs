@@ -1,0 +1,56 @@
+//! Decides what the relative paths in a configuration file are relative to.
+//!
+//! They count from the working directory. If none of them exists there but some exist beside the
+//! configuration file, as when systemd starts the node from `/`, they all count from that file's
+//! directory. The choice is made once for all paths. Otherwise a node could find its keys in one
+//! place and start with an empty `data_dir` in another, which would stop it from voting.
+
+use std::path::Path;
+
+use super::Place;
+use super::source::{Raw, Settings};
+
+const DATA_DIR: (&str, &str) = ("node", "data_dir");
+
+/// The default of `node.data_dir`.
+pub(super) const DATA: &str = "data";
+
+/// The path of a setting, if it is a relative path and was written in the file.
+fn relative<'a>(key: &str, (raw, place): &'a (Raw, Place)) -> Option<&'a Path> {
+    let (Raw::Text(text), Place::File { .. }) = (raw, place) else {
+        return None;
+    };
+    let is_path = (key.ends_with("_path") || key.ends_with("_dir")) && !text.is_empty();
+    Some(Path::new(text)).filter(|path| is_path && path.is_relative())
+}
+
+/// Makes the relative paths count from the directory of `file`, if that is where they are.
+pub(super) fn anchor(file: &Path, settings: &mut Settings) {
+    let dir = file.parent().unwrap_or(Path::new(""));
+    let of_kind = |ending| {
+        let named = settings
+            .iter()
+            .filter(move |((_, key), _)| key.ends_with(ending));
+        named.filter_map(|((_, key), setting)| relative(key, setting))
+    };
+    let has_data_dir =
+        (settings.get(&DATA_DIR)).is_some_and(|(raw, _)| *raw != Raw::Text(String::new()));
+    // Files decide if there are any, because a directory such as /data can exist by chance.
+    let mut paths: Vec<_> = of_kind("_path").collect();
+    if paths.is_empty() {
+        paths.extend(of_kind("_dir").chain((!has_data_dir).then_some(Path::new(DATA))));
+    }
+    if paths.iter().any(|path| path.exists()) || !paths.iter().any(|path| dir.join(path).exists()) {
+        return;
+    }
+    let anchored = |path: &Path| Raw::Text(dir.join(path).display().to_string());
+    for ((_, key), setting) in settings.iter_mut() {
+        if let Some(path) = relative(key, setting) {
+            setting.0 = anchored(path);
+        }
+    }
+    if !has_data_dir {
+        let place = Place::Missing("node.data_dir".to_owned());
+        settings.insert(DATA_DIR, (anchored(Path::new(DATA)), place));
+    }
+}

@@ -1,0 +1,34 @@
+//! `RelayUnban`: takes a banned trustee's signed wish to lift a ban. `operator/relay.rs` sends it.
+
+use std::sync::atomic::Ordering;
+
+use quorate_engine::{OperatorAct, RequestId};
+use quorate_protocol::NodeId;
+use quorate_protocol::statement::{OperatorActBody, parse};
+use quorate_protocol::wire::{RelayUnbanRequest, RelayUnbanResponse};
+
+use super::{Api, in_time};
+use crate::shared::mailbox::Message;
+use crate::shared::status::ApiError;
+
+/// Keeps the act, and answers with all acts that this node holds for the same ban.
+pub(super) async fn relayed(
+    api: &Api,
+    request: RelayUnbanRequest,
+) -> Result<RelayUnbanResponse, ApiError> {
+    let invalid = |detail| ApiError::Invalid {
+        field: "act",
+        detail,
+    };
+    let act = request.act.unwrap_or_default();
+    let (_, body) =
+        parse::<OperatorActBody>(&act.statement).map_err(|error| invalid(error.to_string()))?;
+    let banned = NodeId::new(&body.subject).map_err(|error| invalid(error.to_string()))?;
+    let id = RequestId(api.next_request.fetch_add(1, Ordering::Relaxed));
+    let keep = Box::new(OperatorAct::KeepUnbans { acts: vec![act] });
+    in_time(api.mailbox.ask(|answer| Message::Operate(id, keep, answer))).await???;
+    let acts = api.look(move |engine| engine.unban_acts(&banned)).await?;
+    Ok(RelayUnbanResponse {
+        acts: acts.into_iter().map(|(_, act)| act).collect(),
+    })
+}

@@ -1,0 +1,51 @@
+//! Decides when a node that is behind may trust its peers about a handover of the log.
+//!
+//! The log is handed over when it moves to another store, or to PBFT among other members. A node
+//! that missed the handover cannot read it from the old committee, so it has to ask its peers.
+
+use quorate_protocol::Rules;
+use quorate_protocol::segment::Head;
+
+use crate::committee::tolerated;
+
+/// Returns the latest handover that more peers report than may lie. `reported` has one entry for
+/// each peer. A handover at `restart_at` needs only one report, because the node's own operator
+/// has configured that segment.
+pub fn vouched_handover(reported: &[Head], rules: &Rules, restart_at: Option<u64>) -> Option<Head> {
+    // Members that have just joined cannot report anything yet.
+    let before = rules.previous().map_or(usize::MAX, |it| it.total());
+    let liars = tolerated(rules.total().min(before));
+    let is_vouched = |base: &&Head| {
+        Some(base.number) == restart_at || reported.iter().filter(|it| it == base).count() > liars
+    };
+    reported.iter().filter(is_vouched).max().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_testkit::Cluster;
+
+    use super::*;
+
+    #[test]
+    fn one_liar_of_four_cannot_announce_a_handover() {
+        let cluster = Cluster::new(4, 3);
+        let at = |number| Head {
+            number,
+            digest: [1; 32],
+        };
+        let reported = [at(5), at(5), at(9)];
+        assert_eq!(
+            vouched_handover(&reported, cluster.rules(), None),
+            Some(at(5))
+        );
+        assert_eq!(
+            vouched_handover(&reported[1..], cluster.rules(), None),
+            None
+        );
+        assert_eq!(
+            vouched_handover(&reported, cluster.rules(), Some(9)),
+            Some(at(9))
+        );
+    }
+}
