@@ -1,4 +1,4 @@
-# `make help` lists what there is. Shell scripts in tools/ do the work.
+# `make help` lists the targets. Most of them call a script in tools/.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -8,11 +8,11 @@ MAKEFLAGS += --no-print-directory
 TOOLS := $(or $(QUORATE_TOOLS_DIR),$(CURDIR)/target/tools)
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 QUORATE := $(TARGET)/debug/quorate
-# What `make quick` leaves to `make test`.
+# Slow tests that `make quick` skips. `make test` runs them.
 SLOW := gossip_network:: two_hundred_members
 
 .PHONY: help
-help: ## List what there is to make
+help: ## List all targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
@@ -20,14 +20,14 @@ build: ## Build the binary target/debug/quorate
 	@tools/setup build
 	CARGO_INCREMENTAL=0 cargo build --locked -p quorate-cli
 
-# The same binary as the tests have it: all checks share one build.
+# Builds the binary with the test profile, so that the tests and all other checks share one build.
 .PHONY: build-tested
 build-tested:
 	@tools/setup build
 	cargo build --locked --profile test --workspace --test cli
 
 .PHONY: demo
-demo: build ## Build, then show seven scenarios on five trustees; ends 0 only if each ends as told
+demo: build ## Build, then run seven scenarios on five trustees; fails if any outcome is not the expected one
 	$(QUORATE) demo
 
 .PHONY: dev
@@ -35,25 +35,25 @@ dev: build ## Build, then run five trustees on this machine until Ctrl-C
 	$(QUORATE) dev
 
 .PHONY: cluster
-cluster: build ## Start three etcd, PostgreSQL and five nodes on this machine, in the background
+cluster: build ## Start three etcd members, PostgreSQL and five nodes on this machine, in the background
 	@tools/setup cluster
 	tools/cluster up
 
 .PHONY: cluster-down
-cluster-down: ## End what `make cluster` started; what it stored stays (tools/cluster wipe)
+cluster-down: ## Stop what `make cluster` started and keep its data (`tools/cluster wipe` deletes the data)
 	tools/cluster down
 
 .PHONY: quick
-quick: ## Format, lints, and the pure crates' tests but for the slow ones
+quick: ## Check formatting and lints, and run the fast tests of the pure crates
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -p quorate-pbft -- $(addprefix --skip ,$(SLOW))
 
-# Tests wait for servers much of their time.
+# Tests spend much of their time waiting for servers, so run one more test than there are cores.
 export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 
 .PHONY: test
-test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and PBFT too
+test: ## Run every test, and repeat the main node tests on etcd with PostgreSQL and on PBFT
 	@tools/setup test
 	cargo test --workspace --locked
 	QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
@@ -62,36 +62,36 @@ test: ## Run every test of the workspace, and the nodes' on etcd, PostgreSQL and
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
 
 .PHONY: limits
-limits: ## Hold PBFT to 10,000 notes a second, and to 64 MiB for a member that catches up
+limits: ## Check that PBFT orders 10,000 notes a second, and that a member catches up within 64 MiB
 	@tools/setup build
 	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft::
 
-# `make hunt` runs for HUNT_SECONDS, or else exactly HUNT_SCHEDULES schedules. It starts at
-# HUNT_SEED, or at a fresh seed. `make soak` runs for SOAK_MINUTES.
+# `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
+# starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.
 HUNT_SECONDS ?= 120
 HUNT_SCHEDULES ?=
 HUNT_SEED ?=
 SOAK_MINUTES ?= 60
 
 .PHONY: sim
-sim: build ## Hunt for faults with the simulator for 20 seconds, from a fresh seed
+sim: build ## Run the simulator for 20 seconds, starting from a random seed
 	$(QUORATE) sim
 
 .PHONY: hunt
-hunt: ## The same, optimised, on all cores for 2 minutes (HUNT_SECONDS)
+hunt: ## Run an optimised simulator on all cores for 2 minutes (HUNT_SECONDS)
 	@tools/setup build
 	cargo build --locked --profile test --workspace --example hunt
 	$(TARGET)/debug/examples/hunt $(if $(HUNT_SCHEDULES),--schedules $(HUNT_SCHEDULES),--seconds $(HUNT_SECONDS)) --threads $$(nproc) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
 .PHONY: soak
-soak: ## The same for an hour (SOAK_MINUTES), past failures; they go to target/sim
+soak: ## Run the simulator for an hour (SOAK_MINUTES), continue after failures, and save them in target/sim
 	@tools/setup build
 	cargo build --locked --release -p quorate-cli
 	$(TARGET)/release/quorate sim --minutes $(SOAK_MINUTES) --keep-going
 
 .PHONY: verify
-verify: ## Check formatting, lints, docs, proto files, alerts, arrows between crates, that mutants apply, and that all that people can name has a test; writes nothing
+verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencies, mutant patches, and that every command and setting has a test; changes no source file
 	@tools/setup verify
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	tools/check-arrows
@@ -108,19 +108,19 @@ verify: ## Check formatting, lints, docs, proto files, alerts, arrows between cr
 	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked
 
 .PHONY: fix
-fix: ## Mend what can be mended by itself: formatting, simple lints
+fix: ## Fix formatting and simple lints automatically
 	@tools/setup verify
 	$(TOOLS)/bin/buf format -w
 	cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
 	rustfmt --edition 2024 $$(git ls-files "*.rs")
 
 .PHONY: mutants
-mutants: ## Show that the simulator finds every deliberate defect of crates/sim/mutants
+mutants: ## Check that the simulator and the PBFT tests find every deliberately inserted bug
 	@tools/setup mutants
 	tools/mutants
 	tools/pbft-mutants
 
-# How long to fuzz each of the five targets: seconds of a core.
+# How long to fuzz each of the five targets, in seconds on one core.
 FUZZ_SECONDS ?= 60
 
 .PHONY: fuzz
@@ -129,56 +129,56 @@ fuzz: ## Fuzz decoders, statements, rules, proofs and engines for a minute each 
 	tools/fuzz $(FUZZ_SECONDS)
 
 .PHONY: deny
-deny: ## Check licences, sources and banned crates of all dependencies (advisories: CONTRIBUTING.md)
+deny: ## Check all dependencies for licences, sources and banned crates (for advisories, see CONTRIBUTING.md)
 	@tools/setup deny
 	tools/deny
 
 .PHONY: sbom
-sbom: ## Write target/quorate.cdx.json, the list of all that is in the binary (CycloneDX)
+sbom: ## Write the software bill of materials to target/quorate.cdx.json (CycloneDX)
 	@tools/setup sbom
 	tools/sbom
 
 .PHONY: release
-release: ## Build target/dist/quorate and quorate-node, the same bytes in any directory
+release: ## Build quorate and quorate-node reproducibly, into target/dist
 	@tools/setup build
 	tools/release
 
 .PHONY: interop
-interop: build-tested ## Drive a dev cluster with the real grpcurl and with clients in Python and Go
+interop: build-tested ## Test a dev cluster with grpcurl and with clients in Python and Go
 	@tools/setup interop
 	$(TOOLS)/python/bin/python tools/interop/run.py $(QUORATE) $(TOOLS)
 	PATH=$(TOOLS)/python/bin:$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md \
 		GOMODCACHE="$$(go env GOMODCACHE)" GOCACHE="$$(go env GOCACHE)"
 
 .PHONY: browser
-browser: build-tested ## Use the pages and the HTTP API in a real Chromium; pictures go to target/pictures
+browser: build-tested ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
 	@tools/setup browser
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: trace
-trace: build-tested ## Drive four transactions with a real Jaeger beside the nodes, and check their traces
+trace: build-tested ## Run four transactions with a real Jaeger, and check their traces
 	@tools/setup trace
 	python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
 
 .PHONY: scrape
-scrape: build-tested ## Let a real Prometheus scrape a dev cluster, and ask it what dashboards and alerts ask
+scrape: build-tested ## Scrape a dev cluster with a real Prometheus, and run the queries of the dashboards and alerts
 	@tools/setup scrape
 	python3 tools/scrape/run.py $(QUORATE) $(TOOLS)
 
 .PHONY: bench
-bench: ## Count ballots a second on five nodes, three etcd and PostgreSQL, beside two baselines (5 minutes)
+bench: ## Measure ballots a second on five nodes with etcd and PostgreSQL, and two baselines (5 minutes)
 	@tools/setup cluster
 	cargo build --locked --profile measure -p quorate-cli --bins --example baselines
 	tools/bench $(TARGET)/measure $(TARGET)/bench
 
 .PHONY: bench-peers
-bench-peers: ## Order notes with PBFT and with CometBFT in turns, and print the ratios (10 minutes)
+bench-peers: ## Compare the throughput and latency of PBFT with CometBFT (10 minutes)
 	@tools/setup peers
 	cargo build --locked --profile measure -p quorate-cli --bins --example baselines
 	tools/bench-peers $(TARGET)/measure/quorate $(TOOLS)/bin/cometbft
 
 .PHONY: bench-chain
-bench-chain: ## Count the payments a minute from one account on Ethereum, beside sending them singly (6 minutes)
+bench-chain: ## Measure payments a minute from one Ethereum account, in bundles and one at a time (6 minutes)
 	@tools/setup chain
 	cargo run --locked --release -p quorate-node --example payments
 
@@ -188,11 +188,11 @@ bench-idle: ## Count the requests of an idle node on each network profile, in re
 	cargo test --workspace --locked --lib -- --ignored --nocapture idle_requests_of_every_profile
 
 .PHONY: invoices
-invoices: ## Pay 200 invoices on geth under Amsterdam, with five trustees that are killed on the way (5 minutes)
+invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of the five trustees are killed (5 minutes)
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_invoices
 
-# The commit that `make upgrade-test` upgrades from. OLD_QUORATE names a program that is built already.
+# The commit that `make upgrade-test` upgrades from. Set OLD_QUORATE to use an existing binary instead.
 OLD_COMMIT := 8165bff
 export OLD_QUORATE ?= $(TARGET)/$(OLD_COMMIT)/target/debug/quorate
 
@@ -202,12 +202,12 @@ $(OLD_QUORATE):
 	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --target-dir target -p quorate-cli
 
 .PHONY: upgrade-test
-upgrade-test: $(OLD_QUORATE) ## Build an earlier version from git, and upgrade a cluster whose first payment it left stuck
+upgrade-test: $(OLD_QUORATE) ## Build an earlier version from git, let its first payment get stuck, and test the upgrade of that cluster
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture after_the_upgrade
 
 .PHONY: descriptor
-descriptor: ## Write target/quorate.binpb, the descriptor set of the API
+descriptor: ## Write the protobuf descriptor set of the API to target/quorate.binpb
 	@tools/setup verify
 	@mkdir -p $(TARGET)
 	$(TOOLS)/bin/buf build -o $(TARGET)/quorate.binpb
