@@ -1,4 +1,5 @@
-// Votes for a number, and waits until the ballot has ended. docs/clients.md shows how to build it.
+// This program votes for a number, and waits until the ballot ends. docs/clients.md shows how
+// to build it.
 package main
 
 import (
@@ -37,7 +38,7 @@ func main() {
 	node := must(grpc.NewClient(address, grpc.WithTransportCredentials(credentials.NewTLS(config))))
 	defer node.Close()
 
-	// Past the deadline nothing is known: the same vote may be sent again.
+	// If the deadline passes, the vote may or may not be recorded. Sending it again is safe.
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	answer := must(api.NewVoteServiceClient(node).Submit(ctx, &api.SubmitRequest{
