@@ -1,6 +1,12 @@
-//! Logs, metrics and traces: how a process starts to write its log, the list of a node's
-//! metrics, and the W3C trace context that lets every trustee's node join the trace of
-//! one transaction without asking, finished spans, and their way to a collector.
+//! Log output, metrics and traces for Quorate's processes.
+//!
+//! [`init`] starts the log output of a process. [`Metrics`] holds every metric of one node.
+//! [`TraceContext`] is a W3C trace context that each node derives from the cluster id and the
+//! `tx_id`, so all nodes add their spans to the same trace without coordinating. [`Exporter`]
+//! sends each finished [`Span`] to an OTLP collector.
+//!
+//! Telemetry must never slow a node down. When a reader or a collector does not keep up, log
+//! lines and spans are dropped and counted.
 
 pub mod log;
 pub mod metrics;

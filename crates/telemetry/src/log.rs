@@ -1,4 +1,7 @@
-//! Starts the log of a process.
+//! Sets up the log output of a process, and changes its level while the process runs.
+//!
+//! A background thread writes the lines to standard error, so a reader that stalls cannot block
+//! the process.
 
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -10,20 +13,20 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, Registry, reload};
 
-/// So many lines wait for whoever reads the log: a reader that stands still must not stop
-/// the process. Those that come after them are lost, and counted.
+/// The maximum number of lines that are queued for standard error. Further lines are dropped
+/// and counted, because a reader that stalls must not block the process.
 const WAITING_LINES: usize = 10_000;
 
-/// What takes the lines, and what writes them.
+/// The queue of log lines, and the guard of the thread that writes them.
 static WRITER: Mutex<Option<(NonBlocking, WorkerGuard)>> = Mutex::new(None);
 
-/// How a line of the log looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// For people: one line, with colours on a terminal.
+    /// Human-readable text, with colours on a terminal.
     #[default]
     Human,
-    /// For machines: one JSON object to a line.
+    /// One JSON object on each line.
     Json,
 }
 
@@ -39,14 +42,14 @@ impl FromStr for Format {
     }
 }
 
-/// What a process writes into its log. Everything goes to standard error, so that
-/// answers on standard output stay clean.
+/// The level and format of the log output. All log output goes to standard error, so that it
+/// does not mix with a command's results on standard output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSettings {
     /// A level (`error`, `warn`, `info`, `debug`, `trace`) or directives as in
     /// `info,quorate_node=debug`.
     pub level: String,
-    /// How a line looks.
+    /// The format of each line.
     pub format: Format,
 }
 
@@ -59,24 +62,25 @@ impl Default for LogSettings {
     }
 }
 
-/// Why the log did not start.
+/// Why the log output could not be started or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    /// Neither a level nor directives.
+    /// The text is neither a level nor a valid list of directives.
     #[error(
-        "log level {level:?} is no good ({reason}): use error, warn, info, debug, trace, or directives like info,quorate_node=debug"
+        "log level {level:?} is not valid ({reason}): use error, warn, info, debug, trace, or \
+         directives like info,quorate_node=debug"
     )]
     Level {
-        /// What was given.
+        /// The text that was given.
         level: String,
         /// What is wrong with it.
         reason: String,
     },
-    /// Not a format.
+    /// The text does not name a format.
     #[error("log format {0:?} is unknown: use \"human\" or \"json\"")]
     Format(String),
-    /// The process has a log already.
-    #[error("the log was started before: a process has one")]
+    /// The log output of this process has already been started.
+    #[error("the log output has already been started, and a process can start it only once")]
     Twice,
 }
 
@@ -84,7 +88,7 @@ impl LogSettings {
     /// Checks the directives without starting anything.
     ///
     /// # Errors
-    /// [`InitError::Level`] with what is wrong.
+    /// [`InitError::Level`] if the level or a directive is not valid.
     pub fn check(&self) -> Result<(), InitError> {
         self.filter().map(|_| ())
     }
@@ -94,8 +98,8 @@ impl LogSettings {
             level: self.level.clone(),
             reason,
         };
-        // The parser takes any word for the name of a target and would then log
-        // nothing at all; a bare word is meant as a level.
+        // The parser would treat a misspelt level as the name of a target, and then log nothing
+        // at all. So a bare word must be a level.
         for word in self.level.split(',').map(str::trim) {
             let is_target = word.contains(['=', '[', ':']);
             let is_level =
@@ -109,7 +113,7 @@ impl LogSettings {
     }
 }
 
-/// Changes what the log of this process tells, while it runs.
+/// A handle that changes the log level while the process runs.
 #[derive(Clone)]
 pub struct LogHandle(reload::Handle<EnvFilter, Registry>);
 
@@ -120,15 +124,15 @@ impl fmt::Debug for LogHandle {
 }
 
 impl LogHandle {
-    /// What is told now, as directives.
+    /// Returns the current level, as directives.
     pub fn level(&self) -> String {
         self.0.with_current(ToString::to_string).unwrap_or_default()
     }
 
-    /// Tells from now on what `settings.level` says. The format stays as it is.
+    /// Applies `settings.level`. The format does not change.
     ///
     /// # Errors
-    /// [`InitError::Level`] when the level is no good; then nothing changes.
+    /// [`InitError::Level`] if the level is not valid. The previous level then stays in force.
     pub fn set_level(&self, settings: &LogSettings) -> Result<(), InitError> {
         let changed = self.0.reload(settings.filter()?);
         changed.map_err(|error| InitError::Level {
@@ -138,10 +142,10 @@ impl LogHandle {
     }
 }
 
-/// Starts the log of this process.
+/// Starts the log output of this process.
 ///
 /// # Errors
-/// [`InitError`] when the level is no good or the log was started before.
+/// [`InitError`] if the level is not valid, or if the log output has already been started.
 pub fn init(settings: &LogSettings) -> Result<LogHandle, InitError> {
     let (filter, handle) = reload::Layer::new(settings.filter()?);
     let writer = NonBlockingBuilder::default()
@@ -170,7 +174,7 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, InitError> {
     Ok(LogHandle(handle))
 }
 
-/// How many lines were lost, because nobody read the log.
+/// Returns how many lines were dropped because the reader of standard error did not keep up.
 pub fn lost_lines() -> u64 {
     let writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
     let lost = writer
@@ -185,19 +189,19 @@ pub fn wants_colours() -> bool {
     !is_refused && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// Writes text to standard error: behind the lines of the log, if there is one, and waiting
-/// for a reader as little as they do.
+/// Writes text to standard error. If the log output has been started, the text is queued after
+/// the pending log lines, and the call does not wait for the reader.
 pub fn write(text: &str) {
     let mut writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
-    // Who has closed standard error wants to hear nothing.
+    // A write error is ignored, because there is nowhere left to report it.
     let _ = match writer.as_mut() {
         Some((writer, _)) => writer.write_all(text.as_bytes()),
         None => io::stderr().write_all(text.as_bytes()),
     };
 }
 
-/// Writes what still waits, for a second at most, and ends the log: what a process does
-/// last.
+/// Flushes the queued lines, waiting at most one second, and ends the log output. A process
+/// calls this just before it exits.
 pub fn end() {
     let writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner).take();
     drop(writer);

@@ -1,24 +1,26 @@
-//! A finished span, in few bytes: many of them wait in memory, and few are exported.
+//! A compact representation of finished spans, and a generator for span ids.
+//!
+//! Spans are kept small because a node holds many of them in memory and may export only a few.
 
 use std::sync::Arc;
 
 use crate::trace::{SpanId, TraceContext, TraceId};
 
-/// Who says what a span says.
+/// Whether a span describes one node or the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Voice {
-    /// This node: what happened on it.
+    /// The span describes what happened on this node.
     Node,
-    /// The cluster: what the log says, the same on every node, byte for byte. Every
-    /// node exports such a span, so that none is missing when a node dies, and a
-    /// collector that stores spans by what is in them keeps one.
+    /// The span is derived from the replicated log, and is identical on every node. Every node
+    /// exports it, so the trace stays complete when a node dies. A collector that deduplicates
+    /// spans by their content keeps one copy.
     Cluster,
 }
 
-/// What an attribute holds.
+/// The value of an attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A word that the program knows.
+    /// A fixed text that is compiled into the program.
     Word(&'static str),
     /// Any text.
     Text(Arc<str>),
@@ -72,50 +74,50 @@ impl From<Vec<Arc<str>>> for Value {
     }
 }
 
-/// Names and values.
+/// The names and values of a span's or an event's attributes.
 pub type Attributes = Vec<(&'static str, Value)>;
 
 /// Something that happened at one moment of a span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SpanEvent {
-    /// When: nanoseconds since the Unix epoch.
+    /// The time of the event, in nanoseconds since the Unix epoch.
     pub at_ns: u64,
-    /// What.
+    /// The name of the event.
     pub name: &'static str,
-    /// More about it.
+    /// Further details.
     pub attributes: Attributes,
 }
 
 /// A finished span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Span {
-    /// Who says it.
+    /// Whether the span describes this node or the cluster.
     pub voice: Voice,
-    /// Its trace.
+    /// The trace that the span belongs to.
     pub trace_id: TraceId,
-    /// Its own name in the trace.
+    /// The id of the span within its trace.
     pub span_id: SpanId,
-    /// What it belongs under; none for the root.
+    /// The parent span, or `None` for the root span.
     pub parent: Option<SpanId>,
-    /// What was done.
+    /// The name of the operation.
     pub name: &'static str,
-    /// From when: nanoseconds since the Unix epoch.
+    /// The start time, in nanoseconds since the Unix epoch.
     pub start_ns: u64,
-    /// Until when: nanoseconds since the Unix epoch.
+    /// The end time, in nanoseconds since the Unix epoch.
     pub end_ns: u64,
-    /// More about it.
+    /// Further details.
     pub attributes: Attributes,
-    /// What happened meanwhile.
+    /// The events that happened during the span.
     pub events: Vec<SpanEvent>,
-    /// Spans of this or other traces that it has to do with.
+    /// Links to related spans, in this trace or in others.
     pub links: Vec<TraceContext>,
     /// What went wrong, if something did.
     pub error: Option<Arc<str>>,
 }
 
 impl Span {
-    /// A span with nothing in it yet. It lasts a microsecond at least, which is as
-    /// exact as Jaeger is: of none at all it would warn.
+    /// Creates a span without attributes. It lasts at least one microsecond, because that is
+    /// Jaeger's resolution, and Jaeger warns about a span without a duration.
     pub fn new(
         parent: TraceContext,
         span_id: SpanId,
@@ -137,14 +139,14 @@ impl Span {
         }
     }
 
-    /// With one more attribute.
+    /// Adds an attribute.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Self {
         self.attributes.push((name, value.into()));
         self
     }
 
-    /// Gone wrong.
+    /// Marks the span as failed.
     #[must_use]
     pub fn failed(mut self, why: impl Into<Arc<str>>) -> Self {
         self.error = Some(why.into());
@@ -158,19 +160,19 @@ impl Span {
     }
 }
 
-/// Gives spans their ids: no two the same in a process, and by chance the same in two
-/// processes only once in 2^64 pairs.
+/// Generates span ids. One generator never repeats an id, and two ids from different generators
+/// are equal with a probability of 2^-64.
 #[derive(Clone, Debug)]
 pub struct SpanIds(u64);
 
 impl SpanIds {
-    /// Begins somewhere: the seed should be random.
+    /// Creates a generator. The seed should be random.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next one: a counter, mixed so that two runs of it that overlap look nothing
-    /// alike (the output function of SplitMix64, which maps no two numbers to one).
+    /// Returns the next id. It is a counter passed through the output function of SplitMix64,
+    /// which is a bijection, so ids look random and never repeat.
     pub fn next_id(&mut self) -> SpanId {
         loop {
             self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -1,5 +1,7 @@
-//! The stages that one vote and one submission pass. A stage is a span in the trace of
-//! its transaction and a bucket of a histogram: one name for both.
+//! The stages that a vote and a submission pass through.
+//!
+//! Each stage has one name, which is used both for its span in the transaction's trace and for
+//! the label `stage` of the latency histogram.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,30 +9,31 @@ use std::time::Duration;
 /// A stage on the way from a vote to the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {
-    /// The whole of one vote on one node: from its arrival to the log's answer.
+    /// The whole handling of one vote on one node, from its arrival until the replicated log
+    /// has answered.
     Receive,
-    /// Form, signature and time of a vote.
+    /// Checking the format, signature and time of a vote.
     Validate,
-    /// The log records a vote.
+    /// Recording a vote in the replicated log.
     Store,
-    /// The log's count of a value moves.
+    /// Updating the number of votes for a value, once the vote is in the replicated log.
     Count,
-    /// Recorded votes of a ballot are taken together.
+    /// Aggregating the recorded votes of a ballot.
     Aggregate,
-    /// A vote is held against all that its trustee has signed.
+    /// Comparing a vote with everything that its trustee has signed.
     ByzantineCheck,
-    /// Whether t trustees have signed one value.
+    /// Checking whether t trustees have signed one value.
     ThresholdCheck,
-    /// The lease of a submission, and the reservation.
+    /// Taking the lease for a submission, and its reservation.
     SubmissionLock,
-    /// From the first signed bytes to the chain's word.
+    /// The time from the first signed transaction until the chain reports the result.
     SubmissionSubmit,
-    /// Hash, block and time into the audit store.
+    /// Writing the hash, block and time to the audit store.
     SubmissionPersist,
 }
 
 impl Stage {
-    /// All of them, in the order in which they are passed.
+    /// All stages, in the order in which they happen.
     pub const ALL: [Self; 10] = [
         Self::Receive,
         Self::Validate,
@@ -60,7 +63,7 @@ impl Stage {
         }
     }
 
-    /// What 99 of 100 must not exceed within one machine room.
+    /// The limit for the stage's 99th percentile when all nodes are in one data centre.
     pub const fn limit(self) -> Duration {
         Duration::from_millis(match self {
             Self::Receive | Self::ThresholdCheck => 10,
@@ -71,14 +74,16 @@ impl Stage {
     }
 }
 
-/// Takes how long the stages take: the histogram of a node. Called on the node's main
-/// loop, whether traces are exported or not, so it must neither wait nor lock for long.
+/// Receives the durations of stages. A node implements it with its histogram.
+///
+/// It is called on the node's main loop, whether or not traces are exported, so it must not
+/// block or hold a lock for long.
 pub trait StageSink: Send + Sync {
-    /// A stage was passed, after this long.
+    /// Records that a stage finished, and how long it took.
     fn passed(&self, stage: Stage, took: Duration);
 }
 
-/// Nobody wants to know.
+/// Discards the durations.
 impl StageSink for () {
     fn passed(&self, _stage: Stage, _took: Duration) {}
 }

@@ -1,6 +1,7 @@
-//! W3C trace context (<https://www.w3.org/TR/trace-context/>), as far as Quorate needs
-//! it: one trace per transaction, its id derived from the cluster and the
-//! transaction, so that every node writes the same one.
+//! The part of W3C Trace Context (<https://www.w3.org/TR/trace-context/>) that Quorate needs.
+//!
+//! Each transaction has one trace. Its id is derived from the cluster id and the `tx_id`, so
+//! every node adds its spans to the same trace without coordinating.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,28 +11,31 @@ use quorate_protocol::{ClusterId, TxId};
 /// The gRPC metadata key (and HTTP header) that a context travels in.
 pub const HEADER: &str = "traceparent";
 
-/// Names a trace; never all zeros.
+/// The id of a trace. It is never all zeros.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceId([u8; 16]);
 
-/// Names a span; never all zeros.
+/// The id of a span. It is never all zeros.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SpanId([u8; 8]);
 
-/// Which span of which trace something belongs under.
+/// Identifies the trace and the parent span for new spans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceContext {
     /// The trace.
     pub trace_id: TraceId,
     /// The span that is the parent.
     pub span_id: SpanId,
-    /// The sender records this trace.
+    /// Whether the sender records this trace.
     pub sampled: bool,
 }
 
-/// A `traceparent` that is none; the receiver then starts from the derived context.
+/// The text is not a valid `traceparent`. The receiver then uses the derived context instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a W3C traceparent: 00-<32 hex digits>-<16 hex digits>-<2 hex digits>, ids not zero")]
+#[error(
+    "not a valid W3C traceparent: expected 00-<32 hex digits>-<16 hex digits>-<2 hex digits>, \
+     with ids that are not zero"
+)]
 pub struct TraceparentError;
 
 fn derive(purpose: &str, cluster_id: &ClusterId, tx_id: &TxId) -> [u8; 32] {
@@ -42,7 +46,7 @@ fn derive(purpose: &str, cluster_id: &ClusterId, tx_id: &TxId) -> [u8; 32] {
     *hasher.finalize().as_bytes()
 }
 
-/// The first `N` bytes, with an all-zero result (which W3C forbids) made one.
+/// Returns the first `N` bytes. W3C forbids an id of all zeros, so that id is replaced with 1.
 fn first<const N: usize>(digest: &[u8; 32]) -> [u8; N] {
     let mut bytes = [0; N];
     bytes.copy_from_slice(&digest[..N]);
@@ -64,9 +68,10 @@ impl TraceId {
         &self.0
     }
 
-    /// Whether a trace is among the sampled `ratio` (0 to 1), by its id alone: the same
-    /// on every node, and in every program that samples by the ratio of trace ids as
-    /// OpenTelemetry's libraries do (the last 63 bits below ratio × 2^63).
+    /// Returns whether this trace is sampled at `ratio` (0 to 1). The answer depends only on
+    /// the id, so it is the same on every node. It also agrees with the ratio sampler of
+    /// OpenTelemetry's libraries, which samples a trace if its last 63 bits are below ratio ×
+    /// 2^63.
     pub fn is_sampled(&self, ratio: f64) -> bool {
         let mut last = [0; 8];
         last.copy_from_slice(&self.0[8..]);
@@ -77,14 +82,14 @@ impl TraceId {
 }
 
 impl SpanId {
-    /// The root span `decision` of a transaction, derived like the trace id, so that
-    /// everything can hang under it before it is exported.
+    /// Returns the id of a transaction's root span, `decision`. It is derived like the trace
+    /// id, so other spans can name the root as their parent before the root is exported.
     pub fn decision(cluster_id: &ClusterId, tx_id: &TxId) -> Self {
         Self(first(&derive("quorate 1 decision span", cluster_id, tx_id)))
     }
 
-    /// A span of what the log says at a revision, the same on every node: number
-    /// `index` of those that are called `name`.
+    /// Returns the id of a span that is derived from the replicated log, which is the same on
+    /// every node. `index` distinguishes spans with the same `name` at the same revision.
     pub fn in_log(
         cluster_id: &ClusterId,
         tx_id: &TxId,
@@ -99,7 +104,7 @@ impl SpanId {
         Self(first(hasher.finalize().as_bytes()))
     }
 
-    /// None when all are zero.
+    /// Returns `None` if all bytes are zero.
     pub fn from_bytes(bytes: [u8; 8]) -> Option<Self> {
         (bytes != [0; 8]).then_some(Self(bytes))
     }
@@ -111,7 +116,7 @@ impl SpanId {
 }
 
 impl TraceContext {
-    /// What hangs directly under the root span of a transaction.
+    /// Returns the context for direct children of a transaction's root span.
     pub fn decision(cluster_id: &ClusterId, tx_id: &TxId) -> Self {
         Self {
             trace_id: TraceId::of(cluster_id, tx_id),
@@ -156,7 +161,7 @@ impl fmt::Display for TraceContext {
     }
 }
 
-/// Lower-case hexadecimal only, as the standard asks, and not all zeros.
+/// Parses an id. The standard requires lower-case hexadecimal digits that are not all zero.
 fn parse_id<const N: usize>(text: &str) -> Option<[u8; N]> {
     if text.bytes().any(|b| b.is_ascii_uppercase()) {
         return None;
@@ -213,7 +218,7 @@ mod tests {
         assert_eq!(context(1, "a"), context(1, "a"));
         assert_ne!(context(1, "a").trace_id, context(1, "b").trace_id);
         assert_ne!(context(1, "a").trace_id, context(2, "a").trace_id);
-        // A promise to whoever derives it elsewhere.
+        // This value must never change, because other programs may derive the same ids.
         assert_eq!(
             context(7, "tx_001").to_string(),
             "00-ae7be5deb22ec4e606c3facf93c99286-66573f3ff61f5b55-01"
@@ -229,7 +234,7 @@ mod tests {
         assert_eq!((share(0.0), share(1.0)), (0, 10_000));
         assert!((50..200).contains(&share(0.01)), "{}", share(0.01));
         assert!((4_500..5_500).contains(&share(0.5)), "{}", share(0.5));
-        // Whoever is among the few is among the many.
+        // A trace that is sampled at a low ratio is also sampled at a higher ratio.
         assert!(
             ids.iter()
                 .all(|id| !id.is_sampled(0.01) || id.is_sampled(0.02))

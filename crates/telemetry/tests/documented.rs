@@ -1,8 +1,8 @@
-//! Holds `docs/metrics.md` against the list of metrics, and the list against what is
-//! really exported, both ways each.
+//! Checks that `docs/metrics.md`, the list of metrics and the exported text all name exactly
+//! the same metrics.
 //!
-//! `QUORATE_REWRITE=1 cargo test -p quorate-telemetry --test documented` writes the
-//! table of the page anew.
+//! `QUORATE_REWRITE=1 cargo test -p quorate-telemetry --test documented` regenerates the table
+//! on that page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -27,7 +27,7 @@ fn listed() -> Shown {
     all.collect()
 }
 
-/// The names of the labels of a sample, but the edge of a bucket.
+/// The label names of a sample, except for the bucket bound `le`.
 fn labels(sample: &str) -> BTreeSet<String> {
     let inside = sample
         .split_once('{')
@@ -101,7 +101,7 @@ fn names_follow_the_conventions() {
             "{name}: that is unbounded"
         );
         if metric.kind == Kind::Histogram && metric.unit.is_none() {
-            // That one is known from other implementations of PBFT.
+            // The finality metric keeps the name that other implementations of PBFT use.
             assert!(
                 metric.base.ends_with("_size") || metric.base == "consensus_finality_time_ms",
                 "{name} has no unit"
@@ -111,7 +111,7 @@ fn names_follow_the_conventions() {
 }
 
 fn table() -> String {
-    let mut table = String::from("\n| name | type | labels | what it says |\n|---|---|---|---|\n");
+    let mut table = String::from("\n| Name | Type | Labels | Meaning |\n|---|---|---|---|\n");
     for metric in LIST {
         let labels: Vec<_> = metric.labels.iter().map(|l| format!("`{l}`")).collect();
         let labels = match labels.is_empty() {
@@ -137,14 +137,14 @@ fn the_page_shows_the_list() {
     assert_eq!(
         found,
         table(),
-        "docs/metrics.md differs from the list; QUORATE_REWRITE=1 writes it anew"
+        "docs/metrics.md differs from the list; QUORATE_REWRITE=1 regenerates it"
     );
-    // Whatever else the page speaks of must exist, too.
+    // Every metric that the hand-written text names must exist too.
     let names: BTreeSet<_> = LIST.iter().map(|metric| metric.name()).collect();
     for text in [before, after] {
         for word in text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_')) {
             let is_metric = word.starts_with("quorate_") && word != "quorate_";
-            assert!(!is_metric || names.contains(word), "{word} is no metric");
+            assert!(!is_metric || names.contains(word), "{word} is not a metric");
         }
     }
 }

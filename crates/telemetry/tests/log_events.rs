@@ -1,4 +1,5 @@
-//! Every event of the log is named, and docs/logs.md lists each with its levels.
+//! Checks that every log event in the source has a stable name, and that `docs/logs.md` lists
+//! exactly those events with their levels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

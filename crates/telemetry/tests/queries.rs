@@ -1,5 +1,5 @@
-//! Every query of the dashboards and of the alerts names metrics that are exported, and
-//! labels that they have.
+//! Checks that every query in the Grafana dashboards and the Prometheus alerts uses only
+//! metrics that a node exports, and only labels that those metrics have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use quorate_telemetry::metrics::{Kind, LIST};
 use serde_json::Value;
 
-/// Labels that Prometheus gives, and the edge of a bucket.
+/// The labels that Prometheus adds, and the bucket bound `le`.
 const OF_PROMETHEUS: [&str; 3] = ["job", "instance", "le"];
 
-/// Words of the query language that may stand where a label's name may.
+/// The query keywords that are followed by a list of label names.
 const KEYWORDS: [&str; 6] = [
     "by",
     "without",
@@ -167,7 +167,8 @@ fn every_query_of_the_dashboards_has_its_metric() {
     assert!(dashboards >= 5 && count >= 50, "{dashboards}, {count}");
 }
 
-/// The expressions of the rules: on the line of `expr:`, or below it where a bar stands.
+/// The expressions of the alerting rules. Each is on the line of `expr:`, or in the block after
+/// `expr: |`.
 fn expressions(rules: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut lines = rules.lines().peekable();

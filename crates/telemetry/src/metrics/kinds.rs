@@ -1,4 +1,5 @@
-//! The kinds of metrics that the list is made of, on top of `prometheus-client`.
+//! Counters, gauges, histograms and labelled families of them, built on `prometheus-client`.
+//! The list of metrics uses these types for its fields.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -22,18 +23,18 @@ pub type Gauge = prometheus_client::metrics::gauge::Gauge<f64, AtomicU64>;
 pub struct Histogram(Inner);
 
 impl Histogram {
-    /// Takes in one observation, in the metric's unit.
+    /// Records one observation, in the metric's unit.
     pub fn observe(&self, value: f64) {
         self.0.observe(value);
     }
 
-    /// Takes in a duration; the metric's unit must be seconds.
+    /// Records a duration. The metric's unit must be seconds.
     pub fn took(&self, duration: Duration) {
         self.0.observe(duration.as_secs_f64());
     }
 }
 
-/// What a metric is, for the list, for people and for tests.
+/// The type of a metric, as the documentation and the tests name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// Only grows.
@@ -54,15 +55,15 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A metric of one number, or of one histogram.
+/// A metric without labels: one counter, gauge or histogram.
 pub(super) trait Single: Clone + Metric + TypedMetric + TypedSingle {}
 
-/// The part of [`Single`] that names it.
+/// The part of [`Single`] that gives the metric's kind and constructs it.
 pub trait TypedSingle: 'static {
     /// Which kind it is.
     const KIND: Kind;
 
-    /// A new one, at zero. `edges` are a histogram's upper bounds, ascending.
+    /// Creates the metric at zero. `edges` are a histogram's upper bounds, in ascending order.
     fn make(edges: &'static [f64]) -> Self;
 }
 
@@ -131,33 +132,35 @@ pub struct Many<M, const N: usize> {
 }
 
 impl<M: TypedSingle + Clone, const N: usize> Many<M, N> {
-    /// The one with these values, in the order of the list's labels; new at zero.
+    /// Returns the metric with these label values, and creates it at zero if it does not exist.
+    /// Give the values in the order in which the list names the labels.
     pub fn of<V: Into<Value>>(&self, values: [V; N]) -> M {
         self.family.get_or_create_owned(&self.labels(values))
     }
 
-    /// Takes one away.
+    /// Removes the metric with these label values.
     pub fn remove<V: Into<Value>>(&self, values: [V; N]) {
         self.family.remove(&self.labels(values));
     }
 
-    /// Takes all away.
+    /// Removes all metrics of this family.
     pub fn clear(&self) {
         self.family.clear();
     }
 
     fn labels<V: Into<Value>>(&self, values: [V; N]) -> Labels<N> {
         let mut names = self.names.into_iter();
-        // As many names as values, by the type.
+        // The types guarantee that there are as many names as values.
         values.map(|value| (names.next().unwrap_or_default(), value.into()))
     }
 }
 
-/// A field of the list: a single metric, or many by labels.
+/// A field of the list: a single metric, or a family of metrics with labels.
 pub(super) trait Field: Clone {
     const KIND: Kind;
     const LABELS: usize;
-    /// Values to show its labels with, for a test that touches every metric.
+    /// Creates one series with empty label values, so that a test can see every metric
+    /// exported.
     fn touch(&self);
     fn new(labels: &'static [&'static str], edges: &'static [f64]) -> Self;
     fn register(&self, registry: &mut Registry, name: &str, unit: Option<Unit>, help: &str);

@@ -1,13 +1,14 @@
-//! Every metric of a node: name, type, unit, labels, help. `docs/metrics.md` shows the
-//! same list, and a test compares the two.
+//! Defines every metric of a node, with its name, type, unit, labels and help text. The table
+//! in `docs/metrics.md` is generated from this list, and a test compares the two.
 //!
-//! All names begin with `quorate_`; a unit follows the name, and `_total` a counter's.
-//! Labels have few values: members of the rules (`node_id`), the endpoints that are
-//! configured, and words of this program. Never a transaction.
+//! An exported name begins with `quorate_`, and ends with the unit and, for a counter,
+//! `_total`. Each label has a small set of values: members of the rules (`node_id`), configured
+//! endpoints, or fixed words. No label holds a transaction, because the number of series would
+//! be unbounded.
 //!
-//! What the log says is counted from the entries that the node believes
-//! and that are not older than its start: every node counts the whole cluster, so ask
-//! for `max` over nodes, not for `sum`.
+//! Counters of events in the replicated log count the entries that the node has applied and
+//! that are not older than its start. Every node counts the events of the whole cluster, so
+//! aggregate them with `max` over the nodes, and not with `sum`.
 
 use super::kinds::{Counter, Field, Gauge, Histogram, Kind, Many};
 use prometheus_client::registry::{Registry, Unit};
@@ -18,13 +19,13 @@ pub(super) const SECONDS: &[f64] = &[
     0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0,
 ];
 
-/// Upper bounds of what may wait for people, in seconds.
+/// Upper bounds of durations that may include waiting for a person, in seconds.
 const LONG: &[f64] = &[
     0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1800.0, 3600.0,
 ];
 
-/// Upper bounds of what a chain may take, in seconds: from one that is a file to one whose
-/// blocks are final after a quarter of an hour.
+/// Upper bounds of confirmation times, in seconds. They range from the embedded ledger, which
+/// is a file, to a chain whose blocks are final after a quarter of an hour.
 const SETTLED: &[f64] = &[
     0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 600.0, 900.0, 1200.0,
     1800.0, 3600.0,
@@ -35,7 +36,7 @@ const FINALITY: &[f64] = &[
     1.0, 2.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 2500.0, 5000.0,
 ];
 
-/// Upper bounds of batches.
+/// Upper bounds of batch sizes.
 const SIZES: &[f64] = &[
     1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0,
 ];
@@ -51,7 +52,7 @@ pub struct Described {
     pub unit: Option<&'static str>,
     /// The names of its labels.
     pub labels: &'static [&'static str],
-    /// One sentence for people.
+    /// The help text, without a final period.
     pub help: &'static str,
 }
 
@@ -119,7 +120,7 @@ macro_rules! list {
         }
 
         impl Metrics {
-            /// New ones, all at zero, registered under the prefix `quorate`.
+            /// Creates all metrics at zero, and registers them under the prefix `quorate`.
             pub(super) fn register(registry: &mut Registry) -> Self {
                 let metrics = Self {
                     $($field: {
@@ -132,7 +133,7 @@ macro_rules! list {
                 metrics
             }
 
-            /// Shows every metric once, with empty labels: for tests.
+            /// Creates one series of every metric, with empty label values. Only tests use it.
             #[doc(hidden)]
             pub fn touch_all(&self) {
                 $(self.$field.touch();)*
@@ -142,219 +143,238 @@ macro_rules! list {
 }
 
 list! {
-    // Votes and ballots, from the log.
+    // Votes and ballots, from the replicated log.
     votes_received: Many<Counter, 1> = ("node_id")
-        "Votes that the log recorded, by trustee";
+        "Votes recorded in the replicated log, by trustee";
     votes_rejected_byzantine: Many<Counter, 1> = ("type")
-        "Votes and frames that proved misbehaviour or were accused of it, by type";
+        "Votes that proved misbehaviour, and accusations of invalid signatures or malformed \
+         frames, by type";
     threshold_reached: Counter = ()
         "Ballots that reached the threshold";
     transactions_aborted_byzantine: Counter = ()
-        "Ballots aborted because a trustee lied";
+        "Ballots that ended as `ABORTED_BYZANTINE` because a trustee misbehaved";
     ballot_moves: Many<Counter, 1> = ("state")
-        "Moves of ballots, by the state that was entered";
+        "State changes of ballots, by the new state";
     ballots: Many<Gauge, 1> = ("state")
-        "Ballots of the last day and open ones, by state";
+        "Ballots that are open or from the last day, by state";
     ballots_expired: Counter = ()
-        "Ballots removed because they never started";
+        "Ballots that were removed because they got too few votes to start";
     votes_wanted: Gauge = ()
-        "Ballots that others have opened, and that wait for this trustee's vote";
+        "Ballots that other trustees have opened and that are waiting for this trustee's vote";
     active_votes: Gauge = ()
-        "Ballots that still collect votes or settle";
+        "Ballots that are collecting votes or are in their settle window";
     ballot_duration: Many<Histogram, 1> [seconds] {LONG} = ("state")
-        "From the opening of a ballot to the state that ended it, by the log's time";
+        "Time from the opening of a ballot to its final state, by the clock of the replicated log";
     last_vote_timestamp: Many<Gauge, 1> [seconds] = ("node_id")
-        "When the log last recorded a vote of this trustee, as seconds since 1970; its age is time() minus this";
+        "Unix time at which the replicated log last recorded a vote of this trustee; subtract it \
+         from time() to get the age";
     stage_duration: Many<Histogram, 1> [seconds] {SECONDS} = ("stage")
-        "How long a vote or a submission was in one stage of the pipeline";
+        "Time that a vote or a submission spent in one stage of the pipeline";
 
     // Submissions.
     blockchain_submissions: Many<Counter, 1> = ("state")
-        "Submissions reserved, confirmed and failed";
+        "Submissions that were reserved, confirmed or failed, by the ballot's new state";
     submission_latency: Histogram [seconds] {SETTLED} = ()
-        "From the reservation to the confirmation, by the log's time";
+        "Time from a payment's reservation to its confirmation, by the clock of the replicated \
+         log";
     submission_age: Gauge [seconds] = ()
-        "How long the oldest ballot that is SUBMITTED has been so; 0 when there is none, and while the node reads the log";
+        "Time that the oldest SUBMITTED ballot has spent in that state; 0 if there is none, and \
+         while the node is still reading the replicated log";
     etcd_active_transactions: Gauge = ()
-        "Ballots that are not final, whatever keeps the log";
+        "Ballots that are not final, whichever store keeps the replicated log";
     postgres_active_submissions: Gauge = ()
-        "Submissions in the audit store that are PENDING, whatever keeps it";
+        "PENDING submissions in the audit store, whichever database it uses";
     postgres_archived_submissions: Gauge = ()
-        "Submissions in the audit store's archive, whatever keeps it";
+        "Archived submissions in the audit store, whichever database it uses";
 
     // The chain, where it is reached over a network.
     chain_finality: Gauge [seconds] = ()
-        "How long the chain takes until a block is final, as measured; 0 for the ledger, and until one was seen to become so";
+        "Measured time until a block becomes final; 0 on the embedded ledger, and until the node \
+         has seen a block become final";
     chain_height: Many<Gauge, 1> = ("block")
-        "Heights of the chain's latest and its last final block, as this node sees them";
+        "Heights of the latest block and of the latest final block, as this node sees them";
     chain_base_fee: Gauge = ()
-        "The latest block's base fee, in gwei for a unit of gas";
+        "Base fee of the latest block, in gwei per unit of gas";
     chain_trouble: Many<Gauge, 1> = ("trouble")
-        "Whether something is wrong with the chain or this node's way to it: 1 or 0";
+        "1 while the chain, or this node's connection to it, has this problem, otherwise 0";
     chain_requests: Many<Counter, 1> = ("method")
         "JSON-RPC requests that this node has sent to its Ethereum endpoints, by method";
     wallet_balance: Many<Gauge, 1> = ("wallet")
-        "What is in the wallet that this node pays for gas with, in ether";
+        "Balance of this node's gas wallet, in ether";
     wallet_payments: Many<Gauge, 1> = ("wallet")
-        "How many payments that is enough for, at today's fee";
+        "Number of payments that the gas wallet can pay for at the current fee";
 
     // Trustees.
     peer_reputation: Many<Gauge, 1> = ("node_id")
-        "Reputation of a trustee, 0 to 1";
+        "Reputation of a trustee, from 0 to 1";
     member_banned: Many<Gauge, 1> = ("node_id")
-        "Whether a trustee is banned: 1 or 0";
+        "1 if the trustee is banned, otherwise 0";
     banned_peers: Counter = ()
         "Bans that came into force";
     violations: Many<Counter, 2> = ("node_id", "type")
-        "Violations found, by trustee and type";
+        "Violations that were found, by trustee and type";
     accusations: Many<Counter, 2> = ("node_id", "type")
-        "Accusations put in the log, by the accused and type";
+        "Accusations recorded in the replicated log, by accused trustee and type";
     sign_guard_refusals: Counter = ()
-        "Votes refused because this trustee had made another choice before";
+        "Votes that were refused because this trustee had already made a different choice";
 
     // Clients of this node.
     client_votes: Many<Counter, 1> = ("result")
-        "Votes handed in by clients: accepted, repeated, refused, or unanswered in time";
+        "Votes that clients submitted to this node, by result: accepted, repeated, refused, or \
+         unanswered before the deadline";
     calls: Many<Counter, 2> = ("method", "code")
         "gRPC calls, by method and status code";
     call_duration: Many<Histogram, 1> [seconds] {SECONDS} = ("method")
-        "How long a call took until its answer began";
+        "Time from the start of a gRPC call to the start of its response";
     calls_forbidden: Counter = ()
-        "Calls refused for want of the right role";
+        "Calls that were refused because the caller did not have the required role";
     rate_limited: Many<Counter, 1> = ("what")
-        "Calls refused and frames kept waiting by the rate limits, and votes refused because the client's share of unstarted ballots was used up (`unstarted`)";
+        "Calls refused by the rate limit (`calls`), frames delayed by the rate limit (`frames`), \
+         and votes refused because the client had too many unstarted ballots (`unstarted`)";
 
     // Streams between nodes.
     peer_connected: Many<Gauge, 1> = ("node_id")
-        "Whether an established stream leads to this node: 1 or 0";
+        "1 if this node has an established stream to the peer, otherwise 0";
     streams_opened: Many<Counter, 1> = ("node_id")
-        "Streams that came up, by peer";
+        "Streams that were established, by peer";
     stream_reconnects: Many<Counter, 1> = ("node_id")
-        "Streams that came up after an earlier one, by peer";
+        "Streams that were established after an earlier stream to the same peer, by peer";
     stream_queue_depth: Many<Gauge, 1> = ("node_id")
-        "Frames that wait to be sent to a peer";
+        "Frames that are queued to be sent to a peer";
     gossip_messages: Many<Counter, 1> = ("direction")
-        "Frames on the streams between nodes, sent and received";
+        "Frames sent and received on the streams between nodes";
     gossip_duplicates_dropped: Counter = ()
-        "Votes from peers that were dealt with a short while ago, and dropped";
+        "Votes from peers that were dropped because the node had recently processed them";
     gossip_messages_dropped: Counter = ()
-        "Frames not sent because a stream's queue was full";
+        "Frames that were not sent because a stream's queue was full";
     gossip_messages_malformed: Counter = ()
-        "Frames received that were no frames";
+        "Received messages that were not valid frames";
     gossip_mesh_peers: Gauge = ()
-        "Peers in this node's mesh; 0 in a cluster of 12 nodes or fewer, which needs none";
+        "Peers in this node's gossip mesh; 0 in a cluster of 12 nodes or fewer, which uses no \
+         mesh";
     gossip_statements: Many<Counter, 1> = ("what")
-        "Statements in the mesh, by copy: pushed, served on request, duplicate (received again), announced, requested, unanswered";
+        "Copies of statements in the gossip mesh, by what happened to them: pushed, served on \
+         request, duplicate (received again), announced, requested, or unanswered";
     handshakes: Many<Counter, 1> = ("result")
-        "TLS handshakes: accepted, or why not";
+        "TLS handshakes, by result: accepted, or the reason for the refusal";
 
     // Stores.
     etcd_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
-        "How long the log's store took to answer, whichever it is";
+        "Response time of the store that keeps the replicated log, whichever store that is";
     audit_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
-        "How long the audit store took to answer";
+        "Response time of the audit store";
     chain_operation_duration: Many<Histogram, 2> [seconds] {SECONDS} = ("operation", "outcome")
-        "How long the chain's endpoint took to answer";
+        "Response time of the chain's endpoint";
     journal_commit_duration: Histogram [seconds] {SECONDS} = ()
-        "How long a commit of the node's journal took";
+        "Time that a commit to the node's journal took";
     store_up: Many<Gauge, 1> = ("store")
-        "Whether board, audit and chain answered the last probe: 1 or 0";
+        "1 if the store answered the last probe, otherwise 0; the stores are `board` (the \
+         replicated log), `audit` and `chain`";
     etcd_member_up: Many<Gauge, 1> = ("endpoint")
-        "Whether a member of etcd answered the last probe without an alarm: 1 or 0";
+        "1 if the etcd member answered the last probe and reported no alarm, otherwise 0";
     etcd_db_size: Many<Gauge, 1> [bytes] = ("endpoint")
-        "What a member of etcd uses of its quota";
+        "Space that an etcd member uses, which counts against its quota";
     etcd_db_quota: Many<Gauge, 1> [bytes] = ("endpoint")
-        "The quota of a member of etcd, as far as it tells";
+        "Space quota of an etcd member, if the member reports it";
     board_revision: Gauge = ()
-        "The revision of the log that this node believes";
+        "Latest revision of the replicated log that this node has verified and applied";
     audit_revision: Gauge = ()
-        "The revision that the audit projection has reached, as this node saw it";
+        "Revision that the audit record has reached, as this node last saw it";
     audit_projection_lag: Gauge = ()
-        "Revisions that the audit projection is behind the log";
+        "Number of revisions by which the audit record is behind the replicated log";
     audit_projecting: Gauge = ()
-        "Whether this node projects into the audit store: 1 or 0";
+        "1 if this node is the one that writes the audit record, otherwise 0";
     collection_failures: Counter = ()
-        "Times that old rows could not be archived";
+        "Failed attempts to archive old rows of the audit record";
 
     // Inside the node.
     batch_size: Many<Histogram, 1> {SIZES} = ("batch")
-        "How many were handled together: messages of the driver, records of the journal, entries of the log, entries projected";
+        "Items handled in one batch: messages of the driver, records of the journal, entries of \
+         the replicated log, or entries written to the audit record";
     queue_depth: Many<Gauge, 1> = ("queue")
-        "How many wait: messages for the driver, clients, held votes, questions to stores and keys, open transactions, alerts to be sent";
+        "Items waiting in a queue: messages for the driver, client requests, held votes, requests \
+         to stores and signing keys, open transactions, or alerts to send";
     in_service: Gauge = ()
-        "Whether the node has read the log and takes part: 1 or 0";
+        "1 if the node has read the replicated log and takes part in the protocol, otherwise 0";
     signing_stopped: Gauge = ()
-        "Whether the node signs nothing at the moment: 1 or 0";
+        "1 if the node has stopped signing, otherwise 0";
     ready: Gauge = ()
-        "Whether the node is ready: 1 or 0";
+        "1 if the node is ready, otherwise 0";
     not_ready: Many<Gauge, 1> = ("cause")
-        "Whether this cause keeps the node from being ready: 1 or 0";
+        "1 if this cause keeps the node from being ready, otherwise 0";
     boot_generation: Gauge = ()
-        "The boot generation of this start";
+        "Boot generation of this process, a number that grows with each start of the node";
     start_time: Gauge [seconds] = ()
-        "When the node started, as seconds since 1970";
+        "Unix time at which the node started";
     node_info: Many<Gauge, 5> = ("node_id", "version", "board", "audit", "chain")
-        "Always 1: who this is, and what keeps log, audit record and chain";
+        "Always 1; the labels give the node's name and version, and what it uses as replicated \
+         log, audit store and chain";
     rules_info: Many<Gauge, 5> = ("cluster", "cluster_id", "digest", "total", "threshold")
-        "Always 1: the rules in force";
+        "Always 1; the labels describe the rules in force";
     rules_epoch: Gauge = ()
         "Epoch of the rules in force";
 
     // Certificates.
     certificate_expiry: Many<Gauge, 1> [seconds] = ("certificate")
-        "Seconds until the node's certificate, its own for etcd, or a CA's, runs out; negative afterwards";
+        "Seconds until a TLS certificate expires (the node's, its client certificate for etcd, or \
+         a CA's); negative after the expiry";
     crl_expiry: Gauge [seconds] = ()
-        "Seconds until the first revocation list runs out; absent lists count as a year";
+        "Seconds until the first revocation list expires; one year if there is no list";
     certificate_reload_failures: Counter = ()
-        "Times that certificates could not be read again";
+        "Failed attempts to reload the TLS certificates";
 
-    // PBFT. A vertex and a sequence are a segment and its number.
+    // PBFT. In these names, a vertex is a segment, and a sequence is a segment's number.
     consensus_proposals_sent: Counter = ()
-        "Segments that this node proposed";
+        "Segments that this node proposed as the PBFT primary";
     consensus_prepares_sent: Counter = ()
-        "PREPAREs that it sent";
+        "PBFT PREPARE messages that this node sent";
     consensus_commits_sent: Counter = ()
-        "COMMITs that it sent";
+        "PBFT COMMIT messages that this node sent";
     consensus_vertices_finalized: Counter = ()
-        "Segments that it delivered";
+        "Segments that this node's PBFT replica delivered";
     consensus_finality_time_ms: Histogram {FINALITY} = ()
-        "From taking a batch to delivering it, in milliseconds";
+        "Time from accepting a batch to delivering it under PBFT, in milliseconds";
     consensus_phase_duration: Many<Histogram, 1> [seconds] {SECONDS} = ("phase")
-        "The same by phase: spread, prepare, commit";
+        "Time that a batch spent in each PBFT phase: spread, prepare or commit";
     consensus_byzantine_violations: Many<Counter, 1> = ("type")
-        "Proven lies about the order";
+        "Proven misbehaviour in PBFT's ordering of segments, by type";
     consensus_banned_nodes: Gauge = ()
-        "Banned members, who lead no view";
+        "Banned members, which cannot be the primary of a PBFT view";
     consensus_view_changes: Many<Counter, 1> = ("cause")
-        "Views left: slow, turn, lie, followed";
+        "PBFT views that this node left, by cause: slow (a timeout), turn (the primary's turn \
+         ended), lie (the primary lied or is banned), or followed (other replicas left first)";
     consensus_current_view: Gauge = ()
-        "The view of this node";
+        "Current PBFT view of this node";
     consensus_current_sequence: Gauge = ()
-        "Its last delivered segment";
+        "Number of the last segment that this node's PBFT replica delivered";
     consensus_stable_sequence: Gauge = ()
-        "The last multiple of 100 that a quorum has delivered";
+        "Latest PBFT checkpoint: the last multiple of 100 segments that a quorum has delivered";
     consensus_lag: Gauge = ()
-        "Segments that are committed and not delivered here";
+        "Segments that PBFT has committed and this node has not yet delivered";
     consensus_quiet: Gauge = ()
-        "1 while it does not vote, for its disk is old";
+        "1 while this node casts no PBFT votes because its disk has lost some of its earlier \
+         votes, otherwise 0";
     consensus_fetched: Counter [bytes] = ()
-        "Bytes fetched to catch up";
+        "Bytes that this node's PBFT replica fetched to catch up";
 
     // Alerts.
     alerts: Many<Counter, 1> = ("alert")
         "Alerts raised by this node";
     alerts_delivered: Counter = ()
-        "Alerts that the webhook took";
+        "Alerts that the webhook accepted";
     alerts_dropped: Counter = ()
-        "Alerts that did not reach the webhook, for want of room or in time";
+        "Alerts that never reached the webhook, because the queue was full, they waited too long, \
+         or the webhook rejected them";
     alert_failures: Counter = ()
-        "Deliveries to the webhook that failed and were tried again";
+        "Deliveries to the webhook that failed and were retried";
     trace_spans_exported: Counter = ()
-        "Finished spans that the collector took";
+        "Spans that the trace collector accepted";
     trace_spans_dropped: Counter = ()
-        "Finished spans that the collector did not take in time, or for which there was no room";
+        "Spans that were dropped because the queue was full or the trace collector did not accept \
+         them in time";
     log_lines_lost: Counter = ()
-        "Lines of the log that were lost because nobody read it";
+        "Lines of log output that were dropped because the reader of standard error did not keep \
+         up";
     alert_delivery_duration: Histogram [seconds] {SECONDS} = ()
-        "From an alert's detection to the webhook's answer";
+        "Time from the detection of an alert to the webhook's response";
 }

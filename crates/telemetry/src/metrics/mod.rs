@@ -1,5 +1,7 @@
-//! The metrics of one node, typed, in a registry of its own: several nodes in one
-//! process do not mix. `list` has every metric; what feeds them is the node's.
+//! The typed metrics of one node, and their export as text.
+//!
+//! Each node has its own registry, so the metrics of several nodes in one process do not mix.
+//! The module `list` defines every metric. The code that updates them is in the node crate.
 
 mod kinds;
 mod list;
@@ -22,7 +24,7 @@ pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; cha
 pub struct Exporter(Arc<Registry>);
 
 impl Metrics {
-    /// The metrics of one node, all at zero, and what exports them.
+    /// Creates the metrics of one node, all at zero, and the exporter for them.
     pub fn new() -> (Self, Exporter) {
         let mut registry = Registry::with_prefix("quorate");
         let metrics = Self::register(&mut registry);
@@ -32,15 +34,15 @@ impl Metrics {
         (metrics, Exporter(Arc::new(registry)))
     }
 
-    /// Notes how long something was in one stage of the pipeline.
+    /// Records how long a vote or a submission spent in one stage of the pipeline.
     pub fn stage(&self, stage: Stage, duration: Duration) {
         self.stage_duration.of([stage.name()]).took(duration);
     }
 }
 
 impl Exporter {
-    /// All metrics as OpenMetrics text. Metrics by labels appear once they have a
-    /// value.
+    /// Returns all metrics as OpenMetrics text. A metric with labels has no samples until it
+    /// gets its first value.
     pub fn export(&self) -> String {
         let mut text = String::new();
         // Writing to a String does not fail.

@@ -1,5 +1,8 @@
-//! Takes finished spans to a collector, by OTLP over gRPC. Whoever hands spans over
-//! never waits: what the collector does not take in time is dropped, and counted.
+//! Exports finished spans to a collector, using OTLP over gRPC.
+//!
+//! Handing spans to the [`Exporter`] never blocks. A background task sends them in batches.
+//! Spans that do not fit into the queue, or that the collector does not accept in time, are
+//! dropped and counted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -21,14 +24,14 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::span::{Attributes, Span, Value, Voice};
 
-/// The most spans that wait for the collector: at half a kilobyte each, 8 MB.
+/// The maximum number of queued spans. At about half a kilobyte each, they take 8 MB.
 pub const QUEUE: usize = 16_384;
 
-/// With so many spans a request goes out; what was handed over together stays together, so
-/// it may have more.
+/// A request is sent as soon as it has this many spans. It can have more, because spans that
+/// were handed over together are never split.
 const BATCH: usize = 1_024;
 
-/// How long things may take.
+/// The exporter's delays and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     /// How long the first span of a batch waits for others.
@@ -37,7 +40,7 @@ pub struct Pace {
     pub answer: Duration,
     /// The pause after a request that failed.
     pub pause: Duration,
-    /// How long a batch is sent again and again before it is dropped.
+    /// How long a batch is retried before it is dropped.
     pub give_up: Duration,
 }
 
@@ -52,22 +55,22 @@ impl Default for Pace {
     }
 }
 
-/// Whose spans they are, in the words of OpenTelemetry's resource attributes.
+/// The node that exports the spans, in terms of OpenTelemetry's resource attributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     /// The cluster's name: `service.namespace`.
     pub cluster: String,
-    /// The trustee's: `service.instance.id`; `service.name` is `quorate-<node_id>`, for
-    /// Jaeger shows nothing else beside a span.
+    /// The trustee's name: `service.instance.id`. It is also part of `service.name`, which is
+    /// `quorate-<node_id>`, because Jaeger shows only the service name next to a span.
     pub node_id: String,
 }
 
-/// What became of spans since the start.
+/// How many spans were exported and dropped since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExportCounts {
-    /// The collector took them.
+    /// The spans that the collector accepted.
     pub exported: u64,
-    /// They found no room in the queue, or the collector did not take them.
+    /// The spans that did not fit into the queue, or that the collector did not accept.
     pub dropped: u64,
 }
 
@@ -83,21 +86,22 @@ enum Handed {
     Flush(oneshot::Sender<()>),
 }
 
-/// Takes spans; see the module's head. Clones lead to the same queue.
+/// Queues finished spans for the collector, without ever blocking. Clones share one queue.
 #[derive(Clone, Debug)]
 pub struct Exporter {
     queue: mpsc::UnboundedSender<Handed>,
     counts: Arc<Counts>,
 }
 
-/// An endpoint that nobody can connect to.
+/// The collector's endpoint is not valid. The message is written to follow the name of the
+/// configuration key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("is no good ({reason}): use http://host:port, for instance http://127.0.0.1:4317")]
+#[error("is not valid ({reason}): use http://host:port, for example http://127.0.0.1:4317")]
 pub struct EndpointError {
     reason: String,
 }
 
-/// Reads an endpoint: `http://host:port`.
+/// Parses an endpoint of the form `http://host:port`.
 ///
 /// # Errors
 /// [`EndpointError`] with what is wrong with it.
@@ -106,10 +110,10 @@ pub fn endpoint(text: &str) -> Result<Endpoint, EndpointError> {
         reason: reason.to_owned(),
     };
     let Some(rest) = text.strip_prefix("http://") else {
-        return Err(wrong("spans go out without TLS, to a collector close by"));
+        return Err(wrong("only plain http:// is supported, without TLS"));
     };
     if rest.trim_end_matches('/').contains('/') {
-        return Err(wrong("gRPC takes no path"));
+        return Err(wrong("a gRPC endpoint must not have a path"));
     }
     let endpoint = Endpoint::from_shared(text.to_owned()).map_err(|e| wrong(&e.to_string()))?;
     if endpoint.uri().port_u16().is_none() {
@@ -119,9 +123,8 @@ pub fn endpoint(text: &str) -> Result<Endpoint, EndpointError> {
 }
 
 impl Exporter {
-    /// Starts a task that takes spans to the collector, on the runtime that this is
-    /// called in. It connects when there is something to send, and ends when the last
-    /// clone is gone.
+    /// Starts a task on the current runtime that sends spans to the collector. The task
+    /// connects when it first has something to send, and ends when the last clone is dropped.
     pub fn start(endpoint: &Endpoint, resource: Resource, pace: Pace) -> Self {
         let (queue, handed) = mpsc::unbounded_channel();
         let counts = Arc::new(Counts::default());
@@ -136,13 +139,13 @@ impl Exporter {
         Self { queue, counts }
     }
 
-    /// Hands spans over that belong together: all of them go, or none.
+    /// Queues a group of spans. If the whole group does not fit, all of its spans are dropped.
     pub fn offer(&self, spans: Vec<Span>) {
         let more = spans.len();
         if more == 0 {
             return;
         }
-        // The queue is bounded by this number, not by its channel: it counts spans.
+        // This counter bounds the queue. A bounded channel would count groups, and not spans.
         let room = |waiting: usize| (waiting + more <= QUEUE).then_some(waiting + more);
         let waiting = &self.counts.waiting;
         let taken = waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, room);
@@ -153,17 +156,17 @@ impl Exporter {
         }
     }
 
-    /// Waits until everything that was handed over before has left or was given up,
-    /// but not longer than `within`.
+    /// Waits until all spans that were queued earlier have been sent or dropped, but not longer
+    /// than `within`.
     pub async fn flush(&self, within: Duration) {
         let (done, flushed) = oneshot::channel();
         if self.queue.send(Handed::Flush(done)).is_ok() {
-            // Too late is the same as lost: both are said by the counts.
+            // A timeout needs no handling here, because the counts show what was exported.
             let _ = tokio::time::timeout(within, flushed).await;
         }
     }
 
-    /// What became of spans so far.
+    /// Returns how many spans were exported and dropped so far.
     pub fn counts(&self) -> ExportCounts {
         ExportCounts {
             exported: self.counts.exported.load(Ordering::Relaxed),
@@ -201,7 +204,7 @@ impl Sender {
                 self.send(std::mem::take(&mut batch)).await;
             }
             for done in flushed.drain(..) {
-                // Whoever waited may have given up.
+                // The caller of `flush` may have timed out already.
                 let _ = done.send(());
             }
         }
@@ -212,7 +215,8 @@ impl Sender {
         let pace = self.pace;
         let began = Instant::now();
         let exported = loop {
-            // Made anew for each try, of which there is mostly one.
+            // The request is built again for each attempt, because the first one usually
+            // succeeds.
             let request = request(&self.resource, &spans);
             let asked = tokio::time::timeout(pace.answer, self.client.export(request));
             let (error, passes) = match asked.await {
@@ -227,7 +231,8 @@ impl Sender {
             if !std::mem::replace(&mut self.away, true) {
                 tracing::warn!(
                     %error,
-                    "telemetry.collector_away: spans wait for it, and are dropped before they are too many"
+                    "telemetry.collector_away: the trace collector does not accept spans; they \
+                     are queued, and dropped if this lasts"
                 );
             }
             if !passes || began.elapsed() + pace.pause >= pace.give_up {
@@ -249,8 +254,8 @@ impl Sender {
     }
 }
 
-/// Whether OTLP lets a request be repeated after this answer. What the collector does not
-/// understand, or does not take from us, it will not take the next time either.
+/// Returns whether OTLP allows a retry after this status code. A request that the collector
+/// cannot parse or does not permit would fail again.
 fn passes(code: Code) -> bool {
     matches!(
         code,
@@ -271,7 +276,7 @@ fn take(handed: Handed, batch: &mut Vec<Span>, flushed: &mut Vec<oneshot::Sender
     }
 }
 
-/// One request: what the node says, and what the cluster says.
+/// Builds one request, with the node's spans and the cluster's spans as separate resources.
 fn request(resource: &Resource, spans: &[Span]) -> ExportTraceServiceRequest {
     let (node, cluster): (Vec<_>, Vec<_>) =
         spans.iter().partition(|span| span.voice == Voice::Node);
@@ -283,7 +288,7 @@ fn request(resource: &Resource, spans: &[Span]) -> ExportTraceServiceRequest {
         text("service.instance.id", resource.node_id.clone()),
         text("service.version", env!("CARGO_PKG_VERSION").to_owned()),
     ];
-    // Nothing of a node in it: it must be the same from each.
+    // These attributes must be identical on every node, so they do not name the node.
     let common = vec![text("service.name", "quorate".to_owned()), namespace()];
     let groups = [(own, node), (common, cluster)];
     let resource_spans = groups
@@ -365,7 +370,7 @@ fn key_value(key: &str, value: &Value) -> KeyValue {
     let value = match value {
         Value::Word(word) => text(word),
         Value::Text(found) => text(found),
-        // Nothing that is counted here comes near.
+        // No number in a span comes close to this limit.
         Value::Number(number) => Wire::IntValue(i64::try_from(*number).unwrap_or(i64::MAX)),
         Value::Flag(flag) => Wire::BoolValue(*flag),
         Value::List(names) => Wire::ArrayValue(ArrayValue {

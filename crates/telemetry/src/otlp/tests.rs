@@ -1,3 +1,5 @@
+//! Tests the exporter against a test collector, including one that hangs or refuses connections.
+
 use quorate_protocol::{ClusterId, TxId};
 use quorate_testkit::servers::{Collector, Proxy, Way};
 
@@ -72,7 +74,7 @@ async fn a_span_arrives_with_all_that_is_in_it() {
     assert_eq!(found.events[0].1["quorate.node_id"], "node5");
     assert_eq!(found.links[0].1, context().span_id.to_string());
     assert_eq!(found.error.as_deref(), Some("it lied"));
-    // The same from every node, or a collector keeps as many as there are nodes.
+    // These spans must be identical on every node, or a collector keeps a copy from each.
     assert_eq!(common.service(), "quorate");
     assert_eq!(common.resource.len(), 2, "{:?}", common.resource);
     assert_eq!(common.parent, "");
@@ -90,10 +92,10 @@ async fn whoever_hands_over_never_waits_and_what_finds_no_room_is_counted() {
         exporter.offer(vec![span(&mut ids)]);
     }
     assert_eq!(exporter.counts().dropped, 0);
-    // A group goes whole or not at all.
+    // A group that does not fit is dropped as a whole.
     exporter.offer(vec![span(&mut ids), span(&mut ids)]);
     assert_eq!(exporter.counts().dropped, 2);
-    // Once the collector moves again, all that found room arrives.
+    // Once the collector responds again, every queued span arrives.
     proxy.set(Way::Forward);
     exporter.flush(Duration::from_secs(60)).await;
     let counts = ExportCounts {
