@@ -1,5 +1,6 @@
 # syntax=docker/dockerfile:1
-# The image of one node: `quorate-node`, also as `quorate`, and nothing to build it with.
+# The image of one node. It contains `quorate-node`, which is also linked as `quorate`, and no
+# build tools.
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
@@ -23,7 +24,8 @@ COPY certs/generate-certs.sh docker/setup.sh /usr/local/lib/quorate/
 USER quorate
 WORKDIR /var/lib/quorate
 EXPOSE 9000
-# `quorate run` ends on SIGTERM within 30 s, with nothing acknowledged lost.
+# After SIGTERM, `quorate run` shuts down within 30 s and loses nothing that it has
+# acknowledged.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["quorate"]
 CMD ["--help"]

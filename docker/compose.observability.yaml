@@ -1,8 +1,8 @@
-# Jaeger, Prometheus, Alertmanager and Grafana beside the five nodes of compose.yaml:
+# Adds Jaeger, Prometheus, Alertmanager and Grafana to the five nodes of compose.yaml:
 #
 #   docker compose -f docker/compose.yaml -f docker/compose.observability.yaml up --build
 #
-# Everything is published on this machine alone, and nobody has to log in.
+# None of these services asks for a login, so their ports are published on 127.0.0.1 only.
 x-node: &node
   environment:
     QUORATE_TELEMETRY_ALERT_WEBHOOK: http://alertmanager:9093

@@ -1,6 +1,6 @@
-# Five trustees on one machine, for a look at separate processes. They share the
-# embedded log, as the nodes of one machine may; docker/README.md says what this
-# is not.
+# Runs five trustees on one machine, to try Quorate with separate processes. They share the
+# embedded store of the replicated log, which only nodes on one machine can do. This setup is
+# not for production: docker/README.md lists its limits.
 name: quorate
 
 x-node: &node

@@ -1,19 +1,25 @@
 #!/usr/bin/env bash
-# Makes what the five nodes of compose.yaml start from, once: keys, certificates,
-# genesis, the ledger's key, one configuration file each.
+# Creates the files that the five nodes of compose.yaml need: keys, certificates, the genesis
+# rules, the ledger's key, and a configuration file for each node. Existing keys are kept.
 #
-#   setup.sh DIR        where all of it goes: /cluster in the containers
+#   setup.sh DIR        writes the files to DIR, which is /cluster in the containers
 #
-# NODES (5), THRESHOLD (4), HOST_PATTERN (node%d:9000, where node number %d is
-# reached), LISTEN_PATTERN (0.0.0.0:9000), DATA_PATTERN (/var/lib/quorate/%d),
-# SHARED (/shared, what the nodes of one machine share), STORAGE (other lines for
-# [storage] than those that keep the board in SHARED).
+# These environment variables change the defaults. In a pattern, %d is the node's number.
+#
+#   NODES            the number of trustees                    [5]
+#   THRESHOLD        the number of votes that decide           [4]
+#   HOST_PATTERN     the address at which a node is reached    [node%d:9000]
+#   LISTEN_PATTERN   the address on which a node listens       [0.0.0.0:9000]
+#   HEALTH_PATTERN   the address for health and metrics        [0.0.0.0:8080]
+#   DATA_PATTERN     a node's data directory                   [/var/lib/quorate/%d]
+#   SHARED           the directory of the embedded stores      [/shared]
+#   STORAGE          lines for the [storage] section           [coordinator = "embedded"]
 set -euo pipefail
 
 dir=$1
 nodes=${NODES:-5}
 threshold=${THRESHOLD:-4}
-# Here, for a here-document takes the quotes out of a default.
+# The default is set here, because a here-document would remove its quotes.
 storage=${STORAGE:-'coordinator = "embedded"'}
 here=$(cd "$(dirname "$0")" && pwd)
 generate=$here/generate-certs.sh
@@ -34,7 +40,7 @@ cluster_id=$("$QUORATE" --json rules show "$dir/genesis.rules" |
     exit 1
 }
 
-# The ledger's key: one secret for all nodes that submit.
+# All nodes that submit to the ledger share this one key.
 if [ ! -e "$dir/chain.key" ]; then
     (umask 077 && od -An -v -tx1 -N32 /dev/urandom | tr -d ' \n' >"$dir/chain.key.new")
     mv "$dir/chain.key.new" "$dir/chain.key"

@@ -1,9 +1,11 @@
-# Groups what belongs together and keeps it on its page; nobody is paged until the
-# receiver `operators` gets a way to reach them (https://prometheus.io/docs/alerting/latest/configuration/).
+# This configuration groups related alerts and shows them in Alertmanager's web interface.
+# Nobody is notified until you add a notification method to the receiver `operators`
+# (https://prometheus.io/docs/alerting/latest/configuration/).
 #
-# What a node sends at once has the label `cluster`, what Prometheus finds has not: by
-# `alertname` alone the two are one incident. For several clusters give each Prometheus
-# the external label `cluster`, and group by that, too.
+# An alert that a node sends directly has the label `cluster`, and the same alert from
+# Prometheus does not. Grouping by `alertname` alone makes the two a single incident. If you
+# monitor several clusters, give each Prometheus the external label `cluster`, and group by that
+# label too.
 route:
   receiver: operators
   group_by: [alertname]
@@ -11,13 +13,13 @@ route:
   group_interval: 1m
   repeat_interval: 4h
   routes:
-    # Somebody must look now.
+    # Send critical alerts immediately.
     - matchers: [severity="critical"]
       receiver: operators
       group_wait: 0s
 
 inhibit_rules:
-  # A node that is down is not ready either.
+  # Do not also report that a node is not ready when it is down.
   - source_matchers: [alertname="QuorateNodeDown"]
     target_matchers: [alertname="QuorateNotReady"]
     equal: [instance]

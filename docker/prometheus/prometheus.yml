@@ -1,5 +1,5 @@
-# Scrapes the nodes that targets/*.yml name. Other jobs can be added; the alerts look at
-# the job `quorate` only.
+# Scrapes the nodes that are listed in targets/*.yml. You can add other jobs, because the alerts
+# look only at the job `quorate`.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
@@ -17,7 +17,7 @@ scrape_configs:
     file_sd_configs:
       - files: ["targets/*.yml"]
     relabel_configs:
-      # node1:8080 is shown as node1; an address with digits alone stays as it is.
+      # Shorten the instance label from node1:8080 to node1. An IP address stays unchanged.
       - source_labels: [__address__]
         regex: "([a-z][a-z0-9_-]*):8080"
         target_label: instance

@@ -1,5 +1,5 @@
-# The nodes of docker/compose.yaml. For `quorate dev` on this machine write
-# host.docker.internal:9101 to :9105 instead.
+# These are the nodes of docker/compose.yaml. To scrape `quorate dev` on this machine, list
+# host.docker.internal:9101 to host.docker.internal:9105 instead.
 - targets:
     - node1:8080
     - node2:8080
