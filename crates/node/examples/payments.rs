@@ -1,15 +1,15 @@
-//! How many decisions a minute are paid and CONFIRMED from one account on Ethereum, beside
-//! sending them singly, in one run.
+//! Measures how many decisions a minute are paid and CONFIRMED from one account on Ethereum.
+//! One run compares sending payments one at a time with sending them concurrently.
 //!
 //! ```text
 //! cargo run --release -p quorate-node --example payments [payments] [seconds per block]
 //! ```
 //!
-//! Five nodes in this process, with the embedded log and audit store, decide with three
-//! votes and pay on anvil, whose blocks are final two blocks later. Singly, each payment is
-//! voted for when the one before it is in a block. Together, each trustee votes for the next one
-//! as soon as fewer than 1,500 are under way; the time is from the first vote to the last
-//! CONFIRMED, with the wait for finality in it.
+//! Five nodes run in this process with the embedded log and audit store. They decide with
+//! three votes and pay on anvil, whose blocks are final two blocks later. In the first mode,
+//! each payment is voted for once the previous one is in a block. In the second, each trustee
+//! votes for the next payment whenever fewer than 1,500 are in flight. The time runs from the
+//! first vote to the last CONFIRMED, so it includes the wait for finality.
 
 #[path = "../tests/common/mod.rs"]
 mod common;

@@ -1,14 +1,14 @@
-//! What tracing costs: votes in a second with traces off, of one transaction in a
-//! hundred, and of all, as ratios, in one run.
+//! Measures the cost of tracing. One run compares the votes per second with tracing off,
+//! with one transaction in a hundred traced, and with all traced.
 //!
 //! ```text
 //! cargo run --release -p quorate-node --example tracing [seconds per slice] [rounds]
 //! ```
 //!
-//! Four nodes in this process, each with an embedded log, decide with three votes;
-//! 32 ballots are under way at once, and a vote counts when the log has recorded it.
-//! The collector runs in this process too and throws away what it gets, so what it
-//! costs is in the figures. The three modes take turns, each slice on a fresh cluster.
+//! Four nodes run in this process, each with an embedded log, and decide with three votes.
+//! 32 ballots are open at a time, and a vote counts once the log has recorded it. The
+//! collector also runs in this process and discards what it receives, so the figures include
+//! its cost. The three modes take turns, and each slice uses a fresh cluster.
 
 #[path = "../tests/common/mod.rs"]
 mod common;

@@ -1,5 +1,11 @@
-//! The process around one engine: it carries the effects out with tonic, the log's store, SQL,
-//! the chain and the clock, and holds no rule of its own. Begin at [`run::lifecycle`].
+//! The Quorate node: the process that runs one trustee's engine.
+//!
+//! The engine is a pure function from events to effects. This crate feeds it events and
+//! carries out its effects, using gRPC, the store of the replicated log, SQL, the chain and
+//! the clock. The rules of the protocol are not implemented here.
+//!
+//! Start reading at [`run::lifecycle`]. [`Parts`] holds what a node is built from, [`Node`]
+//! starts it, and [`NodeHandle`] controls the running node.
 
 #![cfg_attr(
     not(test),

@@ -1,4 +1,4 @@
-//! Alerts that leave a node by the webhook: to an Alertmanager that this test plays.
+//! Tests the alerts that a node sends to its webhook, using a mock Alertmanager.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Bad input over the wire: each is a typed error, or dropped and counted; none
-//! changes a ballot, none stops a node.
+//! Sends invalid input to real nodes. Each case must give a typed error, or be dropped and
+//! counted. None may change a ballot or stop a node.
 
 use crate::common::calls::{Callers, METHODS, call, truncated};
 use crate::common::*;

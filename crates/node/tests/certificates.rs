@@ -1,5 +1,5 @@
-//! Certificates change while nodes run: nobody is cut off who need not be, and whoever
-//! is revoked is cut off at once.
+//! Replaces TLS certificates while nodes run. Valid connections must stay open, and a
+//! revoked certificate must be cut off immediately.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

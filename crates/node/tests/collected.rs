@@ -1,4 +1,5 @@
-//! Ballots that ended long ago leave the state, and are answered for all the same.
+//! Tests that ballots that ended long ago leave the state, and that nodes still answer
+//! queries about them.
 
 use std::time::Duration;
 

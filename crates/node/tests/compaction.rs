@@ -1,5 +1,6 @@
-//! What is old leaves etcd by the nodes' own doing, and nobody misses it: neither who has
-//! lost its disk, nor who compares the record with the log, nor an etcd that has lost all.
+//! Tests that nodes remove old segments from etcd, and that nothing depends on them being
+//! there. This covers a node that lost its disk, a comparison of the audit record with the
+//! log, and an etcd that lost all its data.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The main road: five nodes decide, submit once, and prove it.
+//! Tests the normal path: five nodes decide, submit exactly once, and provide a proof.
 
 use crate::common::*;
 use prost::Message as _;

@@ -1,5 +1,5 @@
-//! One address is enough: nodes find each other, find each other again, and speak the
-//! protocol of whoever is a version behind.
+//! Tests that one bootstrap address is enough for nodes to find each other and to
+//! reconnect, and that they can talk to a peer that is one protocol version behind.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Real nodes whose log is in a real etcd: of three members, the leading one of which
-//! is killed; by TLS and with a user; and put back to an older copy under them.
+//! Runs real nodes against a real etcd. The tests kill the leader of three members, connect
+//! with TLS and a user, and restore etcd from an older copy while the nodes run.
 
 use std::sync::Arc;
 

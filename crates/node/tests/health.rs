@@ -1,5 +1,6 @@
-//! A node that says how it is: its loops are frozen, its stores stopped, its certificate
-//! runs out, and each time it says so, why, and when it is over.
+//! Tests readiness. When a node's loops are frozen, its stores are stopped or its TLS
+//! certificate expires, the node must report the cause, and later report that it has
+//! recovered.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -1,7 +1,8 @@
-//! Random, cut and swollen protobuf on every method and on the stream: each call has an
-//! error or an answer, each frame is dropped or accused, and nobody falls over.
+//! Sends random, truncated and oversized protobuf to every method and to the Exchange
+//! stream. Each call must get an error or an answer, each frame must be dropped or lead to
+//! an accusation, and no node may crash.
 //!
-//! The bytes come from a seed that is printed; a failure is repeated with
+//! The bytes come from a seed that the test prints. To reproduce a failure, set
 //! `QUORATE_TEST_SEED`.
 
 use std::num::NonZeroU32;

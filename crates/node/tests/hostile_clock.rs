@@ -1,5 +1,5 @@
-//! A machine whose clock is wrong: a few seconds are nothing, minutes keep it from
-//! voting and from holding up the others, and it says why.
+//! Tests a node whose clock is wrong. A few seconds do not matter. A node that is minutes
+//! off must refuse votes, say why, and not hold up the other nodes.
 
 use quorate_node::Faults;
 use quorate_node::watch::health::Cause;
@@ -56,7 +56,7 @@ async fn five_minutes(ahead_ms: i64, side: &str) {
     let finding = found.findings.iter().find(|f| f.cause == Cause::ClockOff);
     let detail = &finding.unwrap().detail;
     assert!(detail.contains(side), "{detail}");
-    assert!(detail.contains("set it"), "{detail}");
+    assert!(detail.contains("correct this machine's clock"), "{detail}");
     // Its clients hear it, and where to go.
     let status = cluster.client(3).submit(number("tx", 1)).await;
     let status = refused(status, Code::Unavailable, "NODE_CLOCK_OFF");
@@ -105,7 +105,7 @@ async fn a_log_that_is_ahead_says_until_when() {
     let finding = found.findings.iter().find(|f| f.cause == Cause::LogAhead);
     let detail = &finding.unwrap().detail;
     assert!(
-        detail.contains(" s ahead of this node's clock, until 20"),
+        detail.contains(" ahead of this node's clock, until 20"),
         "{detail}"
     );
     let config = cluster.config(1);

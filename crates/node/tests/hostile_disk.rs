@@ -1,8 +1,8 @@
-//! A disk without room, under a process of its own: votes are refused, nothing that was
-//! acknowledged is lost, and the node goes on by itself when there is room.
+//! Tests a node whose disk is full, in a separate process. The node must refuse votes, lose
+//! nothing that it acknowledged, and resume by itself when there is space.
 //!
-//! The limit on file sizes stands for the disk: to a process it is the same, every
-//! write fails, and it needs no privileges.
+//! A file size limit simulates the full disk. It makes every write fail in the same way,
+//! and it needs no privileges.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;

@@ -1,7 +1,9 @@
-//! A client that calls without end: no more of its calls reach the service than its
-//! limit gives, the others are refused with a time to wait, and the client beside it is
-//! answered all the same. How fast is printed, and held by nothing: on a machine that
-//! does other things too that says nothing about the node.
+//! Tests a client that floods a node with calls. Only as many calls as its rate limit
+//! allows may reach the service. The others must be refused with a retry delay, and a
+//! second client must still get answers.
+//!
+//! Latency is printed but not asserted, because on a busy machine it says nothing about the
+//! node.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;

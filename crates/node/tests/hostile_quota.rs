@@ -1,5 +1,5 @@
-//! One client that opens ballots on which nobody else votes: it uses up its own share,
-//! not its trustee's.
+//! Tests that a client that opens ballots on which nobody else votes uses up only its own
+//! quota, and not its trustee's.
 
 use std::num::NonZeroU32;
 use std::time::Duration;

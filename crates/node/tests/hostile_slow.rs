@@ -1,4 +1,4 @@
-//! Those who send slowly and those who never read: they hold up themselves.
+//! Tests that callers that send slowly or never read delay only themselves.
 
 use std::time::Duration;
 

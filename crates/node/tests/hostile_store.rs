@@ -1,4 +1,4 @@
-//! A store that shows one node nothing new: that node reads on at its peers.
+//! Tests that a node fetches new segments from its peers when the store withholds them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

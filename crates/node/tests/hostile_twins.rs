@@ -1,5 +1,5 @@
-//! Two machines run one trustee, by a mistake in a fail-over: the one that started first
-//! stops signing and says so, and nothing is signed twice.
+//! Runs one trustee on two machines, as after a faulty failover. The node that started
+//! first must stop signing and say so, and nothing may be signed twice.
 
 use crate::common::*;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;

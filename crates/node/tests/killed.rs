@@ -1,6 +1,6 @@
-//! A process that dies at every numbered step of a submission, is started again, and
-//! leaves exactly one entry on the ledger, or one payment on Ethereum, and a CONFIRMED row in
-//! the audit store.
+//! Kills a node's process at each numbered step of a submission and restarts it. Each run
+//! must leave exactly one entry on the ledger or one payment on Ethereum, and a CONFIRMED
+//! row in the audit store.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Votes through real nodes, and what `/metrics` says about them.
+//! Sends votes through real nodes and checks what `/metrics` reports about them.
 
 use crate::common::scrape::{Samples, get};
 use crate::common::{

@@ -1,4 +1,4 @@
-//! What operators see and do through real nodes, and who may not.
+//! Tests the operator service of real nodes, and that other callers are refused.
 
 use std::time::Duration;
 

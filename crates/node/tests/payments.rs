@@ -1,5 +1,5 @@
-//! Nodes whose trustees pay on Ethereum, on a chain that this test plays: what they approve
-//! and hand over, what they tell of it, and how t operators give a payment up.
+//! Tests nodes that pay on Ethereum, using a mock chain. It checks what they approve and
+//! send, what they report about it, and how t operators give up a payment.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -211,7 +211,10 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     let wrong = nodes[0].until_found(|found| found.has(Cause::AccountWrong));
     soon("not ready", wrong).await.unwrap();
     let (status, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
-    assert!(status == 503 && body.contains("Votes are taken"), "{body}");
+    assert!(
+        status == 503 && body.contains("Votes are still accepted"),
+        "{body}"
+    );
     let samples = Samples::of(&nodes[0]).await;
     for (series, expected) in [
         ("chain_finality_seconds".to_owned(), 768.0),

@@ -1,4 +1,5 @@
-//! Real nodes that keep the log themselves. `make test` runs other files' tests on PBFT too.
+//! Tests real nodes that order the replicated log themselves with PBFT. `make test` also
+//! runs the tests of other files on PBFT.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Real nodes whose audit record is on a real PostgreSQL server, which is stopped,
-//! killed, and put back to an older backup under them.
+//! Runs real nodes with their audit record on a real PostgreSQL server. The tests stop the
+//! server, kill it, and restore it from an older backup while the nodes run.
 
 use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;

@@ -1,4 +1,4 @@
-//! A log put back to an older copy under nodes that know better, and `reconcile`.
+//! Tests how nodes and `reconcile` handle a log store that was restored from an older copy.
 
 use std::path::PathBuf;
 use std::time::Duration;

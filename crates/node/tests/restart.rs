@@ -1,4 +1,5 @@
-//! What survives: kills, a crash after the sign guard, drains, a cut from the log.
+//! Tests that state survives a kill, a crash after the sign guard was written, a drain, and
+//! a lost connection to the log's store.
 
 use std::time::{Duration, Instant};
 
@@ -135,12 +136,12 @@ async fn parts_that_do_not_belong_together_do_not_start() {
     };
     let other_key = start(&|parts| parts.node_key = cluster.node_key(1).into()).await;
     assert!(
-        other_key.contains("the node key is not the one"),
+        other_key.contains("the node key does not match the one"),
         "{other_key}"
     );
     let other_key = start(&|parts| parts.vote_key = Some(cluster.vote_key(1))).await;
     assert!(
-        other_key.contains("the vote key is not the one"),
+        other_key.contains("the vote key does not match the one"),
         "{other_key}"
     );
     let other = cluster.parts_on_any_port(1).tls;

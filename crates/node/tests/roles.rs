@@ -1,4 +1,4 @@
-//! Who may call what, how often, and for how long.
+//! Tests which roles may call which methods, and the rate limits and deadlines of calls.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -69,7 +69,7 @@ async fn each_certificate_opens_its_own_doors_only() {
         .err()
         .unwrap()
         .to_string();
-    assert!(error.contains("it is for nodes"), "{error}");
+    assert!(error.contains("it is only for nodes"), "{error}");
     // A client of another node does not even get a connection.
     let channel_of_other = cluster.channel(0, &cluster.person(1, "client"));
     let mut other = VoteServiceClient::new(channel_of_other);

@@ -1,5 +1,5 @@
-//! What is over leaves a node's memory, and nobody can tell: not after a kill, and not after a
-//! start from a backup.
+//! Tests that finished ballots leave a node's memory without any visible effect, even after
+//! a kill or a start from a backup.
 
 use futures_util::StreamExt as _;
 use quorate_node::offline::audit::check_record;

@@ -1,4 +1,4 @@
-//! What a liar can do on a stream, and what becomes of it.
+//! Tests what a Byzantine peer can send on an Exchange stream, and how nodes react.
 
 use crate::common::*;
 use quorate_node::NodeHandle;

@@ -1,5 +1,5 @@
-//! What a collector gets of a transaction: one trace, in which nothing hangs in the
-//! air and the whole story can be read.
+//! Tests the spans that a collector receives for a transaction. They must form one trace
+//! that has no orphaned spans and covers the whole ballot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

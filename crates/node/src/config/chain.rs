@@ -1,5 +1,7 @@
-//! `[chain]`, and the keys of `[keys]` that a chain needs. Which of them mean something, the
-//! rules say: they name the chain.
+//! Reads the `[chain]` section and the chain-related keys of `[keys]`.
+//!
+//! The rules document names the chain, so it decides which of these keys apply. A key that
+//! belongs to the other kind of chain is an error.
 
 use std::path::{Path, PathBuf};
 
@@ -9,12 +11,12 @@ use quorate_protocol::evm::ChainAddress;
 
 use super::reader::{Reader, text_of};
 use super::source::Raw;
-use super::{ConfigError, KeysSection, Place};
+use super::{ConfigError, KeysSection, SettingLocation};
 
-/// The most that a unit of gas may cost, in gwei, unless it is set.
+/// The default of `chain.max_fee_gwei`.
 const MAX_FEE_GWEI: u64 = 100;
 
-/// Keys that mean something where the trustees own the paying account, and nowhere else.
+/// The keys that apply only to payments on Ethereum.
 const ETHEREUM: [(&str, &str); 14] = [
     ("keys", "chain_key_path"),
     ("keys", "chain_password_path"),
@@ -32,33 +34,35 @@ const ETHEREUM: [(&str, &str); 14] = [
     ("chain", "explorer_url"),
 ];
 
-/// `[chain]`: where decided values go, and what pays for it.
+/// `[chain]`: where decided values are submitted, and which key pays for that.
 #[derive(Clone, Debug)]
 pub struct ChainSection {
-    /// This node submits decided values; needs a key.
+    /// Whether this node submits decided values. Submitting needs a key.
     pub submit: bool,
-    /// The ledger's: the key of the paying account; without one this node only looks.
+    /// The key of the paying account on the embedded ledger. Without it, this node only
+    /// observes.
     pub key_path: Option<PathBuf>,
-    /// Ethereum's endpoints, the first first. Shown by their hosts only.
+    /// The Ethereum endpoints, in order of preference. Messages show only their hosts.
     pub endpoints: Vec<Endpoint>,
-    /// The CA certificates of endpoints and signers; the system's without it.
+    /// The CA certificates of endpoints and signers. The default is the system's.
     pub ca_path: Option<PathBuf>,
-    /// The key of the wallet that pays for gas; without one this node only looks.
+    /// The key of the wallet that pays for gas. Without a wallet, this node delivers no
+    /// payments.
     pub wallet_key_path: Option<PathBuf>,
-    /// The password of that key's file.
+    /// The file that holds the password of the wallet's key file.
     pub wallet_password_path: Option<PathBuf>,
-    /// Signs for the wallet instead of a key file, and for which address.
+    /// A remote signer to use instead of a key file, and the wallet's address.
     pub wallet_signer: Option<(Endpoint, ChainAddress)>,
     /// The most that a unit of gas may cost, in gwei.
     pub max_fee_gwei: u64,
     /// How many requests the endpoints may be sent.
     pub requests: Requests,
-    /// The block explorer that answers link to, without a slash at its end.
+    /// The block explorer that responses link to, without a trailing slash.
     pub explorer_url: Option<String>,
-    /// Where the first key stands that only Ethereum has, and the first that only the
-    /// ledger has.
-    of_ethereum: Option<(String, Place)>,
-    of_ledger: Option<(String, Place)>,
+    /// The first Ethereum-only key and the first ledger-only key that are set, for error
+    /// messages.
+    of_ethereum: Option<(String, SettingLocation)>,
+    of_ledger: Option<(String, SettingLocation)>,
 }
 
 impl ChainSection {
@@ -68,11 +72,14 @@ impl ChainSection {
         let (other, why) = match pays {
             true => (
                 &self.of_ledger,
-                "is the ledger's, and these rules pay on Ethereum: there keys.chain_key_path approves payments, and chain.wallet_key_path pays for gas",
+                "applies only to the embedded ledger, but the rules pay on Ethereum: remove it. \
+                 On Ethereum, keys.chain_key_path approves payments and chain.wallet_key_path \
+                 pays for gas",
             ),
             false => (
                 &self.of_ethereum,
-                "is for payments on Ethereum, and these rules pay on the embedded ledger: remove it",
+                "is for payments on Ethereum, but the rules pay on the embedded ledger: remove \
+                 it",
             ),
         };
         if let Some((key, place)) = other {
@@ -187,13 +194,13 @@ impl Reader {
         })
     }
 
-    /// Endpoints in a list, or one a line in a file. None of them is repeated in an error:
-    /// they hold API keys.
+    /// Reads the endpoints from a list, or from a file with one URL per line. Errors never
+    /// repeat a URL, because URLs contain API keys.
     fn endpoints(&self) -> Result<Vec<Endpoint>, ConfigError> {
         self.alone("chain", ["endpoints", "endpoints_path"])?;
         let read = |number: usize, url: &str| {
             let endpoint = url.parse::<Endpoint>();
-            endpoint.map_err(|why| format!("has no good URL as number {number}: {why}"))
+            endpoint.map_err(|why| format!("has an invalid URL as entry number {number}: {why}"))
         };
         let listed = self.take("chain", "endpoints", |raw| match raw {
             Raw::List(urls) => (1..).zip(urls).map(|(n, url)| read(n, url)).collect(),
@@ -209,17 +216,19 @@ impl Reader {
                 let urls = urls.filter(|line| !line.is_empty() && !line.starts_with('#'));
                 let urls: Vec<_> = (1..).zip(urls).map(|(n, url)| read(n, url)).collect();
                 match urls.is_empty() {
-                    true => Err(format!("names {path}, which holds no URL: one a line")),
+                    true => Err(format!(
+                        "names {path}, which holds no URL: write one URL on each line"
+                    )),
                     false => urls.into_iter().collect(),
                 }
             }
-            _ => Err("must be a text".to_owned()),
+            _ => Err("must be a string".to_owned()),
         })?;
         let found = listed.or(in_file);
         Ok(found.map(|(endpoints, _)| endpoints).unwrap_or_default())
     }
 
-    /// Two keys that say the same in two ways stand for each other.
+    /// Fails if both of two alternative keys are set.
     fn alone(&self, section: &'static str, keys: [&'static str; 2]) -> Result<(), ConfigError> {
         let [one, other] = keys.map(|key| self.written(&(section, key)));
         match one.zip(other) {
@@ -227,13 +236,13 @@ impl Reader {
             Some(((one, _), (key, place))) => Err(ConfigError::Value {
                 place,
                 key,
-                reason: format!("is set beside {one}: keep one of the two"),
+                reason: format!("cannot be set together with {one}: keep one of the two"),
             }),
         }
     }
 
-    /// The name and place of a key that says something.
-    fn written(&self, key: &(&'static str, &'static str)) -> Option<(String, Place)> {
+    /// Returns the full name and the location of a key, if it is set and not empty.
+    fn written(&self, key: &(&'static str, &'static str)) -> Option<(String, SettingLocation)> {
         let (raw, place) = self.0.get(key)?;
         let empty = match raw {
             Raw::Text(text) => text.is_empty(),

@@ -1,33 +1,34 @@
-//! What is wrong with a configuration, with the place and what to write instead.
+//! Configuration errors. Each one names where the faulty setting is and what to write
+//! instead.
 
-use super::Place;
+use super::SettingLocation;
 use quorate_crypto::FileError;
 
-/// Why there is no configuration.
+/// Why the configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
-    #[error("the configuration: {0}")]
+    #[error("cannot load the configuration: {0}")]
     Unreadable(#[from] FileError),
-    /// The file is no TOML.
+    /// The file is not valid TOML.
     #[error("{place}: {reason}")]
     Syntax {
-        /// Where.
-        place: Place,
+        /// Where the error is.
+        place: SettingLocation,
         /// What the parser says.
         reason: String,
     },
     /// A section or key that does not exist.
     #[error("{place}: there is no {name}{suggestion}")]
     Unknown {
-        /// Where.
-        place: Place,
-        /// What was named.
+        /// Where the name is written.
+        place: SettingLocation,
+        /// The unknown section or key.
         name: String,
-        /// What was probably meant; empty if nothing is like it.
+        /// A hint at what was probably meant. Empty if no known name is similar.
         suggestion: String,
     },
-    /// A key that must be there and is not.
+    /// A required key is missing.
     #[error("{section}.{key} is missing: set it in the file under [{section}] or as {variable}")]
     Missing {
         /// Its section.
@@ -37,17 +38,17 @@ pub enum ConfigError {
         /// Its name in the environment.
         variable: String,
     },
-    /// A value that is no good.
+    /// A value is invalid.
     #[error("{place}: {key} {reason}")]
     Value {
-        /// Where.
-        place: Place,
+        /// Where the value is set.
+        place: SettingLocation,
         /// Section and key.
         key: String,
         /// What is wrong with it.
         reason: String,
     },
-    /// A secret on a command line, which everybody on the machine can read.
+    /// A secret was given on the command line, which every user of the machine can read.
     #[error(
         "{key} is a secret, and everybody on this machine can read a command line: set it in the file or as {variable}, or name a file with {key}_path"
     )]
@@ -57,13 +58,15 @@ pub enum ConfigError {
         /// Its name in the environment.
         variable: String,
     },
-    /// The configuration says one thing and the rules document another.
+    /// The configuration contradicts the rules document.
     #[error(
-        "{place}: {key} is {configured}, but the rules document says {ruled}: correct the configuration, or pin the rules that you mean; if they have changed, a trustee's `quorate rules export` gives them"
+        "{place}: {key} is {configured}, but the rules document says {ruled}. Correct the \
+         configuration, or pin the intended rules. If the rules have changed, ask a trustee for \
+         the current ones (`quorate rules export`)"
     )]
     Mismatch {
-        /// Where.
-        place: Place,
+        /// Where the value is set.
+        place: SettingLocation,
         /// Section and key.
         key: &'static str,
         /// The configured value.

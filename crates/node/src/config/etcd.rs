@@ -1,4 +1,4 @@
-//! The part of `[storage]` that is about etcd.
+//! Reads and checks the etcd keys of the `[storage]` section.
 
 use std::path::PathBuf;
 
@@ -6,12 +6,12 @@ use super::reader::Reader;
 use super::source::Raw;
 use super::{ConfigError, Secret};
 
-/// Where etcd is, and who we are to it.
+/// The endpoints of etcd, and the credentials that this node uses there.
 #[derive(Clone, Debug)]
 pub struct EtcdSection {
     /// Its members: `host:port`, `http://host:port` or `https://host:port`.
     pub endpoints: Vec<String>,
-    /// What all keys begin with; `/quorate/<cluster name>/` if it is not given.
+    /// The prefix of all keys. The default is `/quorate/<cluster name>/`.
     pub prefix: Option<String>,
     /// Name and password, if etcd asks for them.
     pub user: Option<(String, Secret)>,
@@ -22,7 +22,7 @@ pub struct EtcdSection {
 }
 
 impl Reader {
-    /// The keys about etcd, which are needed when it keeps the log.
+    /// Reads the etcd keys. They are required only while etcd stores the replicated log.
     pub(super) fn etcd(&self) -> Result<EtcdSection, ConfigError> {
         let read = |raw: &Raw| match raw {
             Raw::List(items) if !items.is_empty() => {
@@ -54,10 +54,10 @@ impl Reader {
         };
         let endpoints = Self::need("storage", "etcd_endpoints", endpoints)?;
         let is_secured = |at: &String| at.starts_with("https://");
-        // What says how to encrypt must not be passed over in silence.
+        // TLS settings must never be ignored silently.
         if (ca_path.is_some() || own.is_some()) && !endpoints.iter().all(is_secured) {
             return Err(self.wrong_endpoints(
-                "must all begin with https://, for etcd_ca_path or etcd_cert_path is set",
+                "must all begin with https://, because etcd_ca_path or etcd_cert_path is set",
             ));
         }
         if endpoints.iter().any(is_secured) {
@@ -65,7 +65,8 @@ impl Reader {
         }
         if let Some(other) = endpoints.iter().find(|at| !is_known(at)) {
             return Err(self.wrong_endpoints(format!(
-                "has {other:?}: write host:port, http://host:port or https://host:port"
+                "has the invalid entry {other:?}: write host:port, http://host:port or \
+                 https://host:port"
             )));
         }
         Ok(EtcdSection {

@@ -1,4 +1,5 @@
-//! What is in force, and where it comes from: `quorate config check`.
+//! Lists the effective value of every configuration key and where the value comes from, for
+//! `quorate config check`. Secrets are masked.
 
 use std::path::{Path, PathBuf};
 
@@ -6,28 +7,28 @@ use quorate_chain::ethereum::Endpoint;
 
 use super::reader::{Reader, settings, surroundings};
 use super::source::{KEYS, Key, Raw, Settings, is_secret, long_name};
-use super::{Config, ConfigError, Place};
+use super::{Config, ConfigError, SettingLocation};
 use crate::config::peer_address::default_address;
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It was written there.
-    Written(Place),
-    /// Nobody wrote it, and this is what holds then.
+    /// The value is set at this location.
+    Written(SettingLocation),
+    /// The key is not set, so its default applies.
     Default,
-    /// Nobody wrote it, and nothing holds.
+    /// The key is not set and has no default.
     Unset,
 }
 
-/// One key of the configuration as it is in force.
+/// One configuration key with its effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     /// Its section.
     pub section: &'static str,
     /// The key.
     pub key: &'static str,
-    /// What is in force, as text; a secret is masked.
+    /// The effective value as text. A secret is masked.
     pub value: Option<String>,
     /// Where that comes from.
     pub origin: Origin,
@@ -39,7 +40,7 @@ pub struct Setting {
     pub short_variable: Option<&'static str>,
 }
 
-/// A configuration, explained.
+/// A configuration, together with the origin of each value.
 #[derive(Clone, Debug)]
 pub struct Explained {
     /// What the node would run with.
@@ -65,8 +66,8 @@ impl Explained {
         })
     }
 
-    /// The files that the configuration names, each with its key; those that the node
-    /// makes itself are not among them.
+    /// Returns the files that the configuration names, each with its key. Files that the node
+    /// creates itself are not included.
     pub fn files(&self) -> Vec<(String, PathBuf)> {
         let written = self.settings.iter().filter(|setting| {
             setting.key.ends_with("_path") && matches!(setting.origin, Origin::Written(_))
@@ -127,13 +128,13 @@ fn text_of(raw: &Raw) -> String {
     }
 }
 
-/// An endpoint as it may be shown: by its host, for its path holds an API key.
+/// Reduces an endpoint to its host, because the path may contain an API key.
 fn host_of(url: impl AsRef<str>) -> String {
     let endpoint = url.as_ref().parse::<Endpoint>();
     endpoint.map_or_else(|_| "***".to_owned(), |endpoint| endpoint.to_string())
 }
 
-/// A secret as it may be shown: of a URL all but the password, of anything else nothing.
+/// Masks a secret: the password of a URL, or the whole of any other text.
 fn masked(secret: &str) -> String {
     match secret.contains("://") {
         true => without_password(secret),
@@ -145,12 +146,11 @@ fn without_password(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
         return url.to_owned();
     };
-    // A password may hold what would end it, when nobody has encoded it: it ends at the
-    // last @.
+    // An unencoded password may contain delimiters, so it is taken to end at the last @.
     let host = rest.rfind('@').unwrap_or(0);
     let end = rest[host..].find(['/', '?', '#']);
     let (authority, path) = rest.split_at(end.map_or(rest.len(), |end| host + end));
-    // What stands behind a question mark may be `password=`.
+    // Drop the query string, which may contain `password=`.
     let path = path.split(['?', '#']).next().unwrap_or_default();
     match authority.rsplit_once('@') {
         None => format!("{scheme}://{authority}{path}"),
@@ -161,7 +161,7 @@ fn without_password(url: &str) -> String {
     }
 }
 
-/// What holds where nobody wrote anything.
+/// The value that applies when the key is not set.
 fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
     let network = &config.network;
     Some(match (section, key) {

@@ -1,6 +1,8 @@
-//! The configuration of a node: a TOML file, over it the environment, over it flags.
-//! An unknown key is an error with a suggestion, for a misspelt key that is silently
-//! ignored is a setting that somebody believes in.
+//! Loads and checks the configuration of a node.
+//!
+//! Settings come from a TOML file. Environment variables override the file, and flags
+//! override both. An unknown key is an error with a suggestion: if a misspelt key were
+//! ignored, the operator would rely on a setting that has no effect.
 
 mod chain;
 mod error;
@@ -29,7 +31,7 @@ pub use error::ConfigError;
 pub use etcd::EtcdSection;
 pub use explain::{Explained, Origin, Setting};
 pub use peer_address::PeerAddress;
-pub use source::{Name, Place, keys};
+pub use source::{Name, SettingLocation, keys};
 pub use telemetry::TelemetrySection;
 
 use reader::{Reader, settings, surroundings};
@@ -37,7 +39,7 @@ use reader::{Reader, settings, surroundings};
 /// The documented default configuration, as a file to start from.
 pub const DEFAULT_TOML: &str = include_str!("../../config/default.toml");
 
-/// `[node]`: who this is and where.
+/// `[node]`: the identity, addresses and data directory of this node.
 #[derive(Clone, Debug)]
 pub struct NodeSection {
     /// The trustee.
@@ -46,27 +48,27 @@ pub struct NodeSection {
     pub peer_id: Option<PeerId>,
     /// Where to listen for gRPC.
     pub listen_addr: SocketAddr,
-    /// Where others reach this node, which it tells them; the listening address if it
-    /// is not given and names one interface.
+    /// The address that this node announces to its peers. The default is the listening address,
+    /// if that names a single interface.
     pub advertise_addr: Option<Address>,
-    /// Where to serve health and metrics; none for nowhere.
+    /// Where to serve health and metrics. `None` turns them off.
     pub health_addr: Option<SocketAddr>,
-    /// Where the journal lies. One process at a time.
+    /// The directory of the journal. Only one process can use it at a time.
     pub data_dir: PathBuf,
 }
 
 /// `[keys]`: the files of the signing keys.
 #[derive(Clone, Debug)]
 pub struct KeysSection {
-    /// Signs votes; none if votes are signed elsewhere.
+    /// The key that signs votes. `None` if votes are signed elsewhere.
     pub vote_key_path: Option<PathBuf>,
-    /// Signs what the node itself says.
+    /// The key that signs all other statements of the node.
     pub node_key_path: PathBuf,
-    /// Approves payments, where the trustees own the paying account.
+    /// The key that approves payments on Ethereum.
     pub chain_key_path: Option<PathBuf>,
-    /// The password of that key's file.
+    /// The file that holds the password of the chain key's file.
     pub chain_password_path: Option<PathBuf>,
-    /// Approves them instead of a key file.
+    /// A remote signer that approves payments instead of a key file.
     pub chain_signer_url: Option<Endpoint>,
 }
 
@@ -81,36 +83,36 @@ pub struct MtlsSection {
     pub node_cert_path: PathBuf,
     /// The key of that certificate.
     pub node_key_path: PathBuf,
-    /// Revoked certificates; none if it is not given.
+    /// The file of certificate revocation lists, if there is one.
     pub crl_path: Option<PathBuf>,
 }
 
 /// `[network]`: peers and limits.
 #[derive(Clone, Debug)]
 pub struct NetworkSection {
-    /// Where some other nodes are; from them it learns where the rest are.
+    /// The addresses of some peers. The node learns the other addresses from them.
     pub bootstrap_peers: Vec<PeerAddress>,
-    /// Calls of one client identity in a second.
+    /// Calls per second that one client identity may make.
     pub rate_limit_votes_per_sec: u32,
-    /// Calls beyond that which it may save up.
+    /// Calls that one client identity may make in a burst.
     pub rate_limit_burst: u32,
-    /// Frames of one peer in a second; more are left waiting, not lost.
+    /// Frames per second that one peer may send. Further frames are delayed, not dropped.
     pub rate_limit_frames_per_sec: u32,
     /// Ballots that one client identity may keep open while too few other trustees have
     /// voted on them.
     pub max_unstarted_per_client: u32,
 }
 
-/// `[pbft]`. What members must agree on is in the rules, not here.
+/// `[pbft]`: local settings of PBFT. Anything that members must agree on is in the rules.
 #[derive(Clone, Copy, Debug)]
 pub struct PbftSection {
     /// How long a batch may wait before the primary is replaced.
     pub view_timeout_ms: u64,
-    /// After a disaster: PBFT begins anew behind this segment.
+    /// For disaster recovery: PBFT restarts after this segment.
     pub restart_at: Option<u64>,
 }
 
-/// Text that no log and no message may show.
+/// Text that must never appear in log output or in a message.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -135,23 +137,23 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// `[storage]`: what keeps the log and the audit record.
+/// `[storage]`: where the replicated log and the audit record are stored.
 #[derive(Clone, Debug)]
 pub struct StorageSection {
-    /// What keeps the log, until that says otherwise.
+    /// The store of the replicated log, until the log itself records a move to another store.
     pub coordinator: StoreKind,
-    /// Where etcd is, or why that is not known; needed only while it keeps the log.
+    /// The etcd settings, or why they are unusable. They are needed only while etcd stores the
+    /// log.
     pub etcd: Result<EtcdSection, String>,
-    /// For while PBFT keeps it.
+    /// The settings that apply while PBFT orders the log.
     pub pbft: PbftSection,
-    /// Where the embedded log, audit store and ledger lie, shared by all nodes of
-    /// the machine. The data directory if it is not given.
+    /// The directory of the embedded log, audit store and ledger, which all nodes of the
+    /// machine share. The default is the data directory.
     pub embedded_dir: PathBuf,
     /// Where the audit store is, if on PostgreSQL:
     /// `postgresql://user:password@host:5432/database`.
     pub postgres_url: Option<Secret>,
-    /// The CA that signed PostgreSQL's certificate; with it TLS is used, and nothing
-    /// else.
+    /// The CA that signed PostgreSQL's certificate. If it is set, TLS is required.
     pub postgres_ca_path: Option<PathBuf>,
 }
 
@@ -162,11 +164,11 @@ pub struct ConsensusSection {
     pub cluster_id: ClusterId,
     /// The file of the rules documents from the genesis on.
     pub rules_path: PathBuf,
-    total_nodes: Option<(u64, Place)>,
-    threshold: Option<(u64, Place)>,
-    vote_timeout_secs: Option<(u64, Place)>,
-    node_id_place: Place,
-    peer_id_place: Place,
+    total_nodes: Option<(u64, SettingLocation)>,
+    threshold: Option<(u64, SettingLocation)>,
+    vote_timeout_secs: Option<(u64, SettingLocation)>,
+    node_id_place: SettingLocation,
+    peer_id_place: SettingLocation,
 }
 
 /// The configuration of one node.
@@ -193,21 +195,22 @@ pub struct Config {
 }
 
 impl Config {
-    /// Reads the file, if one is named, lays the process's environment over it, and
-    /// the flags (pairs of `section.key` and text) over both.
+    /// Reads the file, if a path is given. The process's environment overrides the file, and
+    /// `flags` (pairs of `section.key` and text) override both.
     ///
     /// # Errors
-    /// [`ConfigError`], the first that applies.
+    /// The first [`ConfigError`] that applies.
     pub fn load(path: Option<&Path>, flags: &[(String, String)]) -> Result<Self, ConfigError> {
         let (file, environment) = surroundings(path)?;
         let file = file.as_ref().map(|(p, t)| (p.as_str(), t.as_str()));
         Self::from_parts(file, &environment, flags)
     }
 
-    /// The same from a file's name and text and an environment.
+    /// Like [`Config::load`], but takes the file's name and text, and the environment, as
+    /// arguments.
     ///
     /// # Errors
-    /// [`ConfigError`], the first that applies.
+    /// The first [`ConfigError`] that applies.
     pub fn from_parts(
         file: Option<(&str, &str)>,
         environment: &BTreeMap<String, String>,
@@ -216,14 +219,14 @@ impl Config {
         Reader(settings(file, environment, flags)?).config()
     }
 
-    /// Holds the configuration against the rules document in force.
+    /// Compares the configuration with the rules document in force.
     ///
     /// # Errors
-    /// [`ConfigError::Mismatch`] with both values, the first that differs;
-    /// [`ConfigError::Value`] or [`ConfigError::Missing`] for a key that the rules' chain
-    /// does not have, or needs.
+    /// [`ConfigError::Mismatch`] for the first value that differs. [`ConfigError::Value`] for a
+    /// key that does not apply to the chain of the rules, and [`ConfigError::Missing`] for a
+    /// key that this chain needs.
     pub fn check(&self, rules: &Rules) -> Result<(), ConfigError> {
-        let differs = |place: &Place, key, configured: String, ruled: String| {
+        let differs = |place: &SettingLocation, key, configured: String, ruled: String| {
             Err(ConfigError::Mismatch {
                 place: place.clone(),
                 key,

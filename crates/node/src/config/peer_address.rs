@@ -1,4 +1,5 @@
-//! Where a peer is, as people write it.
+//! Parses and prints peer addresses, which are written as `host:port` or
+//! `node_id@host:port`.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,7 +10,7 @@ use quorate_protocol::{Address, NodeId};
 /// Where a peer is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
-    /// Who is there, if it is known before dialling.
+    /// The node that is expected at this address, if that is known before dialling.
     pub node_id: Option<NodeId>,
     /// Name or IP address.
     pub host: String,
@@ -59,8 +60,8 @@ impl fmt::Display for PeerAddress {
     }
 }
 
-/// What is advertised of a node that listens there unless its configuration says more:
-/// 0.0.0.0 is everybody's own machine.
+/// The address that a node advertises when `node.advertise_addr` is not set. There is none
+/// for 0.0.0.0, because that address would lead each peer to its own machine.
 pub(crate) fn default_address(listens: SocketAddr) -> Option<Address> {
     (!listens.ip().is_unspecified()).then(|| Address::new(&listens.to_string()).ok())?
 }

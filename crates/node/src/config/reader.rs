@@ -1,5 +1,5 @@
-//! From the three sources to a configuration: settings are laid over each other, taken
-//! out and checked.
+//! Merges the settings of the file, the environment and the flags, and converts them into a
+//! checked configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use quorate_telemetry::{Format, LogSettings, otlp};
 use super::source::{self, Raw, Settings};
 use super::{
     Config, ConfigError, ConsensusSection, MtlsSection, NetworkSection, NodeSection, PbftSection,
-    PeerAddress, Place, Secret, StorageSection, StoreKind, TelemetrySection,
+    PeerAddress, Secret, SettingLocation, StorageSection, StoreKind, TelemetrySection,
 };
 
 /// A file's name and text, if one is named, and the process's environment.
@@ -48,7 +48,7 @@ pub(super) fn settings(
     Ok(settings)
 }
 
-/// The text of a secret file, without the empty line that editors leave behind it.
+/// Reads a secret file and trims white space, such as the newline that editors add.
 pub(super) fn text_of(path: &Path) -> Result<String, String> {
     let text = file::read_secret_text(path).map_err(|e| e.to_string())?;
     Ok(text.trim_ascii().to_owned())
@@ -66,7 +66,7 @@ fn listen_at(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
-/// Takes settings out, checked.
+/// Reads typed, checked values from the merged settings.
 pub(super) struct Reader(pub(super) Settings);
 
 impl Reader {
@@ -75,7 +75,7 @@ impl Reader {
         section: &'static str,
         key: &'static str,
         read: impl FnOnce(&Raw) -> Result<T, String>,
-    ) -> Result<Option<(T, Place)>, ConfigError> {
+    ) -> Result<Option<(T, SettingLocation)>, ConfigError> {
         match self.0.get(&(section, key)) {
             // An empty text is how a file or an environment says "not set".
             None => Ok(None),
@@ -97,14 +97,15 @@ impl Reader {
         key: &'static str,
     ) -> Result<Option<T>, ConfigError> {
         let read = |raw: &Raw| match raw {
-            Raw::Text(text) => text.parse().map_err(|e: T::Err| format!("is no good: {e}")),
-            _ => Err("must be a text".to_owned()),
+            Raw::Text(text) => text
+                .parse()
+                .map_err(|e: T::Err| format!("is not valid: {e}")),
+            _ => Err("must be a string".to_owned()),
         };
         Ok(self.take(section, key, read)?.map(|(value, _)| value))
     }
 
-    /// A secret of `[storage]`, or what is in the file that its sister names, without the
-    /// line's end.
+    /// Reads a secret of `[storage]` from `key`, or from the file that `path_key` names.
     pub(super) fn secret(
         &self,
         key: &'static str,
@@ -113,8 +114,10 @@ impl Reader {
         let secret = self.text("storage", key)?;
         let file = self.take("storage", path_key, |raw| match raw {
             Raw::Text(path) if secret.is_none() => text_of(Path::new(path)).map(Secret),
-            Raw::Text(_) => Err(format!("is set beside storage.{key}: keep one of the two")),
-            _ => Err("must be a text".to_owned()),
+            Raw::Text(_) => Err(format!(
+                "cannot be set together with storage.{key}: keep one of the two"
+            )),
+            _ => Err("must be a string".to_owned()),
         })?;
         Ok(secret.or(file.map(|(secret, _)| secret)))
     }
@@ -123,7 +126,7 @@ impl Reader {
         &self,
         section: &'static str,
         key: &'static str,
-    ) -> Result<Option<(u64, Place)>, ConfigError> {
+    ) -> Result<Option<(u64, SettingLocation)>, ConfigError> {
         self.take(section, key, |raw| match raw {
             Raw::Number(number) => Ok(*number),
             _ => Err("must be a number".to_owned()),
@@ -162,10 +165,10 @@ impl Reader {
         Self::need(section, key, self.text(section, key)?)
     }
 
-    pub(super) fn place(&self, section: &'static str, key: &'static str) -> Place {
+    pub(super) fn place(&self, section: &'static str, key: &'static str) -> SettingLocation {
         match self.0.get(&(section, key)) {
             Some((_, place)) => place.clone(),
-            None => Place::Missing(format!("{section}.{key}")),
+            None => SettingLocation::Missing(format!("{section}.{key}")),
         }
     }
 
@@ -179,7 +182,7 @@ impl Reader {
                 .to_ascii_lowercase()
                 .parse()
                 .map_err(|why| format!("{why}, not {text:?}")),
-            _ => Err("must be a text".to_owned()),
+            _ => Err("must be a string".to_owned()),
         })?;
         let coordinator = chosen.map_or(StoreKind::Embedded, |(kind, _)| kind);
         let etcd = match self.etcd() {
@@ -188,7 +191,7 @@ impl Reader {
         };
         self.take("mtls", "tls_version", |raw| match raw {
             Raw::Text(text) if text == "1.3" => Ok(()),
-            _ => Err("must be \"1.3\": older versions of TLS are not spoken".to_owned()),
+            _ => Err("must be \"1.3\": older versions of TLS are not supported".to_owned()),
         })?;
         let config = Config {
             node: NodeSection {
@@ -197,7 +200,7 @@ impl Reader {
                 listen_addr: self
                     .take("node", "listen_addr", |raw| match raw {
                         Raw::Text(text) => listen_at(text),
-                        _ => Err("must be a text".to_owned()),
+                        _ => Err("must be a string".to_owned()),
                     })?
                     .map_or(SocketAddr::from(([0, 0, 0, 0], 9000)), |(addr, _)| addr),
                 advertise_addr: self.text("node", "advertise_addr")?,
@@ -260,8 +263,8 @@ impl Reader {
             Raw::Text(text) if text == "none" => Ok(None),
             Raw::Text(text) => listen_at(text)
                 .map(Some)
-                .map_err(|why| format!("{why}; or \"none\"")),
-            _ => Err("must be a text".to_owned()),
+                .map_err(|why| format!("{why}. To turn this server off, write \"none\"")),
+            _ => Err("must be a string".to_owned()),
         };
         let given = self.take("node", "health_addr", read)?;
         let usual = Some(SocketAddr::from(([127, 0, 0, 1], 8080)));
@@ -281,7 +284,7 @@ impl Reader {
         let default = TelemetrySection::default();
         let endpoint = self.take("telemetry", "otlp_endpoint", |raw| match raw {
             Raw::Text(text) => otlp::endpoint(text).map_err(|e| e.to_string()),
-            _ => Err("must be a text".to_owned()),
+            _ => Err("must be a string".to_owned()),
         })?;
         let ratio = self.take("telemetry", "sample_ratio", |raw| match raw {
             Raw::Ratio(ratio) => Ok(*ratio),
@@ -311,7 +314,7 @@ impl Reader {
                 settings.check().map_err(|e| e.to_string())?;
                 Ok(settings.level)
             }
-            _ => Err("must be a text".to_owned()),
+            _ => Err("must be a string".to_owned()),
         })?;
         Ok(LogSettings {
             level: level.map_or(default.level, |(level, _)| level),

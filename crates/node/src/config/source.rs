@@ -1,5 +1,5 @@
-//! Where settings come from: a TOML file, over it the environment, over it flags.
-//! Each setting remembers its place, so that an error can name it.
+//! Reads raw settings from the TOML file, the environment and the flags. A later source
+//! overrides an earlier one. Each setting keeps its location, so that an error can name it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,8 +19,8 @@ pub(super) enum Kind {
     List,
 }
 
-/// A key of the configuration: section, key, kind, and a short environment name that
-/// people know, beside `QUORATE_<SECTION>_<KEY>`.
+/// A configuration key: its section, name and type, and an optional short environment
+/// variable that is accepted in addition to `QUORATE_<SECTION>_<KEY>`.
 pub(super) type Key = (&'static str, &'static str, Kind, Option<&'static str>);
 
 /// Every key there is.
@@ -131,8 +131,8 @@ pub fn keys() -> impl Iterator<Item = Name> {
     })
 }
 
-/// The keys that hold a secret. Each has a sister `<key>_path`, which names a file with
-/// it in.
+/// The keys that hold a secret. Each has an alternative, `<key>_path`, which names a file
+/// that contains the secret.
 pub(super) const SECRETS: &[(&str, &str)] = &[
     ("storage", "etcd_password"),
     ("storage", "postgres_url"),
@@ -145,9 +145,9 @@ pub(super) fn is_secret(section: &str, key: &str) -> bool {
     SECRETS.contains(&(section, key))
 }
 
-/// Where a setting stands.
+/// Where a setting was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SettingLocation {
     /// In a file, at this line and column, both from 1.
     File {
         /// The file's path.
@@ -165,7 +165,7 @@ pub enum Place {
     Missing(String),
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SettingLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, line, column } => write!(f, "{path}:{line}:{column}"),
@@ -187,7 +187,7 @@ pub(super) enum Raw {
 }
 
 /// All settings, each with its place.
-pub(super) type Settings = BTreeMap<(&'static str, &'static str), (Raw, Place)>;
+pub(super) type Settings = BTreeMap<(&'static str, &'static str), (Raw, SettingLocation)>;
 
 fn find(section: &str, key: &str) -> Option<&'static Key> {
     KEYS.iter().find(|k| k.0 == section && k.1 == key)
@@ -202,7 +202,7 @@ fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<Strin
         .map(|(_, k)| k.to_owned())
 }
 
-fn unknown(place: Place, section: Option<&str>, name: &str) -> ConfigError {
+fn unknown(place: SettingLocation, section: Option<&str>, name: &str) -> ConfigError {
     let suggestion = match section {
         None => nearest(name, KEYS.iter().map(|k| k.0)).map(|s| format!("[{s}]")),
         Some(section) => {
@@ -223,10 +223,10 @@ fn unknown(place: Place, section: Option<&str>, name: &str) -> ConfigError {
     }
 }
 
-fn place_in(path: &str, text: &str, offset: usize) -> Place {
+fn place_in(path: &str, text: &str, offset: usize) -> SettingLocation {
     let before = text.get(..offset).unwrap_or(text);
     let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-    Place::File {
+    SettingLocation::File {
         path: path.to_owned(),
         line: 1 + before.matches('\n').count(),
         column: 1 + before[line_start..].chars().count(),
@@ -274,7 +274,7 @@ pub(super) fn read_file(
 }
 
 fn read_value(key: &Key, value: &DeValue<'_>) -> Option<Raw> {
-    // A number in quotes is one all the same.
+    // Also accept a value that is written in quotes.
     let quoted = value.as_str().filter(|_| !matches!(key.2, Kind::Text));
     if let Some(text) = quoted.filter(|text| !text.trim().is_empty()) {
         return of_text(key, text).filter(|_| key.2 != Kind::List);
@@ -307,23 +307,23 @@ fn ratio(text: &str) -> Option<Raw> {
     (0.0..=1.0).contains(&ratio).then_some(Raw::Ratio(ratio))
 }
 
-fn wrong_kind(key: &Key, place: Place, found: &str) -> ConfigError {
+fn wrong_kind(key: &Key, place: SettingLocation, found: &str) -> ConfigError {
     let wanted = match key.2 {
-        Kind::Text => "a text in quotes",
+        Kind::Text => "a string in quotes",
         Kind::Number => "a whole number, not negative",
         Kind::Flag => "true or false",
         Kind::Ratio => "a number from 0 to 1",
-        Kind::List => "a list of texts",
+        Kind::List => "a list of strings",
     };
     ConfigError::Value {
         place,
         key: format!("{}.{}", key.0, key.1),
-        reason: format!("must be {wanted}, not this {found}"),
+        reason: format!("must be {wanted} (found {found})"),
     }
 }
 
-/// A setting from its text, without blanks and line ends around it: shells and secret
-/// stores leave them. A list is separated by commas.
+/// Parses a setting from text. Surrounding white space is removed, because shells and
+/// secret stores often leave some. List items are separated by commas.
 fn of_text(key: &Key, text: &str) -> Option<Raw> {
     let text = text.trim();
     match key.2 {
@@ -342,16 +342,20 @@ fn of_text(key: &Key, text: &str) -> Option<Raw> {
 }
 
 /// Reads a setting that comes as text: from the environment or a flag.
-fn read_text(key: &Key, text: &str, place: Place) -> Result<(Raw, Place), ConfigError> {
+fn read_text(
+    key: &Key,
+    text: &str,
+    place: SettingLocation,
+) -> Result<(Raw, SettingLocation), ConfigError> {
     match of_text(key, text) {
         Some(raw) => Ok((raw, place)),
         None => Err(wrong_kind(key, place, &format!("{text:?}"))),
     }
 }
 
-/// Lays the environment over `settings`. A variable named after one of our sections
-/// that names no key is an error, as it would be in the file; the short, well-known
-/// names give way to the long ones.
+/// Overrides `settings` with environment variables. A long variable name takes precedence
+/// over a short one. A variable that names one of our sections but no known key is an
+/// error, as it would be in the file.
 pub(super) fn read_environment(
     variables: &BTreeMap<String, String>,
     settings: &mut Settings,
@@ -360,13 +364,13 @@ pub(super) fn read_environment(
         let long = long_name(key.0, key.1);
         for name in [key.3, Some(&*long)].into_iter().flatten() {
             if let Some(text) = variables.get(name) {
-                let place = Place::Environment(name.to_owned());
+                let place = SettingLocation::Environment(name.to_owned());
                 settings.insert((key.0, key.1), read_text(key, text, place)?);
             }
         }
     }
     for (name, text) in variables {
-        let place = || Place::Environment(name.clone());
+        let place = || SettingLocation::Environment(name.clone());
         let Some(rest) = name.strip_prefix("QUORATE_") else {
             continue;
         };
@@ -398,13 +402,13 @@ pub(super) fn long_name(section: &str, key: &str) -> String {
     format!("QUORATE_{section}_{key}").to_ascii_uppercase()
 }
 
-/// Lays flags over `settings`: pairs of `section.key` and text.
+/// Overrides `settings` with flags, which are pairs of `section.key` and text.
 pub(super) fn read_flags(
     flags: &[(String, String)],
     settings: &mut Settings,
 ) -> Result<(), ConfigError> {
     for (name, text) in flags {
-        let place = Place::Flag(name.clone());
+        let place = SettingLocation::Flag(name.clone());
         let (section, key) = name.split_once('.').unwrap_or(("", name));
         let known = find(section, key).ok_or_else(|| unknown(place.clone(), Some(section), key))?;
         if is_secret(section, key) {

@@ -1,4 +1,5 @@
-//! `[telemetry]`: where traces go, and how many of them, and where alerts go.
+//! Holds the `[telemetry]` section, which says where traces and alerts are sent and which
+//! share of transactions is traced.
 
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::{Exporter, Pace, Resource};
@@ -10,16 +11,17 @@ use crate::watch::traces::Settings;
 /// `[telemetry]`: where traces go, and how many of them.
 #[derive(Clone, Debug)]
 pub struct TelemetrySection {
-    /// The collector, by OTLP over gRPC; none: no traces are exported.
+    /// The collector (OTLP over gRPC). Without one, no traces are exported.
     pub otlp_endpoint: Option<Endpoint>,
-    /// The share of transactions whose traces are exported, 0 to 1; those that are
-    /// aborted, and those in which somebody lied, always are.
+    /// The share of transactions whose traces are exported, from 0 to 1. Aborted transactions
+    /// and those with misbehaviour are always exported.
     pub sample_ratio: f64,
-    /// Traces show what was voted for. Values that prove a lie they always show.
+    /// Whether traces show the values that were voted for. Values that prove misbehaviour are
+    /// always shown.
     pub trace_values: bool,
     /// Where alerts are sent at once.
     pub alert_webhook: Option<Webhook>,
-    /// How patient the export is; not a setting.
+    /// The timing of the exporter. It cannot be configured.
     pub pace: Pace,
 }
 
@@ -36,7 +38,7 @@ impl Default for TelemetrySection {
 }
 
 impl TelemetrySection {
-    /// What is composed; none when nothing is exported.
+    /// The settings for building traces. `None` if no traces are exported.
     pub(crate) fn traces(&self) -> Option<Settings> {
         self.otlp_endpoint.as_ref()?;
         Some(Settings {
@@ -45,7 +47,7 @@ impl TelemetrySection {
         })
     }
 
-    /// Starts what takes spans to the collector, on the runtime that this is called in.
+    /// Starts the span exporter on the current runtime.
     pub(crate) fn exporter(&self, node_id: &NodeId, rules: &Rules) -> Option<Exporter> {
         let endpoint = self.otlp_endpoint.as_ref()?;
         let resource = Resource {

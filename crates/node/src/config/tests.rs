@@ -1,3 +1,5 @@
+//! Tests how the configuration is read, and the errors for invalid settings.
+
 use quorate_telemetry::Format;
 
 use super::source::{KEYS, SECRETS};
@@ -113,11 +115,11 @@ fn broken_files_and_values_are_named_with_their_place() {
     for (text, part) in [
         (
             "[node]\nnode_id = 7",
-            "node.toml:2:11: node.node_id must be a text",
+            "node.toml:2:11: node.node_id must be a string",
         ),
         (
             "[node]\nnode_id = \"A\"",
-            "node.toml:2:11: node.node_id is no good",
+            "node.toml:2:11: node.node_id is not valid",
         ),
         ("[consensus]\nthreshold = -1", "whole number, not negative"),
         ("[network]\nrate_limit_burst = 0", "must be 1 to"),
@@ -238,11 +240,13 @@ fn environment_lies_over_the_file_and_flags_over_both() {
 fn a_bad_environment_is_named() {
     assert_eq!(
         failure(with_environment(&[("THRESHOLD", "four")])),
-        "environment THRESHOLD: consensus.threshold must be a whole number, not negative, not this \"four\""
+        "environment THRESHOLD: consensus.threshold must be a whole number, not negative (found \
+         \"four\")"
     );
     assert_eq!(
         failure(with_environment(&[("QUORATE_NODE_DATADIR", "x")])),
-        "environment QUORATE_NODE_DATADIR: there is no key datadir in [node]: did you mean data_dir?"
+        "environment QUORATE_NODE_DATADIR: there is no key datadir in [node]: did you mean \
+         data_dir?"
     );
 }
 
@@ -597,7 +601,8 @@ fn keys_of_another_chain_are_named() {
         (
             &[endpoint, key, ("QUORATE_CHAIN_KEY_PATH", "k")][..],
             &ethereum,
-            "environment QUORATE_CHAIN_KEY_PATH: chain.key_path is the ledger's",
+            "environment QUORATE_CHAIN_KEY_PATH: chain.key_path applies only to the embedded \
+             ledger",
         ),
         (&[key][..], &ethereum, "chain.endpoints is missing"),
         (&[endpoint][..], &ethereum, "keys.chain_key_path is missing"),

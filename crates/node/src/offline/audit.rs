@@ -1,6 +1,5 @@
-//! Opens the audit store of a node's configuration, and compares it with the log, which is
-//! repeated from the genesis on, and with the chain: what the log says is believed only so
-//! far as it is justified.
+//! Checks a node's audit store against the replicated log and against the chain. The log is
+//! not trusted either: it is replayed from the genesis, and every entry is verified.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -46,10 +45,11 @@ pub enum CheckError {
     Verify(#[from] VerifyError),
 }
 
-/// The log is read so often anew while it goes on and the chain does not fit.
+/// How often the comparison is repeated while the log keeps growing and the chain does not
+/// match.
 const PASSES: usize = 20;
 
-/// What the record says, against the log and the chain.
+/// The result of comparing the audit record with the log and the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// The record and the log.
@@ -74,11 +74,11 @@ impl ChainCheck {
     }
 }
 
-/// Compares the audit store with the log, and that with the chain; changes
-/// nothing. Nodes may be running.
+/// Compares the audit store with the log, and the log with the chain. It changes nothing,
+/// and nodes may be running.
 ///
 /// # Errors
-/// [`CheckError`] when it cannot be told.
+/// [`CheckError`] if the comparison cannot be made.
 pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
@@ -109,8 +109,8 @@ pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
     Ok(Checked { report, chain })
 }
 
-/// Compares all that was ever reserved with the chain. That may be ahead of what was read
-/// of the log: then more is read, and it is looked at again.
+/// Compares every reservation with the chain. The chain may be ahead of the part of the log
+/// that was read, in which case more is read and the comparison is repeated.
 async fn check_chain(
     chain: &dyn Chain,
     log: &mut Log,
@@ -142,11 +142,11 @@ async fn check_chain(
     }
 }
 
-/// How many ballots would leave the log's state at a time (milliseconds since the Unix
-/// epoch), which it sees to by itself. Nodes may be running.
+/// Counts the ballots that are due to leave the log's state at `now_ms` (milliseconds since
+/// the Unix epoch). The log removes them by itself. Nodes may be running.
 ///
 /// # Errors
-/// [`CheckError`] when it cannot be told.
+/// [`CheckError`] if the log cannot be read.
 pub async fn collectable(config: Config, now_ms: u64) -> Result<usize, CheckError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
@@ -194,7 +194,7 @@ pub async fn open_record(config: Config, writes: bool) -> Result<Arc<dyn AuditSt
     .await
 }
 
-/// What keeps the log, as it was found.
+/// The status of the log's store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLook {
     /// "embedded", "etcd".
@@ -207,11 +207,10 @@ pub struct LogLook {
     pub trouble: Vec<String>,
 }
 
-/// Asks what keeps the log where it ends and how its members are; nodes may be
-/// running.
+/// Reports where the log ends and how the members of its store are. Nodes may be running.
 ///
 /// # Errors
-/// [`StartError`] when it cannot be had.
+/// [`StartError`] if the store cannot be read.
 pub async fn look_at_log(config: Config) -> Result<LogLook, StartError> {
     let opened = blocking(move || {
         let verifier = Arc::new(CachedVerifier::default());
@@ -231,7 +230,8 @@ pub async fn look_at_log(config: Config) -> Result<LogLook, StartError> {
     let trouble = trouble.collect();
     log.store.last().await?;
     let head = log.read_all().await;
-    let head = head.map_err(|why| StoreError::Unavailable(format!("its log: {why}")))?;
+    let head = head
+        .map_err(|why| StoreError::Unavailable(format!("cannot read the replicated log: {why}")))?;
     let (state, now_ms) = (&log.state, wall_ms());
     let until_ms = state.time_ms();
     let ahead = until_ms > now_ms + state.rules().clock_skew_ms();
@@ -388,11 +388,12 @@ impl Log {
         };
         let why = match self.replica.first_of(from..=first - 1).await {
             Ok(own) if !own.is_empty() => return Ok(own),
-            Ok(_) => "it ends before".to_owned(),
+            Ok(_) => "the node's own copy ends before that segment".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(StoreError::Unavailable(format!(
-            "segment {from} has left it, and this node's data_dir does not give it ({why}): start the node, which fetches it from its peers"
+            "segment {from} was compacted in the store and cannot be read from this node's \
+             data_dir ({why}): start the node, which fetches the segment from its peers"
         )))
     }
 

@@ -1,4 +1,4 @@
-//! A copy of a node's data directory, taken while it runs.
+//! Makes a consistent backup of a node's data directory, even while the node runs.
 
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -17,11 +17,11 @@ pub struct Backup {
     pub bytes: u64,
 }
 
-/// Copies the sign guard, the log and the snapshot into a directory that is not there yet.
-/// A node that starts from the copy takes its guard for old, and goes into quarantine.
+/// Copies the sign guard, the log and the snapshot into a new directory. The copy's sign
+/// guard is marked as outdated, so a node that starts from it goes into quarantine.
 ///
 /// # Errors
-/// [`JournalError::Io`] names the file; then nothing is left of the copy.
+/// [`JournalError::Io`], which names the file. The partial copy is removed.
 pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
     let made = DirBuilder::new().mode(0o700).create(to);
     made.map_err(|error| failed(to, &error))?;
@@ -38,8 +38,8 @@ fn failed(path: &Path, error: &dyn std::fmt::Display) -> JournalError {
 
 fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
     let mut bytes = 0;
-    // The journal last: it must hold the segment at which the snapshot was taken. The log
-    // knows every start, so generation 0 is older than any.
+    // Copy the journal last, because it must hold the segment at which the snapshot was taken.
+    // The log records every start, so generation 0 is older than any of them.
     for (name, mark) in [
         ("log.db", ""),
         ("journal.db", "UPDATE generation SET generation = 0"),

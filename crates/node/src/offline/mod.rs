@@ -1,4 +1,5 @@
-//! What operators do with a node's files and stores, without its process.
+//! Implements the operator commands that work on a node's files and stores directly,
+//! without calling the node: backup, reconciliation and audit checks.
 
 pub mod audit;
 pub mod backup;

@@ -1,5 +1,5 @@
-//! The certificates in use: read again when their files change, and live connections
-//! held against them.
+//! Reloads the TLS certificates and revocation lists when their files change, and closes
+//! open connections that the new files would refuse.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use crate::watch::metrics::Meter;
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// How often they are read whether they changed or not: certificates and lists also
-/// come to their end by themselves.
+/// How often the files are reloaded even if unchanged, because certificates and lists
+/// expire.
 const READ_EVERY: Duration = Duration::from_secs(60);
 
 /// The certificates in use.
@@ -29,10 +29,10 @@ pub(crate) struct Certificates {
     pub(crate) alerts: Arc<Alerts>,
 }
 
-/// A set of files that was not taken.
+/// Why the files were rejected.
 struct NotTaken {
     why: String,
-    /// Somebody may just be exchanging one file after the other.
+    /// The error may be temporary, because somebody may be replacing the files one by one.
     may_pass: bool,
 }
 

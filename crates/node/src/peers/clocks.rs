@@ -1,9 +1,9 @@
-//! Holds this node's clock against its peers'. A node whose clock is far off would sign
-//! times that nobody believes; so it takes no votes until its clock is set, and says so.
+//! Compares this node's clock with the clocks of its peers. A node whose clock is far off
+//! would sign times that nobody accepts, so it refuses votes until its clock is corrected.
 //!
-//! One peer's clock proves nothing: the node's own is off when more than half of the
-//! clocks that it could read say so, and it could read two of them, or that of everybody
-//! else in a cluster of two.
+//! One peer's clock proves nothing. The node considers its own clock wrong only if it
+//! differs from more than half of the peer clocks that it could read. It needs at least two
+//! readings, or one in a cluster of two.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,6 +19,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::config::PeerAddress;
 use crate::peers::exchange::Roster;
 use crate::shared::clock::Clock;
+use crate::shared::human;
 use crate::shared::rules::InForce;
 
 /// Every answer of a node carries its wall clock under this name: milliseconds since the
@@ -40,7 +41,7 @@ const READING: Duration = Duration::from_secs(5);
 /// This node's clock is too far from its peers'.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClockOff {
-    /// Ahead of the peers' in the middle, in milliseconds; negative when behind.
+    /// The median offset from those peers, in milliseconds. Negative if this clock is behind.
     ahead_ms: i64,
     /// Whose clocks say so.
     peers: Vec<NodeId>,
@@ -49,7 +50,12 @@ pub(crate) struct ClockOff {
 
 impl fmt::Display for ClockOff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let tenths = self.ahead_ms.unsigned_abs() / 100;
+        let off_ms = self.ahead_ms.unsigned_abs();
+        // Tenths matter near the limit, which is 5 minutes at most.
+        let off = match off_ms {
+            ..600_000 => format!("{}.{} s", off_ms / 1000, off_ms / 100 % 10),
+            _ => human::duration(Duration::from_millis(off_ms)),
+        };
         let side = match self.ahead_ms < 0 {
             true => "behind",
             false => "ahead of",
@@ -57,11 +63,10 @@ impl fmt::Display for ClockOff {
         let peers: Vec<&str> = self.peers.iter().map(NodeId::as_str).collect();
         write!(
             f,
-            "this node's clock is {}.{} s {side} {}'s, and {} s are allowed: set it (NTP, chrony)",
-            tenths / 10,
-            tenths % 10,
+            "this node's clock is {off} {side} {}'s, but the rules allow only {}: correct this \
+             machine's clock (NTP, chrony)",
             peers.join("'s and "),
-            self.allowed_ms / 1000
+            human::duration(Duration::from_millis(self.allowed_ms))
         )
     }
 }
@@ -105,8 +110,8 @@ struct Reading {
     version: String,
     /// This clock less the peer's, in milliseconds.
     ahead_ms: i64,
-    /// This wall clock less this monotonic one, when that was read: so it shows when
-    /// this clock is set.
+    /// The wall clock minus the monotonic clock at the time of the reading. A change shows that
+    /// the wall clock was adjusted.
     base_ms: i64,
 }
 
@@ -220,7 +225,7 @@ impl PeerClocks {
         let theirs = metadata.get(HEADER).and_then(|value| value.to_str().ok());
         let theirs: u64 = theirs
             .and_then(|text| text.parse().ok())
-            .ok_or("it does not tell its time")?;
+            .ok_or("the peer's response does not include its time")?;
         let middle = asked / 2 + answered / 2;
         let version = metadata
             .get(VERSION_HEADER)
@@ -229,11 +234,11 @@ impl PeerClocks {
         self.note(node_id, signed(middle) - signed(theirs), version)
     }
 
-    /// Believes a clock, if it is another member's: an address may lead to this node
-    /// itself, and a clock agrees with itself.
+    /// Records a reading if it comes from another member. An address may lead to this node
+    /// itself, whose clock would always agree.
     fn note(&self, node_id: NodeId, ahead_ms: i64, version: String) -> Result<(), String> {
         if node_id == self.own || !self.rules.get().is_member(&node_id) {
-            return Err(format!("{node_id} is no other member"));
+            return Err(format!("{node_id} is this node itself or is not a member"));
         }
         let base_ms = self.base_ms();
         let reading = Reading {
@@ -370,7 +375,10 @@ mod tests {
         );
         let told = ahead.off().unwrap().to_string();
         assert!(
-            told.starts_with("this node's clock is 300.1 s ahead of node1's and node2's, and 30 s"),
+            told.starts_with(
+                "this node's clock is 300.1 s ahead of node1's and node2's, \
+                 but the rules allow only 30 s"
+            ),
             "{told}"
         );
         let behind = clocks(1, &[("node1", -minutes)]).off().unwrap().to_string();

@@ -1,4 +1,5 @@
-//! What a node has to do with other nodes.
+//! Handles communication with other nodes: Exchange and PBFT streams, TLS certificates, and
+//! the comparison of clocks.
 
 pub(crate) mod certificates;
 pub(crate) mod clocks;

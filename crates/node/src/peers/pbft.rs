@@ -1,5 +1,8 @@
-//! The streams of PBFT. They stand beside Exchange, for that needs the log: it ends with an epoch
-//! and shuts banned members out, and the log must go on through both.
+//! Maintains the streams that carry PBFT messages between nodes.
+//!
+//! They are separate from Exchange streams, because Exchange depends on the replicated log:
+//! an Exchange stream ends with its epoch and excludes banned members. PBFT must keep
+//! running through both.
 
 mod hello;
 
@@ -51,9 +54,9 @@ pub struct Surroundings {
     pub tls: Arc<ClientTls>,
     /// Ends the connections of revoked certificates.
     pub registry: Registry,
-    /// Where peers may be; none while this node is to call nobody.
+    /// Returns the possible addresses of peers, or `None` while this node should not dial.
     pub addresses: Box<dyn Fn() -> Option<Vec<PeerAddress>> + Send + Sync>,
-    /// A network that can be cut; none in earnest.
+    /// A simulated network. A production node has none.
     pub network: Option<Network>,
     /// Ends them all.
     pub ending: CancellationToken,
@@ -66,7 +69,7 @@ struct Heartbeat {
     addresses: BTreeMap<NodeId, PeerAddress>,
 }
 
-/// Carries a [`Pbft`]'s frames. Clones are the same.
+/// Carries the frames of a [`Pbft`] replica. Clones share the same streams.
 #[derive(Clone)]
 pub struct Streams {
     pbft: Arc<Pbft>,
@@ -141,8 +144,8 @@ impl Streams {
         )
     }
 
-    /// The rules that name a peer's key. Those who have just left are spoken with too: they may not
-    /// know it yet, or be the only ones who do.
+    /// The rules that name a peer's key. Members that left in the last change are included,
+    /// because they may not know of the change yet, or may be the only ones who do.
     fn rules_of(&self, peer: &NodeId) -> Option<Arc<Rules>> {
         self.rules()
             .history()

@@ -1,5 +1,6 @@
-//! Old rows of the audit store go into its archive: the node that projects does it, every
-//! hour. Ballots that ended long ago leave the log's state by themselves.
+//! Moves old rows of the audit store into its archive. The node that currently projects
+//! does this every hour. Old ballots leave the state of the replicated log without this
+//! module.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::shared::clock::Clock;
 use crate::watch::alerts::{Alerts, Name};
 use crate::watch::metrics::Meter;
 
-/// Archives.
+/// Archives old audit rows.
 pub(crate) struct Collector {
     pub(crate) clock: Clock,
     pub(crate) meter: Arc<Meter>,
@@ -34,8 +35,8 @@ impl Collector {
         }
     }
 
-    /// Does a little of a round, so that the projection soon has its turn and its lease is
-    /// prolonged; says whether there is more to do. What fails the next round tries again.
+    /// Archives one small batch, so that projection and lease renewal are not delayed for long.
+    /// Returns whether there is more to do. The next round retries whatever fails.
     pub(crate) async fn go_on(&self, round: &mut Round, audit: &dyn AuditStore) -> bool {
         let some: Result<Archived, AuditError> =
             archive_some(audit, Horizon::at(round.now_ms)).await;
@@ -50,7 +51,9 @@ impl Collector {
             tracing::info!(submissions, votes, "audit.archived");
         }
         if let Err(error) = some {
-            let detail = format!("old rows were not archived: {error}");
+            let detail = format!(
+                "cannot archive old rows of the audit record, retrying within an hour: {error}"
+            );
             tracing::warn!(detail, "alert.collection_failed");
             self.meter.collection_failures.inc();
             let about = self.alerts.this_node();

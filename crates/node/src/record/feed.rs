@@ -1,6 +1,7 @@
-//! The entries of the log that this node believes, for watchers and for the audit
-//! projection. The latest lie in memory as the engine derived them; older ones are read from
-//! this node's own `log.db`, and held against a digest of what was derived.
+//! Provides the entries that this node has applied to watchers and to the audit projector.
+//!
+//! Recent entries are kept in memory. Older ones are read from the node's `log.db`, and are
+//! checked against the digest that was computed when they were applied.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,19 +20,20 @@ pub(crate) const RECENT: usize = 4096;
 /// Why entries could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FeedError {
-    /// The file.
+    /// The file cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It has something else than what was believed.
+    /// The file differs from what this node applied.
     #[error(
-        "log.db does not have the entries from {0} on as this node believed them: stop the node, move log.db away, and start it again"
+        "from revision {0} on, log.db does not contain the entries that this node applied: stop \
+         the node, move log.db away, and start it again"
     )]
     Differs(u64),
 }
 
-/// See the module's head.
+/// The applied entries of the replicated log.
 pub(crate) struct Feed {
-    /// What it lacks stays in memory.
+    /// The entries on disk. Those that are not there yet stay in memory.
     kept: Arc<Replica>,
     known: Mutex<Known>,
     head: watch::Sender<u64>,
@@ -61,7 +63,7 @@ impl Known {
 }
 
 impl Feed {
-    /// Goes on behind what is kept.
+    /// Creates a feed that continues after the entries on disk.
     pub(crate) fn new(cluster_id: ClusterId, kept: Arc<Replica>) -> Self {
         let (first, before) = (mark::first(cluster_id), kept.whole());
         let known = Known {
@@ -84,7 +86,7 @@ impl Feed {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes entries that the engine believes, in order.
+    /// Appends entries that the engine has applied, in order.
     pub(crate) fn push(&self, entries: Vec<BoardEntry>) {
         let mut known = self.known();
         for entry in entries {
@@ -92,7 +94,7 @@ impl Feed {
                 tracing::error!(
                     revision = entry.revision,
                     known = known.last(),
-                    "feed.gap: the engine believed entries out of order"
+                    "feed.gap: the engine applied entries out of order"
                 );
                 continue;
             }
@@ -110,12 +112,12 @@ impl Feed {
         self.head.send_replace(head);
     }
 
-    /// Changes when more is believed: the last revision believed.
+    /// Watches the last applied revision.
     pub(crate) fn heads(&self) -> watch::Receiver<u64> {
         self.head.subscribe()
     }
 
-    /// The mark of the log at a revision; none where nothing is believed yet.
+    /// The mark of the log at a revision. `None` if that revision is not applied yet.
     pub(crate) fn mark(&self, revision: u64) -> Option<Mark> {
         Some(Mark::of(revision, self.digest(revision)?))
     }
@@ -130,7 +132,7 @@ impl Feed {
         self.kept.digest(revision)
     }
 
-    /// The last revision believed.
+    /// The last applied revision.
     pub(crate) fn head(&self) -> u64 {
         *self.head.borrow()
     }
@@ -140,15 +142,14 @@ impl Feed {
         self.kept.skip_others(tx_id, after)
     }
 
-    /// The first believed entries that `log.db` lacks.
+    /// The first applied entries that are not in `log.db` yet.
     pub(crate) fn unkept(&self, limit: usize) -> Vec<Marked> {
         let known = self.known();
         let unkept = known.after(self.kept.whole()).into_iter().flatten();
         unkept.take(limit).cloned().collect()
     }
 
-    /// Believed entries after revision `after`, in order, at most `limit`; empty when
-    /// there are none yet.
+    /// Returns up to `limit` applied entries after revision `after`, in order.
     pub(crate) async fn read(
         &self,
         after: u64,

@@ -1,4 +1,5 @@
-//! What a node keeps: its journal, its replica of the log, and the audit projection.
+//! Holds everything that a node stores: its journal, its replica of the replicated log, and
+//! the projection of the log into the audit store.
 
 pub(crate) mod collector;
 pub(crate) mod compaction;

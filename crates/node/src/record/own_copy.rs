@@ -1,5 +1,5 @@
-//! With PBFT there is no store to open beside a running node: commands that look at the log read
-//! the node's own copy.
+//! Presents a node's own segments as a read-only log store. With PBFT there is no separate
+//! store to open, so commands that inspect the log read this copy.
 
 use quorate_engine::Written;
 use quorate_log::{Derived, LogStore, StoreError};
@@ -12,7 +12,7 @@ use crate::record::journal::{JournalError, SegmentReader};
 
 fn read_only<T>() -> Result<T, StoreError> {
     Err(StoreError::ReadOnly(
-        "only running nodes write with PBFT".to_owned(),
+        "with PBFT, only running nodes can write to the replicated log".to_owned(),
     ))
 }
 

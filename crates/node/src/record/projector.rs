@@ -1,7 +1,9 @@
-//! Projects what this node believes into the audit store. One node does it at a time,
-//! by a lease in the store; when that node is gone, or cannot, the lease ends and
-//! another goes on. The lease is advice: the store compares the cursor, so that of
-//! several one wins and none does harm.
+//! The projector writes the entries that this node has applied into the audit store.
+//!
+//! A lease in the store lets one node project at a time. If that node stops or cannot
+//! continue, its lease expires and another node takes over. The lease is only advisory: the
+//! store checks the cursor on every write, so of several concurrent writers one succeeds
+//! and the others change nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,11 +35,11 @@ const CHUNK: usize = 1024;
 /// What comes within this time is projected together: no submission waits for that.
 const TOGETHER: Duration = Duration::from_millis(50);
 
-/// The tests below say themselves when time has gone by: what they measure lasts longer
-/// there than any machine stands still.
+/// Stretches the timeouts in tests, which advance time themselves, so that a slow machine
+/// cannot trigger them.
 const STRETCH: u64 = if cfg!(test) { 60 } else { 1 };
 
-/// How long the lease lasts: so long nothing is projected after its holder died.
+/// How long the lease lasts. Nothing is projected for this long after its holder dies.
 const LEASE: Duration = Duration::from_secs(5 * STRETCH);
 
 /// How often its holder prolongs it.
@@ -46,12 +48,11 @@ const PROLONG: Duration = Duration::from_millis(1500 * STRETCH);
 /// How long the store may take to say where its log ends.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// How long the log may go on before this node believes it: longer, and it is
-/// not behind but apart.
+/// How long this node may lag behind the log before it counts as cut off from it.
 const TRAILS: Duration = Duration::from_secs(3 * STRETCH);
 
-/// The pause of who has no lease, and after another node was faster all the same: 500
-/// ms to 1 s, so that they do not meet again and again.
+/// The random pause, 500 ms to 1 s, of a node that lacks the lease or has lost a race. The
+/// jitter keeps nodes from colliding repeatedly.
 const LEAST_PAUSE_MS: u64 = 500;
 const SPREAD_MS: u64 = 500;
 
@@ -85,23 +86,23 @@ pub(crate) async fn project(
         heads.borrow_and_update();
         let mut done = projector.step().await;
         match done {
-            Ok(Step::Parted) => {
+            Ok(Progress::Parted) => {
                 beats.waits(Loop::Projector, ARCHIVING);
                 done = projector.quarantine().await;
             }
-            Ok(Step::Contradicted { entries, why }) => {
+            Ok(Progress::Contradicted { entries, why }) => {
                 beats.waits(Loop::Projector, ARCHIVING);
                 done = projector.put_right(&entries, why).await;
             }
             _ => {}
         }
         match done {
-            Ok(Step::Parted | Step::Contradicted { .. } | Step::Behind) => {}
+            Ok(Progress::Parted | Progress::Contradicted { .. } | Progress::Behind) => {}
             // There may always be something new to project.
-            Ok(step @ (Step::Projected | Step::UpToDate)) => {
+            Ok(step @ (Progress::Projected | Progress::UpToDate)) => {
                 beats.waits(Loop::Projector, ARCHIVING);
                 let more = projector.archive().await;
-                if matches!(step, Step::UpToDate) && !more {
+                if matches!(step, Progress::UpToDate) && !more {
                     beats.waits(Loop::Projector, PROLONG);
                     match timeout(PROLONG, heads.changed()).await {
                         Ok(Ok(())) => {}
@@ -114,21 +115,23 @@ pub(crate) async fn project(
                     tokio::time::sleep(TOGETHER).await;
                 }
             }
-            Ok(Step::Others) => {
+            Ok(Progress::Others) => {
                 projector.cursor = None;
                 let jitter = rand::rng().random_range(0..SPREAD_MS);
                 tokio::time::sleep(Duration::from_millis(LEAST_PAUSE_MS + jitter)).await;
             }
             Err(Halt::Away(why)) => {
                 if !std::mem::replace(&mut away, true) {
-                    tracing::warn!(%why, "audit.away: submissions pause, votes are still taken");
+                    tracing::warn!(%why, "audit.away: votes are still accepted, and submissions \
+                         to the development ledger wait");
                 }
                 projector.cursor = None;
                 tokio::time::sleep(AWAY).await;
                 continue;
             }
             Err(Halt::Broken(why)) => {
-                tracing::error!(%why, "audit.broken: nothing is projected");
+                tracing::error!(%why, "audit.broken: this node writes nothing to the audit \
+                     record until this is fixed");
                 projector.cursor = None;
                 beats.waits(Loop::Projector, BROKEN);
                 tokio::time::sleep(BROKEN).await;
@@ -141,8 +144,8 @@ pub(crate) async fn project(
     }
 }
 
-/// What a step did.
-enum Step {
+/// The result of one projection attempt.
+enum Progress {
     /// A whole chunk was projected: there is more.
     Behind,
     /// All that there was is projected.
@@ -160,7 +163,7 @@ enum Step {
     },
 }
 
-/// Why a step did not come about.
+/// Why a projection attempt failed.
 enum Halt {
     Away(String),
     Broken(String),
@@ -184,7 +187,7 @@ impl From<AuditError> for Halt {
     }
 }
 
-/// Some entries after a revision that this node believes.
+/// Reads some applied entries after a revision.
 fn read(
     feed: &Arc<Feed>,
     after: u64,
@@ -220,9 +223,9 @@ struct Projector {
     put_right: Option<u64>,
     /// When the lease was last taken or prolonged.
     prolonged: Option<Instant>,
-    /// When this node last asked the log, it was apart from it.
+    /// Whether this node was cut off from the log at its last check.
     apart: bool,
-    /// A head of the log that this node did not believe yet, and since when.
+    /// A head of the log that this node has not reached yet, and since when.
     trails: Option<(u64, Instant)>,
     /// When this node last began to archive.
     archived: Option<Instant>,
@@ -256,7 +259,7 @@ impl Projector {
         }
     }
 
-    async fn step(&mut self) -> Result<Step, Halt> {
+    async fn step(&mut self) -> Result<Progress, Halt> {
         let from = match self.cursor {
             Some(from) => from,
             None => self.audit.mark().await?,
@@ -268,17 +271,17 @@ impl Projector {
             None => self.parted_before(self.feed.head()).await?,
         };
         if parted {
-            return Ok(Step::Parted);
+            return Ok(Progress::Parted);
         }
         self.agreed |= believed.is_some();
-        // Who cannot read the log does not prolong the lease.
+        // Read first, so that a node that cannot read the entries does not renew the lease.
         let entries = self.feed.read(from.revision, CHUNK).await?;
         if !self.leads(entries.is_empty()).await? {
-            return Ok(Step::Others);
+            return Ok(Progress::Others);
         }
         self.cursor = Some(from);
         let Some(mark) = believed.filter(|_| !entries.is_empty()) else {
-            return Ok(Step::UpToDate);
+            return Ok(Progress::UpToDate);
         };
         let entries: Vec<_> = entries.into_iter().map(Arc::unwrap_or_clone).collect();
         let known = self.audit.known();
@@ -297,18 +300,20 @@ impl Projector {
                 });
                 self.rows.projected(&entries, began);
                 Ok(match entries.len() < CHUNK {
-                    true => Step::Projected,
-                    false => Step::Behind,
+                    true => Progress::Projected,
+                    false => Progress::Behind,
                 })
             }
-            Err(AuditError::CursorMoved { .. } | AuditError::OtherFork { .. }) => Ok(Step::Others),
-            Err(AuditError::Contradiction(why)) => Ok(Step::Contradicted { entries, why }),
+            Err(AuditError::CursorMoved { .. } | AuditError::OtherFork { .. }) => {
+                Ok(Progress::Others)
+            }
+            Err(AuditError::Contradiction(why)) => Ok(Progress::Contradicted { entries, why }),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Whether the store's fork and the log, which ends before where the store stands,
-    /// differ already there.
+    /// Whether the audit store, which is ahead of this node, already differs from the log at
+    /// this node's `head`.
     async fn parted_before(&self, head: u64) -> Result<bool, Halt> {
         let Some(mark) = self.feed.mark(head).filter(|_| head > 0) else {
             return Ok(false);
@@ -318,44 +323,48 @@ impl Projector {
         Ok(there.is_some_and(|there| there.contradicts(&mark)))
     }
 
-    /// The log went on without what was projected: quarantines that, so that the log
-    /// can be projected on from where the two part. Only a node that believes the log
-    /// does it: one that has seen another fork waits for `quorate reconcile`.
-    async fn quarantine(&mut self) -> Result<Step, Halt> {
+    /// Quarantines projected rows that belong to a branch that the log has lost, so that
+    /// projection can continue from the fork. Only a node that accepts the current log does
+    /// this. A node that has seen another branch waits for `quorate reconcile`.
+    async fn quarantine(&mut self) -> Result<Progress, Halt> {
         if self.agreed {
-            // Since this start others have projected another log: no reconciliation, for
-            // nodes do not run then. The two would take turns for ever.
+            // Other nodes have projected a different log since this node started. That cannot be
+            // a reconciliation, because nodes are stopped for one. Quarantining now would make
+            // the two sides undo each other for ever.
             return Err(Halt::Broken(
-                "others project another log than this node reads: see that all nodes use the same log, and start this one again".to_owned(),
+                "other nodes write a different replicated log into the audit store than this \
+                 node reads: make sure that all nodes use the same log, then restart this node"
+                    .to_owned(),
             ));
         }
-        self.believes_log("what was projected is not in the log")
+        self.believes_log("the audit record contains rows that are not in the replicated log")
             .await?;
         if !self.leads(false).await? {
-            return Ok(Step::Others);
+            return Ok(Progress::Others);
         }
         let found = find(self.audit.store(), |after| read(&self.feed, after)).await;
         // None: others have done it; or it was projected before stores kept digests.
         let fork = self.without(found).await?;
-        Ok(fork.map_or(Step::Others, |fork| {
+        Ok(fork.map_or(Progress::Others, |fork| {
             tracing::error!(
                 past = fork.id,
                 parted_at = fork.parted_at,
                 reached = fork.reached,
-                "audit.past_set_aside: the log went on without what was projected after parted_at; quorate audit verify names it"
+                "audit.past_set_aside: rows after parted_at belong to a lost branch of the log \
+                 and were quarantined; `quorate audit verify` lists them"
             );
-            Step::Behind
+            Progress::Behind
         }))
     }
 
-    /// Rows contradict the entries that come next, and the store is a projection of the same
-    /// log: somebody wrote them past all nodes, or an engine for what the log has lost.
-    /// Quarantines them, so that one row does not stop the record, and what waits for it, for
-    /// good.
-    async fn put_right(&mut self, entries: &[BoardEntry], why: String) -> Result<Step, Halt> {
+    /// Quarantines rows that contradict the next entries, although the store is a projection of
+    /// the same log. Either somebody other than a node wrote them, or an engine wrote them for
+    /// entries that the log has lost. Otherwise a single row would block the audit record, and
+    /// everything that waits for it, permanently.
+    async fn put_right(&mut self, entries: &[BoardEntry], why: String) -> Result<Progress, Halt> {
         let before = entries.first().map(|entry| entry.revision - 1);
         if std::mem::take(&mut self.put_right) == before {
-            // It has not helped: somebody goes on writing.
+            // The last quarantine did not help, so somebody is still writing.
             return Err(AuditError::Contradiction(why).into());
         }
         self.believes_log("rows of the audit record contradict the log")
@@ -363,31 +372,33 @@ impl Projector {
         let found = contradicted(self.audit.store(), entries, |after| read(&self.feed, after));
         let found = found.await;
         let Some(fork) = self.without(found).await? else {
-            return Ok(Step::Others);
+            return Ok(Progress::Others);
         };
         self.put_right = before;
         tracing::error!(
             past = fork.id,
             revision = fork.reached,
             %why,
-            "alert.store_tampering: rows of the audit record contradicted the log; they are quarantined, and quorate audit verify names them"
+            "alert.store_tampering: rows of the audit record contradicted the log and were \
+             quarantined; `quorate audit verify` lists them"
         );
         self.collector.alerts.raise(
             Name::StoreTampering,
             vec![("store", "audit".into())],
             format!("rows of the audit record contradicted the log, and are quarantined: {why}"),
         );
-        Ok(Step::Behind)
+        Ok(Progress::Behind)
     }
 
-    /// An error that says what is wrong when this node does not believe the log.
+    /// Fails with the description `wrong` if this node does not accept the log.
     async fn believes_log(&self, wrong: &str) -> Result<(), Halt> {
         let mailbox = &self.own.mailbox;
         let stopped = mailbox.look(|engine, _| engine.is_stopped()).await;
         match stopped.map_err(|error| Halt::Away(error.to_string()))? {
             false => Ok(()),
             true => Err(Halt::Broken(format!(
-                "{wrong}, and this node does not believe the log: run quorate reconcile"
+                "{wrong}, and this node has stopped signing, so it does not repair the record: \
+                 see /ready for the reason, then stop the node and run `quorate reconcile`"
             ))),
         }
     }
@@ -420,9 +431,9 @@ impl Projector {
         }
     }
 
-    /// Archives and collects some of what is old, if that is due; says whether there is
-    /// more. Who has just started may have nothing to project because it has not read so
-    /// far yet: it would find an empty log, and look again an hour later.
+    /// Archives some old rows if that is due, and returns whether there are more. A node that
+    /// has just started waits until it has caught up with the audit store. Otherwise it would
+    /// find an empty log and not try again for an hour.
     async fn archive(&mut self) -> bool {
         if self.round.is_none() {
             if !self.agreed || self.archived.is_some_and(|at| at.elapsed() < ARCHIVE_EVERY) {
@@ -436,10 +447,11 @@ impl Projector {
         more
     }
 
-    /// Whether this node has the lease; takes it if it is free. Who has nothing to
-    /// project (`idle`) may be up to date or apart from the log, and memory does not
-    /// say which: the log is asked before the lease is prolonged, and by who was apart
-    /// before it is taken.
+    /// Returns whether this node holds the lease, and takes the lease if it is free.
+    ///
+    /// An `idle` node may be up to date or cut off from the log, and cannot tell which by
+    /// itself. It therefore asks the log's store before it renews the lease. A node that was
+    /// cut off also asks before it takes the lease.
     async fn leads(&mut self, idle: bool) -> Result<bool, Halt> {
         if self.prolonged.is_some_and(|at| at.elapsed() < PROLONG) {
             return Ok(true);
@@ -450,7 +462,8 @@ impl Projector {
             let was_apart = std::mem::replace(&mut self.apart, why.is_some());
             if let Some(why) = why {
                 if !was_apart {
-                    tracing::warn!(%why, "audit.apart: this node leaves the record to others");
+                    tracing::warn!(%why, "audit.apart: this node is not following the log, so \
+                         it leaves the audit record to other nodes");
                 }
                 self.give_back().await;
                 return Ok(false);
@@ -465,7 +478,7 @@ impl Projector {
         Ok(leads)
     }
 
-    /// Asks the log whether this node follows it; an error says why it is apart.
+    /// Checks that this node keeps up with the log. An error says why it does not.
     async fn follows_log(&mut self) -> Result<(), String> {
         let head = match timeout(ANSWER, self.own.store.last()).await {
             Ok(Ok(head)) => head,
@@ -473,8 +486,8 @@ impl Projector {
             Err(_) => return Err(format!("no answer within {} s", ANSWER.as_secs())),
         };
         let believed = self.own.pulse.borrow().position;
-        // Of a log that is written to all the time a node is always a little behind:
-        // what counts is when it comes to where the log was.
+        // A node always lags slightly behind a busy log. What matters is how long it takes to
+        // reach a head that it has seen.
         self.trails.take_if(|(head, _)| *head <= believed);
         if head <= believed {
             return Ok(());
@@ -483,7 +496,8 @@ impl Projector {
         match since.elapsed() < TRAILS {
             true => Ok(()),
             false => Err(format!(
-                "the log goes on to segment {head}, and this node has read it up to {believed}"
+                "the log has reached segment {head}, but this node has read it only up to \
+                 segment {believed}"
             )),
         }
     }

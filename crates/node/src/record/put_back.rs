@@ -1,4 +1,4 @@
-//! Gives a store back the segments that it has lost.
+//! Restores segments that the store has lost, from this node's own replica of the log.
 
 use std::collections::VecDeque;
 
@@ -16,8 +16,8 @@ pub(crate) enum LogError {
     Store(#[from] StoreError),
 }
 
-/// Has the store hold what this node does: what stands there instead is written over up to
-/// `held`, and what is missing at the end is put behind. Gives how many segments it was.
+/// Makes the store match this node's segments. Differing segments are overwritten up to
+/// `held`, and missing ones are appended. Returns how many segments were written.
 pub(crate) async fn put_back(
     store: &dyn LogStore,
     journal: SharedJournal,
@@ -50,7 +50,7 @@ pub(crate) async fn put_back(
                     Written::Here => done += 1,
                     _ => return Ok(done),
                 },
-                // Another log, and nobody knows yet which one holds.
+                // The store has another branch, and it is not known yet which one is right.
                 Some(_) if !begins && next > held => return Ok(done),
                 _ => {
                     store.put_back(next, vec![segment]).await?;

@@ -1,10 +1,11 @@
-//! `log.db`: all that this node has believed, entry by entry, in a file of its own in the
-//! data directory: for watchers, for the audit record, and for people. The log itself lies
-//! in the journal, as segments; of what versions before segments kept, this is the only copy
-//! beside the store.
+//! Manages `log.db`, a file in the data directory with every entry that this node has
+//! applied. Watchers, the audit projector and operators read it.
 //!
-//! It holds the [`snapshots`] too. All is written without waiting for the disk: what a crash
-//! takes from its end is derived again.
+//! The replicated log itself is in the journal, as segments. For entries from versions
+//! before segments, however, this file is the only copy apart from the store.
+//!
+//! The file also holds the [`snapshots`]. Writes do not wait for the disk, because entries
+//! that a crash loses are derived again.
 
 mod snapshots;
 
@@ -69,7 +70,7 @@ const STEPS: [&str; 4] = [
 /// An entry, and the digest of the log up to it.
 pub(crate) type Marked = (Arc<BoardEntry>, [u8; 32]);
 
-/// See the module's head.
+/// The open `log.db` of a node.
 pub(crate) struct Replica {
     connection: Mutex<Connection>,
     reader: Mutex<Connection>,
@@ -123,8 +124,8 @@ impl Replica {
         })
     }
 
-    /// Reads a few rows by a key, without waiting for whoever writes. Nobody can go on
-    /// without them: see [`Replica::failure`].
+    /// Reads a few rows by key, without waiting for the writer. A failure is fatal and is
+    /// reported through [`Replica::failure`].
     fn select<T>(
         &self,
         sql: &str,
@@ -140,8 +141,8 @@ impl Replica {
         })
     }
 
-    /// Why something could not be read, if so: then "nothing there" may have been wrong, and
-    /// the node stops before it acts on that.
+    /// The first read error, if there was one. An empty result may then have been wrong, so the
+    /// node must stop before it acts on that result.
     pub(crate) fn failure(&self) -> Option<JournalError> {
         let reason = self.failure.get()?.clone();
         Some(JournalError::Replica {
@@ -245,8 +246,8 @@ impl Replica {
         read(&self.connection(), after, limit)
     }
 
-    /// Gives up what comes after a revision, for the log has taken another course; it is put
-    /// aside, for people.
+    /// Removes the entries after a revision, because the log has taken another branch. They are
+    /// kept in the table `given_up` for operators.
     pub(crate) fn give_up_after(&self, revision: u64, at_ms: u64) -> Result<(), JournalError> {
         let mut connection = self.connection();
         let transaction = connection.transaction()?;
@@ -296,8 +297,8 @@ fn read(
     entries.collect()
 }
 
-/// The `log.db` of a data directory for who only reads it, whether its node runs or not;
-/// empty where there is none yet.
+/// Read-only access to the `log.db` of a data directory, whether or not its node runs. A
+/// missing file reads as empty.
 #[derive(Debug)]
 pub(crate) struct ReplicaCopy(PathBuf);
 
@@ -385,7 +386,7 @@ fn events_bytes(entry: &BoardEntry) -> Vec<u8> {
     events.encode_to_vec()
 }
 
-/// Keeps what the node believes for as long as it runs.
+/// Writes applied entries to `log.db` for as long as the node runs.
 pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
     let mut heads = feed.heads();
     let mut failing = false;
@@ -407,7 +408,8 @@ pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
             Ok(()) => failing = false,
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, "kept_log.behind: it goes on when that is mended");
+                    tracing::warn!(%error, "kept_log.behind: cannot write log.db; the node \
+                         keeps retrying");
                 }
                 tokio::time::sleep(PAUSE).await;
             }

@@ -1,8 +1,10 @@
-//! The audit store as one node has seen it. A store that is older than that was
-//! restored from a backup, or is another one: `STORE_ROLLBACK`. Its rows come back by
-//! the projection, for the log has them all; until then no submission goes on, for
-//! what only engines write (the signed variants) is not in the log, and is asked of
-//! the chain once the rows are there again.
+//! Detects a rollback of the audit store, by remembering how far this node has seen it get.
+//!
+//! A store that is older than that was restored from a backup or replaced, which is
+//! reported as `STORE_ROLLBACK`. Projection brings its rows back, because the replicated
+//! log has them all. Until then, the engine's requests to the audit store are refused. The
+//! signed transactions that only engines write are not in the log, so the chain is asked
+//! for them once the rows are back.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,11 +15,11 @@ use quorate_engine::{AuditAnswer, AuditAsk};
 use crate::record::journal::{JournalError, Reached, SharedJournal};
 use crate::watch::alerts::{Alerts, Name};
 
-/// How often what was seen is made durable: each time keeps the sign guard waiting for
-/// the disk. A rollback by less than that is found only while the node runs.
+/// How often the highest seen revision is made durable. Each write makes the sign guard
+/// wait for the disk. A smaller rollback is detected only while the node keeps running.
 const KEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// See the module's head.
+/// The audit store, with a check that it has not been rolled back.
 pub(crate) struct SeenAudit {
     store: Arc<dyn AuditStore>,
     journal: SharedJournal,
@@ -88,10 +90,10 @@ impl SeenAudit {
         self.lock().reached
     }
 
-    /// Takes notice of where the store stands, and says so if it was further before:
-    /// further than what was [`known`](Self::known) before it was asked, for others may
-    /// have seen it go on since. When it has lost a fork, what was seen of that is no
-    /// measure any more.
+    /// Records the store's current position, and raises an alert if it has gone backwards. The
+    /// comparison uses what was [`known`](Self::known) before the store was asked, because
+    /// other tasks may have seen it advance since. After the store has lost a fork, positions
+    /// on that fork no longer count.
     pub(crate) fn note(&self, at: Reached, known: Reached) {
         let mut seen = self.lock();
         let before = seen.stands;
@@ -104,7 +106,8 @@ impl SeenAudit {
             tracing::warn!(
                 cursor,
                 past = at.fork,
-                "audit.past_lost: the audit store goes on without rows that were quarantined: the log has lost them, or they contradicted it"
+                "audit.past_lost: the audit store continues without its quarantined rows, which \
+                 the log had lost or which contradicted the log"
             );
             seen.reached = at;
             seen.stands = Stands::Well;
@@ -115,12 +118,18 @@ impl SeenAudit {
                 tracing::error!(
                     cursor,
                     seen = known,
-                    "alert.store_rollback: the audit store is older than what this node has seen; it is projected anew, and submissions pause until then"
+                    "alert.store_rollback: the audit store is older than this node last saw it; \
+                     it is being rebuilt from the log, and submissions to the development \
+                     ledger wait until then"
                 );
                 self.alerts.raise(
                     Name::StoreRollback,
                     vec![("store", "audit".into())],
-                    format!("the audit store stands at revision {cursor}, and was seen at {known}"),
+                    format!(
+                        "the audit store is at revision {cursor}, but this node has already \
+                         seen it at revision {known}. The missing rows are rebuilt from the \
+                         replicated log"
+                    ),
                 );
             }
         } else {
@@ -131,7 +140,7 @@ impl SeenAudit {
             if matches!(before, Stands::Behind { .. }) {
                 tracing::warn!(
                     cursor,
-                    "audit.caught_up: the audit store is again where it was seen"
+                    "audit.caught_up: the audit store has recovered from the rollback"
                 );
             }
         }
@@ -172,7 +181,8 @@ impl SeenAudit {
         };
         match stands {
             Stands::Behind { at } => away(format!(
-                "STORE_ROLLBACK: the audit store stands at revision {at}, and was seen at {seen}; it is projected anew first"
+                "STORE_ROLLBACK: the audit store is at revision {at}, but this node has already \
+                 seen it at revision {seen}; the missing rows must be rebuilt first"
             )),
             Stands::Unknown | Stands::Well => self.store.ask_all(asks).await,
         }

@@ -1,6 +1,6 @@
-//! Keys for people who look into the store: the state of each ballot, who is banned, and t
-//! and N. Whoever writes the log writes them behind it, once a second at most; no node reads
-//! them.
+//! Writes human-readable keys into the log's store: the state of each ballot, the bans, t
+//! and N. The node that currently writes the log updates them at most once a second. They
+//! exist for operators, and no node reads them.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Opens the chain that the rules name, as the configuration says.
+//! Opens the chain that the rules name, with the endpoints and keys of the configuration.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use crate::config::Config;
 use crate::run::parts::StartError;
 
-/// Opens the chain for a node that runs. Blocks; Ethereum needs the runtime that it is
-/// called within.
+/// Opens the chain for a running node. This blocks. For Ethereum it must be called within a
+/// tokio runtime.
 pub(crate) fn open_chain(
     config: &Config,
     rules: &Arc<Rules>,
@@ -32,7 +32,8 @@ pub(crate) fn open_chain(
     Ok(Arc::new(runtime.block_on(Ethereum::open(options))?))
 }
 
-/// The same to look at it, whether the node runs or not: nothing is signed, sent or kept.
+/// Opens the chain read-only, whether or not the node is running. Nothing is signed, sent
+/// or stored.
 pub(crate) fn look_at_chain(
     config: &Config,
     rules: &Arc<Rules>,
@@ -45,7 +46,7 @@ pub(crate) fn look_at_chain(
     Ok(Box::new(Ledger::open(ledger(config), options)?))
 }
 
-/// Where the ledger lies.
+/// The path of the embedded ledger.
 pub(crate) fn ledger(config: &Config) -> PathBuf {
     config.storage.embedded_dir.join("ledger.db")
 }
@@ -68,11 +69,12 @@ fn looks(config: &Config, rules: &Arc<Rules>) -> ethereum::Options {
     }
 }
 
-/// What a node needs that approves payments, and delivers them if it has a wallet.
+/// The options of a node that approves payments, and that delivers them if it has a wallet.
 ///
 /// # Errors
-/// [`StartError::ChainKey`] for a key file; [`StartError::Chain`] for a signer that has not
-/// the key. One that is away is none: it is asked again when there is something to sign.
+/// [`StartError::ChainKey`] for an unusable key file, and [`StartError::Chain`] for a
+/// signer that does not have the key. An unreachable signer is not an error, because it is
+/// asked again when there is something to sign.
 async fn payments(config: &Config, rules: &Arc<Rules>) -> Result<ethereum::Options, StartError> {
     let (keys, chain) = (&config.keys, &config.chain);
     let ca = chain.ca_path.as_deref();
@@ -94,10 +96,10 @@ async fn payments(config: &Config, rules: &Arc<Rules>) -> Result<ethereum::Optio
     })
 }
 
-/// What a command needs that looks at the chain, or pays for gas there.
+/// The options of a command that reads the chain or pays for gas on it.
 ///
 /// # Errors
-/// As a node's start has them, for the wallet.
+/// [`StartError`] if the wallet's key file or signer is unusable.
 pub async fn with_wallet(
     config: &Config,
     rules: &Arc<Rules>,
@@ -126,10 +128,13 @@ async fn signer(
     match signer.has_key().await {
         Ok(true) => {}
         Ok(false) => {
-            let why = format!("the signer at {at} has none for {address}: load it there");
+            let why = format!(
+                "the signer at {at} has no key for {address}: load that key into the signer"
+            );
             return Err(ChainError::Key(why).into());
         }
-        Err(why) => tracing::warn!(%at, %why, "chain.signer_away: it is asked again"),
+        Err(why) => tracing::warn!(%at, %why, "chain.signer_away: the node will ask the signer \
+             again when it needs a signature"),
     }
     Ok(Arc::new(signer))
 }

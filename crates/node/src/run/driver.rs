@@ -1,6 +1,9 @@
-//! The loop around one engine. It takes what waits as one batch, reads the clock,
-//! lets the engine handle each event, makes all that the batch must remember durable
-//! in one commit, and only then carries out the rest of the effects, in order.
+//! The driver is the event loop around the engine. Each iteration does the following:
+//!
+//! 1. It takes the waiting messages as one batch and reads the clock.
+//! 2. It lets the engine handle each event.
+//! 3. It makes all records of the batch durable in one commit.
+//! 4. Only then does it carry out the other effects, in order.
 
 mod asked;
 mod effects;
@@ -46,7 +49,7 @@ use questions::Questions;
 /// The most messages in one batch.
 const MOST_IN_A_BATCH: usize = 256;
 
-/// What the driver carries effects out with.
+/// The components that the driver uses to carry out effects.
 pub(crate) struct Ports {
     pub(crate) prewarmer: Prewarmer,
     pub(crate) rules: InForce,
@@ -70,7 +73,7 @@ pub(crate) struct Ports {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) quota: Arc<Quota>,
     pub(crate) faults: Faults,
-    /// The log shows what was voted for.
+    /// Whether log output shows the values that were voted for.
     pub(crate) shows_values: bool,
 }
 
@@ -81,7 +84,7 @@ pub enum Stopped {
     Shutdown,
     /// A fault that a test injected.
     Crash,
-    /// Something that must not fail has failed: the journal, mostly.
+    /// A fatal error occurred, usually in the journal.
     Failed(String),
 }
 
@@ -96,18 +99,18 @@ pub(crate) struct Driver {
     streams: HashMap<StreamId, Queue>,
     clients: HashMap<RequestId, oneshot::Sender<Result<Answer, Reject>>>,
     operators: HashMap<RequestId, oneshot::Sender<Result<(), Reject>>>,
-    /// Events that carrying out effects gave, before anything from outside.
+    /// Events that resulted from effects. They are handled before any new message.
     own: VecDeque<(Event, Span)>,
-    /// What came while the journal could not be written.
+    /// Messages that arrived while the journal could not be written.
     held: VecDeque<Message>,
     fed: Vec<oneshot::Sender<Pulse>>,
     questions: Questions,
-    /// At how many entries and segments.
+    /// The number of entries plus segments at which the next snapshot is due.
     snapshot_due: Option<u64>,
     putting_back: PuttingBack,
     pulse: watch::Sender<Pulse>,
     warned: Option<String>,
-    /// What the other parts were told last.
+    /// The account ownership that the other components were last told about.
     owners: Option<Ownership>,
 }
 
@@ -144,7 +147,7 @@ impl Driver {
         }
     }
 
-    /// Runs until it is told to stop or must.
+    /// Runs until it is told to stop or a fatal error occurs.
     pub(crate) async fn run(mut self) -> Stopped {
         let mut batch = Vec::with_capacity(MOST_IN_A_BATCH);
         loop {
@@ -186,8 +189,8 @@ impl Driver {
         }
     }
 
-    /// Waits for a first message, the engine's alarm, or own events, and takes what
-    /// else is there.
+    /// Waits for a message, the engine's timer or an internal event, and then takes all other
+    /// waiting messages, up to the batch size.
     async fn gather(&mut self, batch: &mut Vec<Message>) {
         if Self::take_held(&mut self.held, batch, MOST_IN_A_BATCH) {
             return;
@@ -340,14 +343,14 @@ impl Driver {
         for (_, queue) in self.streams.drain() {
             queue.close(Goodbye {
                 reason: GoodbyeReason::Shutdown.into(),
-                detail: "this node stops".to_owned(),
+                detail: "this node is shutting down".to_owned(),
             });
         }
         // Whoever asked may have gone on without.
         let _ = done.send(());
     }
 
-    /// Hands finished spans over; nobody waits for where they go.
+    /// Passes finished spans to the exporter without waiting.
     fn export(&mut self) {
         for spans in self.traces.take_ready() {
             if let Some(exporter) = &self.ports.exporter {
@@ -386,7 +389,8 @@ impl Driver {
     fn end(&self, stopped: Stopped) -> Stopped {
         match &stopped {
             Stopped::Failed(why) => {
-                tracing::error!(%why, "node.failed: it signs nothing more and stops");
+                tracing::error!(%why, "node.failed: the node has stopped signing and is \
+                     shutting down");
             }
             Stopped::Crash => tracing::warn!("node.crash: a fault was injected"),
             Stopped::Shutdown => {}

@@ -1,5 +1,8 @@
-//! Feeds the engine the log, strictly in order, with the signatures in it verified
-//! beforehand: first what this node has kept, then what the store has behind that.
+//! The follower feeds the replicated log to the engine, strictly in order and with the
+//! signatures verified in advance.
+//!
+//! It first replays the segments in this node's journal, and then follows the store. It
+//! fetches from peers whatever the store does not provide.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,16 +36,16 @@ use crate::watch::alerts::Alerts;
 /// Entries read and fed together.
 const CHUNK: usize = 256;
 
-/// How long to wait for a sign of change before looking all the same.
+/// How long to wait for a change notification before polling anyway.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 /// How long to wait after an error.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How often people hear that the store still withholds the log.
+/// How often the alert is repeated while the store withholds segments.
 const ALERT_AGAIN: Duration = Duration::from_secs(60);
 
-/// Entries that the engine may be ahead of `log.db`: what that lacks stays in memory.
+/// How many entries the engine may be ahead of `log.db`. Those entries stay in memory.
 const AHEAD: u64 = RECENT as u64;
 
 /// Why the log cannot be fed any more.
@@ -50,18 +53,18 @@ const AHEAD: u64 = RECENT as u64;
 enum Ended {
     #[error(transparent)]
     Gone(#[from] Gone),
-    /// As with signing: a node that cannot remember stops.
+    /// A node that cannot use its journal must stop.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    #[error("the log that an earlier version has kept: {0}")]
+    #[error("cannot read the replicated log that an earlier version wrote: {0}")]
     Earlier(StoreError),
-    #[error("segments from peers cannot be kept in data_dir: {0}")]
+    #[error("cannot store segments from peers in data_dir: {0}")]
     Download(#[from] std::io::Error),
     #[error("a thread failed: {0}")]
     Thread(#[from] tokio::task::JoinError),
 }
 
-/// What feeding takes.
+/// The follower and the components that it uses.
 pub(crate) struct Follower {
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) switch: Arc<Switch>,
@@ -97,8 +100,8 @@ impl Follower {
         }
     }
 
-    /// What this node has kept: the entries of a log that an earlier version has begun, then
-    /// segments.
+    /// Replays what this node has stored: first the entries that an earlier version wrote, then
+    /// the segments.
     async fn feed_kept(&self) -> Result<(), Ended> {
         self.beats.waits(Loop::Follower, Duration::from_secs(3600));
         let snapshot = self
@@ -118,7 +121,8 @@ impl Follower {
             let segments = self.prewarmer.segments(segments).await;
             revision = self.kept(Vec::new(), segments).await?;
         }
-        // A journal that was put back to a backup has less: the rest is derived again.
+        // A journal that was restored from a backup has fewer segments. The rest is derived
+        // again.
         let kept = self.kept.clone();
         let rest = tokio::task::spawn_blocking(move || kept.give_up_after(revision, wall_ms()));
         rest.await??;
@@ -155,7 +159,8 @@ impl Follower {
         loop {
             let entries = match earlier.behind(&state, last.as_ref()).await {
                 Err(error) if error.is_passing() => {
-                    tracing::warn!(%error, "log.waits: what an earlier version has kept cannot be read yet");
+                    tracing::warn!(%error, "log.waits: cannot read the log of an earlier \
+                         version yet, retrying");
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
@@ -174,12 +179,13 @@ impl Follower {
         let kept = self.kept.clone();
         tokio::task::spawn_blocking(move || kept.begin_after(revision)).await??;
         if revision > 0 {
-            tracing::info!(revision, "log.begins: segments go on behind this entry");
+            tracing::info!(revision, "log.begins: segments continue after this entry");
         }
         Ok(revision)
     }
 
-    /// Feeds some of what was kept; gives the last revision that the engine believes.
+    /// Feeds stored entries and segments, and returns the last revision that the engine
+    /// applied.
     async fn kept(&self, entries: Vec<BoardEntry>, segments: Vec<Vec<u8>>) -> Result<u64, Ended> {
         let event = Event::Kept { entries, segments };
         self.mailbox.event(event).await?;
@@ -189,7 +195,7 @@ impl Follower {
         Ok(revision)
     }
 
-    /// The log, as it goes on.
+    /// Follows the store as new segments are appended.
     async fn follow(&self) -> Result<(), Ended> {
         let mut next = self.mailbox.look(|engine, _| engine.position()).await? + 1;
         let (mut away, mut fed, mut alerted) = (false, Instant::now(), None);
@@ -243,15 +249,16 @@ impl Follower {
                     _ = handovers.changed() => continue,
                 };
                 if matches!(changed, Ok(Err(_))) {
-                    // Nobody will say when there is more; look from time to time.
+                    // The store sends no more notifications, so poll.
                     tokio::time::sleep(PAUSE).await;
                 }
             }
         }
     }
 
-    /// A head that peers hold and to which the store, which gave nothing from `next` on, does
-    /// not lead: the log has moved elsewhere, or the store `answers` and withholds it.
+    /// Called when the store returned nothing from `next` on. Returns a later head that peers
+    /// hold, if there is one. Then either the log has moved to another store, or the store
+    /// `answers` but withholds segments.
     async fn beyond_the_store(
         &self,
         next: u64,
@@ -272,14 +279,15 @@ impl Follower {
         let Some(head) = theirs.await? else {
             return Ok(None);
         };
-        // Read again: an honest store has by now what they have read in it.
+        // Read again, because by now an honest store has everything that the peers read from it.
         if !self.store.read(next).await.is_ok_and(|it| it.is_empty()) {
             return Ok(None);
         }
         if alerted.is_none_or(|at| at.elapsed() > ALERT_AGAIN) {
             *alerted = Some(Instant::now());
             let detail = format!(
-                "the store does not give segment {next}, and peers hold {}: this node fetches it there",
+                "the store does not return segment {next}, although peers hold the log up to \
+                 segment {}: this node fetches the missing segments from its peers",
                 head.number
             );
             self.alerts.engine(&Alert::StoreRollback { detail });
@@ -304,8 +312,8 @@ impl Follower {
         Ok(pulse.position + 1)
     }
 
-    /// Feeds what lies before the store's `first` segment, if peers give it; gives the number
-    /// that the engine wants then.
+    /// Fetches and feeds the segments before the store's `first` one, if peers provide them.
+    /// Returns the number of the next segment that the engine needs.
     async fn fetch(&self, next: u64, first: u64) -> Result<u64, Ended> {
         let begins = self.store.read(first).await.unwrap_or_default();
         let before = begins.first().and_then(|segment| Head::before(segment));
@@ -313,7 +321,10 @@ impl Follower {
             self.tell(
                 next,
                 first - 1,
-                &format!("segment {first} cannot be read there; if that lasts, delete it"),
+                &format!(
+                    "the store's first segment, {first}, cannot be read; if this lasts, delete \
+                     that segment from the store"
+                ),
             );
             tokio::time::sleep(PAUSE).await;
             return Ok(next);
@@ -323,18 +334,19 @@ impl Follower {
 
     fn tell(&self, first: u64, last: u64, how: &str) {
         let detail = format!(
-            "this node lacks segments {first} to {last}, which the store does not give: {how}"
+            "this node lacks segments {first} to {last}, which the store does not provide: \
+             {how}"
         );
         if self.lacks.send_replace(Some(detail.clone())).is_none() {
-            tracing::warn!(detail, "log.fetching: /ready says how it goes");
+            tracing::warn!(detail, "log.fetching: /ready shows the progress");
         }
     }
 
-    /// The same for the segments that lead to a head.
+    /// Fetches and feeds the segments from `next` up to the head `before`.
     async fn download(&self, mut next: u64, before: Head) -> Result<u64, Ended> {
         let tell = move |how: String| self.tell(next, before.number, &how);
         if self.lacks.borrow().is_none() {
-            tell("it asks its peers".to_owned());
+            tell("the node is asking its peers for them".to_owned());
         }
         let mut download = Download::new(&self.data_dir, next, before)?;
         let all = download.left();
@@ -344,27 +356,33 @@ impl Follower {
                 match download.ask(&self.tls, &peer).await {
                     Ok(()) => break,
                     Err(why) => tell(format!(
-                        "{} are still to come from its peers; {peer}: {why}",
+                        "{} still have to be fetched from peers; {peer}: {why}",
                         download.left()
                     )),
                 }
             }
             tokio::time::sleep(PAUSE).await;
             if download.left() == all {
-                // The store may have been put right meanwhile.
+                // The store may have been repaired in the meantime.
                 return Ok(next);
             }
         }
         if next == 1
             && download.begins() != self.mailbox.look(|engine, _| engine.state().head()).await?
         {
-            tell("they go on from the log of an earlier version: start this node on an empty data_dir with a copy of another node's log.db".to_owned());
+            tell(
+                "they continue the log of an earlier version, which this node does not have. \
+                 Start this node on an empty data_dir with a copy of another node's log.db"
+                    .to_owned(),
+            );
             tokio::time::sleep(LOOK_AGAIN).await;
             return Ok(next);
         }
         while let Some(mut segments) = download.pop()? {
-            tell(format!("it has fetched them, and reads segment {next}"));
-            // The engine pauses wherever the log has changed hands.
+            tell(format!(
+                "the node has fetched them and is reading segment {next}"
+            ));
+            // The engine pauses wherever the log has moved to another store or PBFT instance.
             while !segments.is_empty() {
                 let from = next;
                 next = self.feed(from, segments.clone()).await?;
@@ -376,7 +394,8 @@ impl Follower {
     }
 }
 
-/// The log of versions before segments, where it is beside a node's own copy.
+/// The places other than the node's own copy that may hold the log of versions before
+/// segments.
 pub(crate) struct Earlier<'a> {
     pub(crate) store: &'a dyn LogStore,
     pub(crate) audit: &'a dyn AuditStore,
@@ -384,8 +403,8 @@ pub(crate) struct Earlier<'a> {
 }
 
 impl Earlier<'_> {
-    /// Some entries behind a log's, whose `last` this was; none at the end. What has left
-    /// etcd the audit record may have.
+    /// Returns some entries after `last`, or none at the end. Entries that have left etcd are
+    /// read from the audit record, if it has them.
     pub(crate) async fn behind(
         &self,
         state: &LogState,

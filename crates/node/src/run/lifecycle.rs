@@ -1,9 +1,8 @@
-//! A node's life: how it is started here and put together in `assembly`; what holds it
-//! and ends it in `handle`.
+//! Starts a node. The `assembly` module wires its components together, and `handle`
+//! controls and stops the running node.
 //!
-//! Each node has threads of its own. So several can live in one process, as in
-//! `quorate dev`, and a crash takes a node's tasks away at once, as it would a
-//! process.
+//! Each node has its own tokio runtime. Several nodes can therefore run in one process, as
+//! in `quorate dev`, and a simulated crash ends all tasks of one node at once.
 
 mod assembly;
 mod common;
@@ -67,7 +66,8 @@ impl Node {
         match parts.advertised() {
             Some(address) => engine = engine.advertising(address),
             None => tracing::warn!(
-                "network.not_advertised: set node.advertise_addr, so that the others learn where this node is"
+                "network.not_advertised: set node.advertise_addr, so that peers learn this \
+                 node's address"
             ),
         }
         if let Some((least, greatest)) = parts.speaks {
@@ -105,14 +105,14 @@ impl Node {
                 return Err(error);
             }
             Err(_) if threads.end().await => {
-                return Err(runtime_failed(&"the node's start panicked"));
+                return Err(runtime_failed(&"the node panicked during start-up"));
             }
             // The driver failed meanwhile, and ends them.
             Err(_) => {
                 let mut stopped = ended.subscribe();
                 let why = match stopped.wait_for(Option::is_some).await.as_deref() {
                     Ok(Some(Stopped::Failed(why))) => why.clone(),
-                    _ => "the node ended while it started".to_owned(),
+                    _ => "the node stopped during start-up".to_owned(),
                 };
                 return Err(runtime_failed(&why));
             }

@@ -1,4 +1,5 @@
-//! Starts and stops a node, feeds its engine, and carries out the effects.
+//! Starts and stops a node, feeds events to its engine, and carries out the engine's
+//! effects.
 
 pub(crate) mod chains;
 pub(crate) mod driver;

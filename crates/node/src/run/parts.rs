@@ -1,4 +1,5 @@
-//! What a node is assembled from, and how it is assembled from a configuration.
+//! Defines [`Parts`], the components that a node is built from, and creates them from a
+//! configuration. [`StartError`] lists the reasons why a node can fail to start.
 
 use std::net::TcpListener;
 use std::num::NonZeroU32;
@@ -47,7 +48,10 @@ pub enum StartError {
     ChainKey(#[from] EthereumKeyError),
     /// A key that the rules do not know as this trustee's.
     #[error(
-        "the {key} key is not the one that the rules name for {node_id}: use the key that its member record was made with. If it was replaced since, have a trustee run `quorate rules export -o cluster.rules`, and pin that file with `quorate rules accept`"
+        "the {key} key does not match the one that the rules name for {node_id}: use the key \
+         that the member record was made with. If the key has been replaced since, have a \
+         trustee run `quorate rules export -o cluster.rules`, and pin that file with `quorate \
+         rules accept`"
     )]
     WrongKey {
         /// "vote" or "node".
@@ -63,8 +67,11 @@ pub enum StartError {
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// A certificate of somebody else.
-    #[error("the certificate is {found}'s, but this node is {own}: use its own certificate")]
+    /// The TLS certificate belongs to another node.
+    #[error(
+        "the TLS certificate belongs to {found}, but this node is {own}: configure the node to \
+         use its own certificate (mtls.node_cert_path)"
+    )]
     OtherIdentity {
         /// Whom it names.
         found: String,
@@ -75,7 +82,7 @@ pub enum StartError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The log's store.
-    #[error("the log's store: {0}")]
+    #[error("the store of the replicated log: {0}")]
     Log(#[from] StoreError),
     /// The audit store.
     #[error("audit store: {0}")]
@@ -83,7 +90,7 @@ pub enum StartError {
     /// The chain.
     #[error("chain: {0}")]
     Chain(#[from] ChainError),
-    /// Somebody else listens there, or the address is not ours.
+    /// The address is in use or does not belong to this machine.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
         /// The address.
@@ -91,17 +98,20 @@ pub enum StartError {
         /// Why not.
         reason: String,
     },
-    /// A directory.
-    #[error("cannot make {}: {reason}; give the user that runs the node write access there, or set another directory", path.display())]
+    /// A directory cannot be created.
+    #[error("cannot create {}: {reason}; give the user that runs the node write access there, \
+         or set another directory", path.display())]
     Directory {
         /// Which one.
         path: PathBuf,
         /// Why not.
         reason: String,
     },
-    /// A directory on another machine, for files that several nodes write.
+    /// The directory for files that several nodes write is on a network file system.
     #[error(
-        "{} lies on a network file system, on which several machines would write past each other: set storage.embedded_dir to a local disk, and let nodes of several machines share etcd, PostgreSQL and a chain",
+        "{} is on a network file system, where several machines could overwrite each other's \
+         changes: set storage.embedded_dir to a local disk. Nodes on several machines must \
+         share etcd, PostgreSQL and a chain instead",
         .0.display()
     )]
     NetworkFileSystem(PathBuf),
@@ -113,22 +123,22 @@ pub enum StartError {
         /// Why not.
         reason: String,
     },
-    /// The operating system gave no threads.
+    /// The node's runtime could not be started.
     #[error("cannot start the node's threads: {0}")]
     Runtime(String),
 }
 
-/// The parts of one node. Tests and demonstrations may exchange any of them.
+/// The components of one node. Tests and demonstrations may replace any of them.
 pub struct Parts {
     /// The trustee it acts for.
     pub node_id: NodeId,
-    /// Where the journal lies.
+    /// The directory of the journal.
     pub data_dir: PathBuf,
     /// Rules that name its keys; the log may bring later ones.
     pub rules: Arc<Rules>,
     /// Signs votes; none if they are signed elsewhere.
     pub vote_key: Option<SigningKey>,
-    /// Signs what the node itself says.
+    /// The key that signs all other statements of the node.
     pub node_key: Arc<SigningKey>,
     /// The node's certificates.
     pub tls: Arc<TlsMaterial>,
@@ -136,25 +146,25 @@ pub struct Parts {
     pub outward: Option<Arc<OutwardTls>>,
     /// A bound, listening socket.
     pub listener: TcpListener,
-    /// A bound, listening socket for health and metrics; none if nobody may ask.
+    /// A bound, listening socket for health and metrics. `None` turns them off.
     pub health: Option<TcpListener>,
-    /// What is well.
+    /// The thresholds of the health checks.
     pub health_limits: HealthLimits,
-    /// Where some other nodes are; from them it learns where the rest are.
+    /// The addresses of some peers. The node learns the other addresses from them.
     pub peers: Vec<PeerAddress>,
     /// Where the others reach this node; the listener's address if none is given and it
     /// names one interface.
     pub advertise: Option<Address>,
-    /// The protocol versions that it speaks, least and greatest; none for all that it
-    /// knows. To try versions against each other.
+    /// The lowest and highest protocol version that the node offers, for compatibility tests.
+    /// `None` offers all known versions.
     pub speaks: Option<(u32, u32)>,
     /// Rate limits.
     pub limits: Limits,
-    /// What keeps the log.
+    /// The store of the replicated log.
     pub store: Arc<dyn LogStore>,
-    /// Where else the log may move.
+    /// The settings of the stores that the log may move to.
     pub storage: StorageSection,
-    /// What keeps the record.
+    /// The store of the audit record.
     pub audit: Arc<dyn AuditStore>,
     /// Where decided values go.
     pub chain: Arc<dyn Chain>,
@@ -166,19 +176,21 @@ pub struct Parts {
     pub telemetry: TelemetrySection,
     /// The block explorer that answers link to.
     pub explorer_url: Option<String>,
-    /// The log of the process, if operators of this node may change its level.
+    /// The process's logger, if operators of this node may change its level.
     pub log: Option<LogHandle>,
-    /// Injected faults; none in earnest.
+    /// Injected faults. A production node has none.
     pub faults: Faults,
 }
 
 impl Parts {
-    /// Assembles a node as its configuration says: reads keys, certificates and
-    /// rules, opens the stores, and binds the address. Blocks: in async code, call it
-    /// where blocking is allowed; with etcd or Ethereum it must be within a tokio runtime.
+    /// Creates the components from a configuration. It reads keys, certificates and rules,
+    /// opens the stores, and binds the addresses.
+    ///
+    /// This blocks, so async code must call it where blocking is allowed. With etcd or Ethereum
+    /// it must run within a tokio runtime.
     ///
     /// # Errors
-    /// [`StartError`], the first that applies.
+    /// The first [`StartError`] that applies.
     pub fn open(config: &Config) -> Result<Self, StartError> {
         let verifier = Arc::new(CachedVerifier::default());
         let rules = configured_rules(config)?;
@@ -207,7 +219,9 @@ impl Parts {
                 addr: format!("{addr} ({key})"),
                 reason: match e.kind() {
                     std::io::ErrorKind::AddrInUse => format!(
-                        "{e}: another program, or this node itself, listens there (`ss -ltnp` tells which); end it, or set {key} to another port"
+                        "{e}: another program, or another instance of this node, already \
+                         listens there (`ss -ltnp` shows which). Stop it, or set {key} to \
+                         another port"
                     ),
                     _ => e.to_string(),
                 },
@@ -258,10 +272,11 @@ impl Parts {
         self.advertise.clone().or_else(listens)
     }
 
-    /// Whether the parts belong together; warns of rules that are legal and unwise.
+    /// Checks that keys, certificate and rules belong together, and warns about rules that are
+    /// valid but risky.
     ///
     /// # Errors
-    /// [`StartError`] when a key, a certificate or the rules are another trustee's.
+    /// [`StartError`] if a key, a certificate or the rules belong to another trustee.
     pub fn check(&self) -> Result<(), StartError> {
         let rules = &self.rules;
         let own = &self.node_id;
@@ -296,13 +311,14 @@ impl Parts {
             tracing::warn!(
                 total = n,
                 threshold = t,
-                "rules.two_halves: two halves can both reach the threshold"
+                "rules.two_halves: the threshold is at most half of the members, so two halves \
+                 can both reach it"
             );
         } else if 3 * t < 2 * n {
             tracing::warn!(
                 total = n,
                 threshold = t,
-                "rules.low_threshold: below two thirds of the members"
+                "rules.low_threshold: the threshold is below two thirds of the members"
             );
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! The rules that a node starts with: those of its file, or a later copy in its data directory.
+//! Chooses the rules that a node starts with: those of its rules file, or a later version
+//! that it has saved in its data directory.
 
 use std::sync::Arc;
 
@@ -9,11 +10,12 @@ use crate::config::Config;
 use crate::run::parts::StartError;
 use crate::shared::rules::COPY;
 
-/// The latest rules that a configuration leads to, in which its trustee has the keys that its
-/// rules file names. The configuration is held against that file.
+/// Returns the latest known rules in which this trustee still has the keys that its rules
+/// file names. The configuration is checked against that file.
 ///
 /// # Errors
-/// [`StartError::Rules`], or [`StartError::Config`] when they differ.
+/// [`StartError::Rules`], or [`StartError::Config`] if the configuration contradicts the
+/// file.
 pub fn configured_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
     let named = pinned_rules(config)?;
     config.check(&named)?;
@@ -34,7 +36,9 @@ pub(crate) fn pinned_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
     let rules = read_rules(path).map_err(wrong)?;
     if rules.cluster_id() != pinned {
         return Err(wrong(format!(
-            "these rules are of cluster {}, but {pinned} is pinned: use the rules of the pinned cluster, or pin this one with `quorate rules accept`",
+            "these rules belong to cluster {}, but {pinned} is pinned in consensus.cluster_id: \
+             use the rules of the pinned cluster, or pin these rules with `quorate rules \
+             accept`",
             rules.cluster_id()
         )));
     }

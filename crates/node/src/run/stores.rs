@@ -1,4 +1,4 @@
-//! Opens what keeps the log and the audit record, as the configuration says.
+//! Opens the store of the replicated log and the audit store that the configuration names.
 
 use std::sync::Arc;
 
@@ -15,8 +15,7 @@ use crate::config::{Config, EtcdSection, StorageSection};
 use crate::record::journal::SegmentReader;
 use crate::run::parts::StartError;
 
-/// What keeps the log, what keeps the record, and the certificates for etcd, if there are
-/// any.
+/// The log's store, the audit store, and the TLS certificates for etcd if there are any.
 pub(crate) type Stores = (
     Arc<dyn LogStore>,
     Arc<dyn AuditStore>,
@@ -36,11 +35,11 @@ const NETWORKS: [i64; 8] = [
     0x0bd0_0bd0,
 ];
 
-/// Makes the directory of the files that the nodes of one machine share, and sees that they
-/// can do so there.
+/// Creates the directory that the nodes of one machine share, and checks that it is
+/// suitable.
 ///
 /// # Errors
-/// [`StartError`] with what to set instead.
+/// [`StartError`], which says what to set instead.
 pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartError> {
     let shared = &storage.embedded_dir;
     std::fs::create_dir_all(shared).map_err(|e| StartError::Directory {
@@ -70,14 +69,14 @@ fn is_network(system: i64) -> bool {
 /// What the stores are opened for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To go on with them.
+    /// To read and write them.
     Follow,
-    /// To look at them: they stay as they are.
+    /// To read them only.
     Look,
 }
 
-/// Opens what keeps the log and what keeps the record; `genesis` is what the log starts
-/// from. Blocks; etcd needs the runtime that it is called within.
+/// Opens the log's store and the audit store. `genesis` is the rules that the log starts
+/// from. This blocks, and for etcd it must be called within a tokio runtime.
 pub(crate) fn open_stores(
     config: &Config,
     genesis: &Arc<Rules>,
@@ -140,8 +139,8 @@ fn open_log(
     ))
 }
 
-/// Opens the audit store that the configuration names. PostgreSQL is not connected to
-/// yet; a server that can only be read will do unless one `writes`.
+/// Opens the audit store that the configuration names, without connecting to PostgreSQL
+/// yet. A read-only server is sufficient unless `writes` is set.
 ///
 /// # Errors
 /// [`AuditError`].
@@ -195,8 +194,8 @@ struct Secured(Arc<OutwardTls>);
 impl Dial for Secured {
     fn channel(&self, endpoint: Endpoint, tls: bool) -> Result<Channel, StoreError> {
         if !tls {
-            let why =
-                "certificates for etcd are configured: its endpoints must begin with https://";
+            let why = "TLS certificates for etcd are configured, so its endpoints must begin \
+                 with https://";
             return Err(StoreError::Unavailable(why.to_owned()));
         }
         let opened = self.0.channel(endpoint);

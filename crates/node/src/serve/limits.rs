@@ -1,16 +1,16 @@
-//! How much a caller and a peer may ask for.
+//! Defines the rate limits and quotas that protect a node from its clients and peers.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// How much a caller and a peer may ask for.
+/// The rate limits and quotas for clients and peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Calls of one client identity in a second.
+    /// Calls per second that one client identity may make.
     pub calls_per_sec: NonZeroU32,
-    /// Calls beyond that which it may save up.
+    /// Calls that one client identity may make in a burst.
     pub burst: NonZeroU32,
-    /// Frames of one peer in a second; more are left waiting.
+    /// Frames per second that one peer may send. Further frames are delayed.
     pub frames_per_sec: NonZeroU32,
     /// Ballots that one client may keep open while too few others have voted on them.
     pub unstarted_per_client: NonZeroU32,

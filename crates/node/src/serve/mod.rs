@@ -1,4 +1,4 @@
-//! Answers clients and operators.
+//! Serves the gRPC calls of clients, operators and peers, and the HTTP health probes.
 
 pub(crate) mod limits;
 pub(crate) mod operator;

@@ -1,5 +1,5 @@
-//! The gRPC server: the vote and operator services behind the gate, health, and
-//! reflection.
+//! Runs the gRPC server. It offers the vote, operator and PBFT services, health checks and
+//! reflection. Every call passes the gate first, which checks role and rate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) async fn serve(
     let pbft = operators.streams.service();
     let operators = OperatorServiceServer::new(operators).max_decoding_message_size(MAX_REQUEST);
     let (reporter, health) = tonic_health::server::health_reporter();
-    // So that nobody is told SERVING before the first look.
+    // Report NOT_SERVING until the first health check has run.
     report(&reporter, &Readiness::default()).await;
     tokio::spawn(keep_reporting(reporter, readiness, stopping.clone()));
 
@@ -78,8 +78,9 @@ pub(crate) async fn serve(
     }
 }
 
-/// The names under which parts are asked for, beside the node as a whole (no name) and
-/// the service that takes votes, and what keeps each from serving.
+/// The health service names of individual components, each with the cause that makes it
+/// NOT_SERVING. The whole node (the empty name) and the vote service are reported in
+/// addition.
 const PARTS: [(&str, Cause); 3] = [
     ("quorate.board", Cause::LogUnavailable),
     ("quorate.audit", Cause::AuditUnavailable),
@@ -103,7 +104,7 @@ async fn report(reporter: &HealthReporter, readiness: &Readiness) {
     }
 }
 
-/// Tells what was found at every look, until the node is about to stop.
+/// Publishes the result of each health check until the node begins to stop.
 async fn keep_reporting(
     reporter: HealthReporter,
     mut readiness: watch::Receiver<Readiness>,

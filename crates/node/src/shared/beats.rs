@@ -1,5 +1,7 @@
-//! Which loops move. Each says, whenever it comes round, until when it will come round
-//! again; whoever is late by more than the allowed silence has stalled.
+//! Detects stalled loops by their heartbeats.
+//!
+//! In each iteration, a loop announces when its next iteration is due. A loop has stalled
+//! when it is late by more than the allowed silence.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ pub enum Loop {
     Follower,
     /// Projects into the audit store.
     Projector,
-    /// Reads the certificates again.
+    /// Reloads the TLS certificates.
     Certificates,
 }
 
@@ -46,18 +48,18 @@ impl Beats {
         }
     }
 
-    /// The loop moves, and will be here again at once.
+    /// Records a heartbeat. The next one is due immediately.
     pub(crate) fn moves(&self, which: Loop) {
         self.waits(which, Duration::ZERO);
     }
 
-    /// The loop moves, and will be here again within `upto`.
+    /// Records a heartbeat. The next one is due within `upto`.
     pub(crate) fn waits(&self, which: Loop, upto: Duration) {
         let due = millis(self.start.elapsed() + upto);
         self.due[which as usize].store(due, Ordering::Relaxed);
     }
 
-    /// How late each loop is that has stalled.
+    /// Returns each stalled loop and how late it is.
     pub(crate) fn stalled(&self) -> Vec<(Loop, Duration)> {
         let now = millis(self.start.elapsed());
         let late = |which: &Loop| {

@@ -1,4 +1,5 @@
-//! The two clocks that the engine is told.
+//! Reads the wall clock and the monotonic clock, whose values the engine gets with each
+//! event.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,7 +10,7 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: Instant,
-    /// The wall clock is shown so many milliseconds further: a test's.
+    /// An offset that tests add to the wall clock, in milliseconds.
     ahead_ms: i64,
 }
 

@@ -1,5 +1,5 @@
-//! Faults that tests, `quorate demo` and `quorate dev` inject. They come in through the
-//! library only; no configuration can reach them.
+//! Defines the faults that tests, `quorate demo` and `quorate dev` inject into a node. They
+//! can be set only through the library, so no configuration can turn them on.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -35,14 +35,14 @@ impl Default for Freezer {
 }
 
 impl Freezer {
-    /// A loop stops where it comes round next.
+    /// Stops a loop at its next iteration.
     pub fn freeze(&self, which: Loop) {
         self.0.send_modify(|frozen| {
             frozen.insert(which);
         });
     }
 
-    /// It goes on.
+    /// Lets a frozen loop continue.
     pub fn thaw(&self, which: Loop) {
         self.0.send_modify(|frozen| {
             frozen.remove(&which);
@@ -61,11 +61,11 @@ impl Freezer {
 pub struct Faults {
     /// Asked before each effect.
     pub on_effect: Option<OnEffect>,
-    /// Asked by each loop when it comes round.
+    /// Consulted by each loop in every iteration.
     pub freezer: Option<Freezer>,
     /// The node's wall clock is so many milliseconds ahead; behind, if negative.
     pub clock_ahead_ms: i64,
-    /// What lies between the node, its peers and the log.
+    /// A simulated network between the node, its peers and the log's store.
     pub network: Option<Network>,
 }
 
@@ -81,7 +81,7 @@ impl Faults {
         }
     }
 
-    /// A loop comes round: it goes on, unless it is frozen.
+    /// Waits while the loop is frozen.
     pub(crate) async fn pass(&self, which: Loop) {
         if let Some(freezer) = &self.freezer {
             freezer.pass(which).await;

@@ -1,4 +1,5 @@
-//! What reaches the driver, and how.
+//! Defines the driver's mailbox and its messages. Other tasks reach the engine only through
+//! this queue.
 
 use std::time::{Duration, Instant};
 
@@ -13,14 +14,14 @@ use tracing::Span;
 
 use crate::shared::queue::Queue;
 
-/// How many messages wait for the driver before their senders do.
+/// How many messages can be queued before senders have to wait.
 pub(crate) const CAPACITY: usize = 4096;
 
-/// Between two looks at the engine while something is awaited: not all of it changes the
-/// log, streams that come and go do not, nor an act that is not complete.
+/// The polling interval while a caller waits for a condition. Polling is needed because
+/// some changes do not touch the log, such as a new stream or an incomplete act.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// A look at the engine, taken between two events.
+/// A read-only query of the engine, which runs between two events.
 pub(crate) type Look = Box<dyn FnOnce(&Engine, Now) + Send>;
 
 /// A stream that came up.
@@ -40,7 +41,7 @@ pub(crate) struct Handover {
     pub(crate) answer: oneshot::Sender<Result<Answer, Reject>>,
     /// When the call came in.
     pub(crate) arrived: Instant,
-    /// What the caller says it belongs to.
+    /// The caller's trace context.
     pub(crate) link: Option<TraceContext>,
 }
 
@@ -49,10 +50,10 @@ pub(crate) struct Received {
     pub(crate) stream: StreamId,
     pub(crate) frame: Frame,
     pub(crate) arrival: Arrival,
-    /// Its signatures are still to be verified, with those of others like it.
+    /// Whether its signatures still have to be verified, in one batch with other small frames.
     pub(crate) is_small: bool,
     pub(crate) span: Span,
-    /// Its part of what may wait of its stream, until this is dropped.
+    /// The frame's share of its stream's memory budget, released on drop.
     pub(crate) room: OwnedSemaphorePermit,
 }
 
@@ -74,18 +75,18 @@ pub(crate) enum Message {
     Frame(Box<Received>),
     /// A stream came up.
     StreamUp(Box<StreamUp>),
-    /// The next segments from this number on, and when they were read; answered with how far
-    /// the engine has come then.
+    /// Segments from this number on, and when they were read. The reply says how far the engine
+    /// has come.
     Segments(u64, Vec<Vec<u8>>, Arrival, oneshot::Sender<Pulse>),
     /// A look at the engine.
     Look(Look),
     /// Say goodbye on all streams.
     Goodbye(oneshot::Sender<()>),
-    /// How many clients wait?
+    /// Asks how many clients are waiting.
     Waiting(oneshot::Sender<usize>),
     /// End.
     Stop,
-    /// End at once, and say why: something that must not fail has.
+    /// Stop immediately because of this fatal error.
     Fatal(String),
 }
 
@@ -94,7 +95,7 @@ pub(crate) enum Message {
 #[error("the node is stopping")]
 pub(crate) struct Gone;
 
-/// Where messages go in; it waits when the driver is behind.
+/// The sending end of the driver's queue. Sending waits while the queue is full.
 #[derive(Clone)]
 pub(crate) struct Mailbox(mpsc::Sender<Message>);
 
@@ -119,7 +120,7 @@ impl Mailbox {
             .await
     }
 
-    /// Looks at the engine.
+    /// Runs a read-only query on the engine.
     pub(crate) async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Engine, Now) -> T + Send + 'static,
@@ -133,8 +134,8 @@ impl Mailbox {
         receiver.await.map_err(|_| Gone)
     }
 
-    /// Looks at the engine until that gives something: after every change that the pulse
-    /// tells of, and every [`LOOK_EVERY`] besides.
+    /// Repeats a query until it returns a value. The query runs after every change of the
+    /// pulse, and at least every [`LOOK_EVERY`].
     pub(crate) async fn until<T: Send + 'static>(
         &self,
         pulse: &watch::Receiver<Pulse>,
@@ -164,7 +165,7 @@ impl Mailbox {
     }
 }
 
-/// What others may see of the engine without asking the driver.
+/// A summary of the engine's state that other tasks can read without asking the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pulse {
     pub(crate) in_service: bool,
@@ -186,8 +187,7 @@ impl Default for Pulse {
     }
 }
 
-/// When something came in, and when its signatures were verified, together with how
-/// many others.
+/// When a message was read, when its signatures were verified, and the size of that batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival {
     pub(crate) read: Instant,

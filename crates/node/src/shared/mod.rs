@@ -1,8 +1,10 @@
-//! What all rooms of a node use: the way to the engine, the clock, the rules in force.
+//! Holds what all other modules of the node use, such as the mailbox of the engine, the
+//! clock and the rules in force.
 
 pub(crate) mod beats;
 pub(crate) mod clock;
 pub(crate) mod faults;
+pub(crate) mod human;
 pub(crate) mod mailbox;
 pub(crate) mod network;
 pub(crate) mod prewarm;

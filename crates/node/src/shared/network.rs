@@ -1,6 +1,6 @@
-//! A network that can be hurt: which peers a node reaches, whether it reaches the log,
-//! and how slowly. `quorate dev` holds one for each of its nodes; a node in earnest has
-//! none.
+//! Simulates network faults: it can cut a node off from peers or from the log's store, and
+//! it can add delay. `quorate dev` gives each of its nodes such a network. A production
+//! node has none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,13 +15,12 @@ use tokio::sync::watch;
 /// What is wrong with a node's network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hurt {
-    /// The peers that it neither reaches nor hears.
+    /// The peers that the node cannot exchange anything with.
     pub cut: BTreeSet<NodeId>,
     /// The log's store is out of reach.
     pub log_away: bool,
-    /// How long each frame of a peer, either way, and each request to the log's store
-    /// waits. More than a third of the 10 s that a greeting may take lets no stream
-    /// stand.
+    /// The delay of each frame to or from a peer, and of each request to the log's store. If it
+    /// exceeds a third of the 10 s that a handshake may take, no stream can be established.
     pub delay: Duration,
 }
 
@@ -36,12 +35,12 @@ impl Default for Network {
 }
 
 impl Network {
-    /// From now on it is so.
+    /// Replaces the current faults.
     pub fn set(&self, hurt: Hurt) {
         self.0.send_replace(hurt);
     }
 
-    /// How it is now.
+    /// Returns the current faults.
     pub fn hurt(&self) -> Hurt {
         self.0.borrow().clone()
     }
@@ -70,7 +69,7 @@ pub(crate) struct Distant {
 }
 
 impl Distant {
-    /// The store as it is, where there is no such network.
+    /// Wraps the store, or returns it unchanged if there is no simulated network.
     pub(crate) fn over(inner: Arc<dyn LogStore>, network: Option<&Network>) -> Arc<dyn LogStore> {
         match network.cloned() {
             None => inner,

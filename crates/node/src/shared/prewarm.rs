@@ -1,6 +1,8 @@
-//! Collects the signatures in what came in, so that they are verified in batches off
-//! the reactor before the engine asks for them one by one. Whatever is overlooked
-//! here is verified by the engine all the same: this is speed, never safety.
+//! Verifies the signatures of incoming frames and segments in batches, ahead of the engine.
+//!
+//! The results go into a cache, so the engine's own checks become cheap. The engine still
+//! verifies any signature that this module misses. The module therefore affects only speed,
+//! never safety.
 
 use std::sync::Arc;
 
@@ -42,8 +44,8 @@ impl Prewarmer {
         self.run(frames, |found, frame| found.frame(frame)).await
     }
 
-    /// The same here and now, for small frames of all streams together: one by one a signature
-    /// costs three times as much.
+    /// Verifies small frames of all streams together on the current thread. Verifying
+    /// signatures one by one costs three times as much.
     pub(crate) fn small_frames<'a>(&self, frames: impl Iterator<Item = &'a Frame>) {
         let mut found = Found {
             rules: &self.rules.get(),

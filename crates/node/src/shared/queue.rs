@@ -1,5 +1,5 @@
-//! The queue of one stream, between the driver, which never waits, and the task that
-//! writes to the stream.
+//! Implements the bounded outgoing queue of one peer stream. The driver never waits for a
+//! peer, so frames are dropped when the task that writes to the stream falls behind.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,8 +23,9 @@ pub(crate) enum Enqueued {
     Gone,
 }
 
-/// Whether frames are dropped. Held while the queue is looked at and this is set: were a
-/// queue emptied between the two, nobody would ever say that it has drained.
+/// Whether frames are being dropped. The lock is held while the queue is checked and the
+/// flag is set. Otherwise the queue could empty in between, and nobody would report it as
+/// drained.
 #[derive(Clone, Debug, Default)]
 struct Full(Arc<Mutex<bool>>);
 
@@ -72,9 +73,8 @@ fn queue_of(capacity: usize) -> (Queue, Waiting) {
 }
 
 impl Queue {
-    /// Puts a frame in, or drops it. Between [`Enqueued::NowFull`] and the moment
-    /// that [`Waiting::has_drained`] everything is dropped, so that the peer misses
-    /// one stretch and not many.
+    /// Queues a frame or drops it. After [`Enqueued::NowFull`], all frames are dropped until
+    /// [`Waiting::has_drained`] returns true, so that the peer misses one contiguous range.
     pub(crate) fn offer(&self, frame: Frame) -> Enqueued {
         let mut full = self.full.lock();
         if *full {
@@ -105,8 +105,8 @@ impl Queue {
 }
 
 impl Waiting {
-    /// Whether the queue was full and has room again; asked after frames were taken
-    /// out. Then the driver's frames are taken again.
+    /// Returns true if the queue was full and has room again, and then accepts frames again.
+    /// Call it after taking frames out.
     pub(crate) fn has_drained(&self) -> bool {
         let mut full = self.full.lock();
         let drained = *full && self.frames.len() * 2 <= self.frames.max_capacity();

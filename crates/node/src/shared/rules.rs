@@ -1,4 +1,5 @@
-//! The rules in force, which the log says.
+//! Shares the rules in force with all parts of a node, and keeps a copy in the data
+//! directory. The replicated log determines which rules are in force.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,7 +9,8 @@ use prost::Message as _;
 use quorate_protocol::{NodeId, Rules};
 use tokio::sync::watch;
 
-/// Only saves reading the log: for commands that look at the chain, and for finding peers.
+/// The file name of the copy. It saves reading the log, for commands that inspect the chain
+/// and for finding peers.
 pub(crate) const COPY: &str = "latest.rules";
 
 /// The latest rules that a running node knows, for all its parts.
@@ -28,7 +30,7 @@ impl InForce {
         self.0.subscribe()
     }
 
-    /// Takes those of the log, unless that is only read again up to what is known.
+    /// Adopts the rules of the log, unless they are already known, as happens during a replay.
     pub(crate) fn learn(&self, rules: &Arc<Rules>) {
         if self.get().find(&rules.digest()).is_none() {
             self.0.send_replace(rules.clone());
@@ -44,7 +46,7 @@ impl InForce {
                     begin(member.node_id.clone());
                 }
             }
-            // The sender is this one's own.
+            // This cannot fail, because `self` holds the sender.
             let _ = changes.changed().await;
         }
     }
@@ -54,11 +56,12 @@ impl InForce {
         let (path, mut changes) = (data_dir.as_ref().join(COPY), self.0.subscribe());
         loop {
             let rules = self.get();
-            // One that is cut short proves an earlier epoch, or is passed over.
+            // A truncated copy is harmless: it proves an earlier epoch or is ignored.
             if rules.epoch() > 1
                 && let Err(error) = tokio::fs::write(&path, rules.proof().encode_to_vec()).await
             {
-                tracing::warn!(%error, "rules.not_copied: `quorate chain check` may go by older rules");
+                tracing::warn!(%error, "rules.not_copied: `quorate chain check` may use \
+                     outdated rules");
             }
             let _ = changes.changed().await;
         }

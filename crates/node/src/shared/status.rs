@@ -1,31 +1,32 @@
-//! The one table from our errors to gRPC.
+//! Maps the node's errors to gRPC statuses. This is the only place that does so.
 //!
 //! | what | code | reason | details |
 //! |---|---|---|---|
 //! | malformed field | INVALID_ARGUMENT | `FIELD_INVALID` | BadRequest |
 //! | malformed, oversized or truncated message | INVALID_ARGUMENT | `MALFORMED_REQUEST`, `REQUEST_TOO_LARGE` | |
-//! | statement no good | INVALID_ARGUMENT | [`StatementError::reason`] | BadRequest |
+//! | invalid statement | INVALID_ARGUMENT | [`StatementError::reason`] | BadRequest |
 //! | statement of another trustee | PERMISSION_DENIED | `OTHER_TRUSTEE` | |
 //! | clock too far off | INVALID_ARGUMENT | `CLOCK_OFF` | BadRequest |
 //! | unknown transaction | NOT_FOUND | `UNKNOWN_TRANSACTION` | |
-//! | another first choice | FAILED_PRECONDITION | `SECOND_CHOICE` | PreconditionFailure |
+//! | a second, different choice | FAILED_PRECONDITION | `SECOND_CHOICE` | PreconditionFailure |
 //! | ballot over | FAILED_PRECONDITION | `BALLOT_CLOSED`, `BALLOT_EXPIRED` | PreconditionFailure |
 //! | banned | PERMISSION_DENIED | `BANNED` | |
 //! | wrong role | PERMISSION_DENIED | `WRONG_ROLE`, `OTHER_NODES_CLIENT` | |
 //! | no identity | UNAUTHENTICATED | `NO_IDENTITY` | |
 //! | rate limit | RESOURCE_EXHAUSTED | `RATE_LIMITED` | RetryInfo |
 //! | a client's share of unstarted ballots is used up | RESOURCE_EXHAUSTED | `CLIENT_QUOTA` | RetryInfo |
-//! | the trustee's is | RESOURCE_EXHAUSTED | `TOO_MANY_UNSTARTED` | |
-//! | store away, node starting or stopping | UNAVAILABLE | the engine's, `SHUTTING_DOWN` | RetryInfo |
-//! | request that trickles in | DEADLINE_EXCEEDED | `REQUEST_TOO_SLOW` | |
+//! | the trustee's share is used up | RESOURCE_EXHAUSTED | `TOO_MANY_UNSTARTED` | |
+//! | store down, node starting or stopping | UNAVAILABLE | the engine's, `SHUTTING_DOWN` | RetryInfo |
+//! | request arrives too slowly | DEADLINE_EXCEEDED | `REQUEST_TOO_SLOW` | |
 //! | deadline | DEADLINE_EXCEEDED | `DEADLINE_EXCEEDED` | |
-//! | an act that makes no sense now | FAILED_PRECONDITION | `NOT_BANNED`, `NOT_SUBMITTED`, `NO_LOG` | |
+//! | an act that is impossible now | FAILED_PRECONDITION | `NOT_BANNED`, `NOT_SUBMITTED`, `NO_LOG` | |
 //! | any other refusal of the log | FAILED_PRECONDITION | [`Refusal::reason`] | |
-//! | the log is not what was believed | DATA_LOSS | `STORE_TAMPERING` | |
-//! | bug | INTERNAL | `INTERNAL`, with an id that is in the log | |
+//! | stored entries differ from the applied ones | DATA_LOSS | `STORE_TAMPERING` | |
+//! | bug | INTERNAL | `INTERNAL`, with an id that is in the log output | |
 //!
-//! All carry `google.rpc.ErrorInfo` with the domain [`DOMAIN`]. UNAVAILABLE and
-//! DEADLINE_EXCEEDED mean: unknown, repeat the same.
+//! Every status carries `google.rpc.ErrorInfo` with the domain [`DOMAIN`]. UNAVAILABLE
+//! and DEADLINE_EXCEEDED mean that the outcome is unknown, and that the caller should
+//! repeat the same request.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -47,16 +48,16 @@ const QUOTA_RETRY: Duration = Duration::from_secs(1);
 /// Why a call was refused.
 #[derive(Debug)]
 pub enum ApiError {
-    /// A field of the request holds what it must not.
+    /// A field of the request is invalid.
     Invalid {
         /// The field's name in the .proto file.
         field: &'static str,
         /// What is wrong, and what would be right.
         detail: String,
     },
-    /// The bytes of the request are no such message.
+    /// The request cannot be decoded.
     Malformed(String),
-    /// The request has more bytes than any has.
+    /// The request is larger than any valid request.
     TooLarge(String),
     /// There is no such ballot.
     UnknownTransaction(TxId),
@@ -92,27 +93,27 @@ pub enum ApiError {
     RequestSlow(Duration),
     /// The call's deadline passed.
     DeadlineExceeded,
-    /// Unknown whether it took effect: repeat the same.
+    /// The outcome is unknown. The caller should repeat the same request.
     Unavailable {
         /// A stable reason.
         reason: &'static str,
-        /// For people.
+        /// A human-readable explanation.
         why: String,
         /// When to try again.
         retry: Duration,
     },
-    /// Not in the state that this node is in.
+    /// The request is impossible in the node's current state.
     NotPossible {
         /// A stable reason.
         reason: &'static str,
-        /// For people.
+        /// A human-readable explanation.
         why: String,
     },
-    /// The store shows another log than this node believed.
+    /// Stored entries differ from those that this node applied.
     Tampering(String),
     /// The engine refused.
     Rejected(Reject),
-    /// A bug: the text goes to the log, an id to the caller.
+    /// A bug. The text goes to the log output, and the caller gets an id to find it by.
     Internal(String),
 }
 
@@ -184,33 +185,41 @@ impl From<ApiError> for Status {
                 .status(format!("nobody has voted on {tx_id}")),
             E::WrongRole { caller, needed } => Row::new(Code::PermissionDenied, "WRONG_ROLE")
                 .with("caller", &caller)
-                .status(format!("{caller} may not call this: it is for {needed}")),
+                .status(format!(
+                    "{caller} may not call this method: it is only for {needed}"
+                )),
             E::OtherNodesClient { caller, own } => {
                 Row::new(Code::PermissionDenied, "OTHER_NODES_CLIENT")
                     .with("caller", &caller)
                     .with("node_id", &own)
                     .status(format!(
-                        "{caller} is not a client of {own}: call its own node"
+                        "{caller} is not a client of {own}: call the node of the trustee that \
+                         issued this certificate"
                     ))
             }
             E::NoIdentity => Row::new(Code::Unauthenticated, "NO_IDENTITY")
-                .status("the connection carries no identity"),
+                .status("the connection has no identity: connect with a TLS client certificate"),
             E::RateLimited { retry } => Row::new(Code::ResourceExhausted, "RATE_LIMITED")
                 .retry(retry)
                 .status(format!(
-                    "too many calls of this identity: go on in {} ms",
-                    retry.as_millis().max(1)
+                    "too many calls from this identity: try again in {}",
+                    super::human::duration(retry.max(Duration::from_millis(1)))
                 )),
             E::ClientQuota { caller, most } => Row::new(Code::ResourceExhausted, "CLIENT_QUOTA")
                 .with("caller", &caller)
                 .with("limit", most)
                 .retry(QUOTA_RETRY)
                 .status(format!(
-                    "{caller} keeps {most} ballots open that too few other trustees have voted on: wait until they start or expire, or raise network.max_unstarted_per_client on its node"
+                    "{caller} has reached its limit of {most} open ballots that too few other \
+                     trustees have voted on: wait until they start or expire, or raise \
+                     network.max_unstarted_per_client on this node"
                 )),
-            E::RequestSlow(limit) => Row::new(Code::DeadlineExceeded, "REQUEST_TOO_SLOW").status(
-                format!("the request was not whole within {limit:?}: nothing was done; send it at once"),
-            ),
+            E::RequestSlow(limit) => {
+                Row::new(Code::DeadlineExceeded, "REQUEST_TOO_SLOW").status(format!(
+                    "the request did not arrive completely within {limit:?}, so nothing was \
+                     done: send it again without pauses"
+                ))
+            }
             E::DeadlineExceeded => Row::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED").status(
                 "the deadline passed: if this was a vote, it may be recorded; repeating it is safe",
             ),
@@ -227,7 +236,9 @@ impl From<ApiError> for Status {
                 tracing::error!(error_id = %id, error = %what, "node.internal_error");
                 Row::new(Code::Internal, "INTERNAL")
                     .with("error_id", &id)
-                    .status(format!("internal error {id}: the node's log has more"))
+                    .status(format!(
+                        "internal error {id}: search the node's log output for this id"
+                    ))
             }
         }
     }
@@ -322,9 +333,9 @@ fn error_id() -> String {
     hex::encode(bytes)
 }
 
-/// Turns what the gRPC library says about a request that it could not read into our
-/// own words: it calls that INTERNAL, or OUT_OF_RANGE, without details. Our own
-/// errors always carry some.
+/// Replaces the gRPC library's status for an unreadable request with one of ours. The
+/// library reports INTERNAL or OUT_OF_RANGE without details, whereas our errors always have
+/// details.
 pub(crate) fn refine<B: Default>(response: http::Response<B>) -> http::Response<B> {
     let Some(status) = Status::from_header_map(response.headers()) else {
         return response;
@@ -341,13 +352,13 @@ pub(crate) fn refine<B: Default>(response: http::Response<B>) -> http::Response<
     Status::from(refined).into_http()
 }
 
-/// What a client is told meanwhile.
+/// The refusal that clients get while the journal's disk is full.
 pub(crate) fn no_room() -> Reject {
     Reject::Unavailable {
         reason: "NO_ROOM",
-        why:
-            "the disk of this node's data_dir is full: make room there, the node goes on by itself"
-                .to_owned(),
+        why: "the disk that holds this node's data_dir is full: make room on it, and the node \
+             resumes by itself"
+            .to_owned(),
         retry_ms: 1000,
     }
 }

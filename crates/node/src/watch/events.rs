@@ -1,5 +1,5 @@
-//! Event logging of what is applied: one event each, with the id of the transaction's
-//! trace, which every trustee's node derives alike.
+//! Writes a log event for each event of the replicated log that the node applies. Events of
+//! a transaction carry its trace id, which is the same on every trustee's node.
 
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BoardEntry, board_event};
@@ -7,14 +7,13 @@ use quorate_protocol::words::violation_word;
 use quorate_protocol::{ClusterId, Rules, TxId, Value};
 use quorate_telemetry::TraceId;
 
-/// The trace of a transaction as a field of an event; none for what is about no
-/// transaction.
+/// The trace id of a transaction, as a log field. `None` if `tx_id` names no transaction.
 pub(crate) fn trace_of(cluster_id: &ClusterId, tx_id: &str) -> Option<String> {
     let tx_id = TxId::new(tx_id).ok()?;
     Some(TraceId::of(cluster_id, &tx_id).to_string())
 }
 
-/// Logs what an entry of the log says; what was voted for only where that may be shown.
+/// Logs the events of one entry. Voted values are included only if `values` is set.
 pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
     let cluster_id = &rules.cluster_id();
     let value = |choice: &Option<wire::Choice>| {
@@ -49,7 +48,7 @@ pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
             }
             Some(E::RulesProposed(proposed)) => tracing::warn!(
                 revision, %tx_id, node_id = %proposed.node_id, changes = %proposed.changes,
-                "rules.proposed: `quorate rules diff` shows them"
+                "rules.proposed: run `quorate rules diff` to see the changes"
             ),
             Some(E::RulesChanged(changed)) => tracing::warn!(
                 revision, %tx_id, epoch = changed.epoch, changes = %changed.changes,

@@ -1,5 +1,7 @@
-//! Whether the node is well: `beats` says which loops move, `monitor` looks at
-//! everything from time to time, `http` tells whoever asks.
+//! Defines readiness: the causes that make a node not ready, and the advice for each cause.
+//!
+//! `serve::probes::monitor` runs the checks, and `serve::probes::http` reports the result
+//! at `/ready`.
 
 use std::time::Duration;
 
@@ -7,24 +9,24 @@ use serde_json::{Value, json};
 
 use crate::shared::beats::Loop;
 
-/// What "well" means, in times and shares.
+/// The timeouts and thresholds of the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealthLimits {
-    /// The pause between two looks.
+    /// The pause between two checks.
     pub every: Duration,
     /// How long a store may take to answer.
     pub answer: Duration,
     /// How long a loop may be silent beyond what it has announced.
     pub silence: Duration,
-    /// A certificate or a revocation list is near its end so long before it.
+    /// How long before its expiry a certificate or revocation list is reported.
     pub expiry: Duration,
-    /// A store is near its end from this share of its quota on, in hundredths.
+    /// The percentage of its quota from which a store is reported as nearly full.
     pub quota_percent: u64,
 }
 
 impl Default for HealthLimits {
-    /// A look every second, 2 s for an answer, 15 s of silence, 24 h before an expiry,
-    /// 90 hundredths of a quota.
+    /// Checks every second. Allows 2 s for an answer and 15 s of silence. Reports an expiry 24
+    /// h ahead, and a store at 90 % of its quota.
     fn default() -> Self {
         Self {
             every: Duration::from_secs(1),
@@ -38,7 +40,7 @@ impl Default for HealthLimits {
 
 macro_rules! causes {
     ($($name:ident, $word:literal, $advice:literal;)*) => {
-        /// Why a node is not ready. The words are stable.
+        /// Why a node is not ready. The names are stable.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Cause {
             $(#[doc = $advice] $name,)*
@@ -71,33 +73,76 @@ macro_rules! causes {
 }
 
 causes! {
-    Stopping, "stopping", "It is going down; ask another node.";
-    NotInService, "not_in_service", "It reads the log, or puts its start on it; wait, and look at board_unavailable if it lasts.";
-    SigningStopped, "signing_stopped", "Read the detail: a quarantine ends by itself, everything else needs an operator.";
-    TooFewTrustees, "too_few_trustees", "Read why trustees were banned with quorate violations, and lift the bans that were mistakes with quorate unban. No new ballot is opened until then.";
-    NoRoom, "no_room", "The disk of data_dir is full: make room; the node goes on by itself.";
-    ClockOff, "clock_off", "Set this machine's clock (NTP, chrony); votes are refused until it agrees with the other nodes'.";
-    LogAhead, "board_ahead", "A node whose clock was wrong has written with it, and the log's time never runs back: wait until the time that the detail names, and see that all clocks are right.";
-    DriverStalled, "driver_stalled", "Its main loop does not move: look at the disk of data_dir, take a stack trace, then restart the node.";
-    FollowerStalled, "follower_stalled", "It does not read the log any more: look at what keeps the log, then restart the node.";
-    ProjectorStalled, "projector_stalled", "It does not project into the audit store any more: look at that store, then restart the node.";
-    CertificatesStalled, "certificates_stalled", "It does not read its certificates again: restart the node.";
-    LogUnavailable, "board_unavailable", "If the detail says so, start this node again; else look at etcd, the disk of embedded_dir, or with PBFT the other nodes. Votes are not taken until then.";
-    AuditUnavailable, "audit_unavailable", "Look at PostgreSQL (or the disk of embedded_dir). Votes are taken. Payments on Ethereum go on and are recorded later, and submissions to the development ledger wait.";
-    ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add another one. Votes are taken, and payments go on if t other trustees can reach the chain.";
-    EndpointRefuses, "endpoint_refuses", "Do what the detail says, or add another endpoint. Votes are taken, the node keeps trying, and other nodes deliver in their turn.";
-    FinalityBroken, "finality_broken", "Nobody should rely on the chain now: look at it by other means, then run quorate reconcile; votes are taken, and this node approves, sends and confirms no payment until then.";
-    AccountWrong, "account_wrong", "Read the detail, and find out who changed the account before anybody changes it back. Votes are taken, and this node approves and sends no payment until then.";
-    EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, and take the other out of chain.endpoints; votes are taken, and this node approves, sends and confirms no payment until then.";
-    ApprovalsWithheld, "approvals_withheld", "Look at the chain key's signer; votes are taken, and payments need t of the other trustees until then.";
-    LogQuota, "board_quota", "Compact and defragment etcd, or raise its quota, before it takes nothing more.";
-    CertificateExpiring, "certificate_expiring", "Renew it (quorate certs renew) and put it in its place; the node takes it within a second.";
-    CertificateRevoked, "certificate_revoked", "Nobody may rely on this node: make a request with a new key (quorate certs renew --new-key), have the cluster CA sign it, and put both in their places.";
-    CrlExpiring, "crl_expiring", "Issue the revocation list anew (quorate certs crl --renew) and put it in its place; the node takes it within a second.";
+    Stopping, "stopping", "The node is shutting down. Use another node, or wait until this one \
+         has restarted.";
+    NotInService, "not_in_service", "The node is still reading the replicated log or recording \
+         its start there. Wait. If this lasts, check whether board_unavailable is also \
+         reported.";
+    SigningStopped, "signing_stopped", "The detail says why the node does not sign. A \
+         quarantine ends by itself. For any other reason, follow QuorateSigningStopped in \
+         docs/alerts.md.";
+    TooFewTrustees, "too_few_trustees", "No new ballot is opened until a ban is lifted. Run \
+         `quorate violations` to see why trustees were banned, and lift mistaken bans with \
+         `quorate unban`. Do not unban a trustee whose key may be stolen.";
+    NoRoom, "no_room", "The disk that holds data_dir is full. Free some space on it, but do not \
+         delete the node's files. The node then resumes by itself.";
+    ClockOff, "clock_off", "Correct this machine's clock (NTP, chrony). The node refuses votes \
+         until its clock agrees with those of the other nodes.";
+    LogAhead, "board_ahead", "A node with a wrong clock has moved the replicated log's time \
+         into the future. Check the clocks of all nodes, and wait until the time that the \
+         detail names.";
+    DriverStalled, "driver_stalled", "The node's main loop is stuck. Check the disk that holds \
+         data_dir, take a stack trace, and then restart the node.";
+    FollowerStalled, "follower_stalled", "The node has stopped reading the replicated log. \
+         Check the log's store, and then restart the node.";
+    ProjectorStalled, "projector_stalled", "The node has stopped writing to the audit store. \
+         Check the audit store, and then restart the node.";
+    CertificatesStalled, "certificates_stalled", "The node has stopped reloading its TLS \
+         certificates. Restart the node.";
+    LogUnavailable, "board_unavailable", "The node refuses votes until it can use the \
+         replicated log. If the detail asks for a restart, start this node again. Otherwise \
+         check the log's store: etcd, the disk that holds embedded_dir, or with PBFT the other \
+         nodes.";
+    AuditUnavailable, "audit_unavailable", "Check PostgreSQL, or the disk that holds \
+         embedded_dir. Votes are still accepted. Payments on Ethereum continue and are recorded \
+         later. Submissions to the development ledger wait.";
+    ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add \
+         another one. Votes are still accepted, and payments continue if t other trustees can \
+         reach the chain.";
+    EndpointRefuses, "endpoint_refuses", "Follow the advice in the detail, or add another \
+         endpoint. Votes are still accepted. This node keeps trying, and other nodes deliver \
+         the payment when it is their turn.";
+    FinalityBroken, "finality_broken", "A block that was final has changed, so do not rely on \
+         confirmed payments for now. Compare the block with an endpoint of another provider. \
+         Then stop the node, run `quorate reconcile`, and start it again. Votes are still \
+         accepted, but until then this node does not approve, send or confirm payments.";
+    AccountWrong, "account_wrong", "The paying account does not match the rules, and the detail \
+         says how. First check whether this node has missed a change of rules: compare `quorate \
+         rules show` with the other trustees. Find out who changed the account before anybody \
+         changes it back, because that could restore a removed key. Votes are still accepted, \
+         but this node does not approve or send payments until the account matches.";
+    EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, for example by \
+         asking a third one, and remove the wrong one from chain.endpoints. Votes are still \
+         accepted, but until then this node does not approve, send or confirm payments.";
+    ApprovalsWithheld, "approvals_withheld", "The chain key did not sign an approval. Check its \
+         signer. Votes are still accepted, but until it signs again, payments need the \
+         approvals of t other trustees.";
+    LogQuota, "board_quota", "etcd is nearly full, and it refuses all writes when it reaches \
+         its quota. Compact and defragment etcd, or raise the quota.";
+    CertificateExpiring, "certificate_expiring", "Renew the TLS certificate that the detail \
+         names (`quorate certs renew`) and replace the file. The node loads the new file within \
+         a second.";
+    CertificateRevoked, "certificate_revoked", "This node's TLS certificate is revoked, so \
+         nobody should rely on the node. Create a request with a new key (`quorate certs renew \
+         --new-key`), have the cluster CA sign it, and replace both the key and the \
+         certificate.";
+    CrlExpiring, "crl_expiring", "Reissue the revocation list (`quorate certs crl --renew`) and \
+         replace the file. The node loads the new file within a second. While the list is \
+         expired, all certificates of its CA are refused.";
 }
 
 impl Cause {
-    /// Whether votes are not taken because of it.
+    /// Whether this cause makes the node refuse votes.
     pub(crate) fn stops_votes(self) -> bool {
         matches!(
             self,
@@ -114,12 +159,12 @@ impl Cause {
     }
 }
 
-/// One cause, as it was found.
+/// A cause that a check has found, with its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Which.
+    /// The cause.
     pub cause: Cause,
-    /// What was found, for people.
+    /// A human-readable description of what was found.
     pub detail: String,
 }
 
@@ -130,14 +175,14 @@ impl Finding {
     }
 }
 
-/// How the node was found at the last look.
+/// The result of the latest health check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readiness {
-    /// It was looked at.
+    /// Whether any check has run yet.
     pub(crate) looked: bool,
     /// What keeps it from being ready; empty when nothing does.
     pub findings: Vec<Finding>,
-    /// What is wrong without keeping it from being ready: a stable word, and the details.
+    /// Problems that do not make the node unready, each as a stable name and a description.
     pub warnings: Vec<(&'static str, String)>,
 }
 

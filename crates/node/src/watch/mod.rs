@@ -1,4 +1,5 @@
-//! Tells people how a node is. Nothing here changes what it does.
+//! Reports the node's condition through health checks, metrics, alerts, traces and log
+//! events. Nothing in this module changes what the node does.
 
 pub mod alerts;
 pub(crate) mod events;

@@ -1,7 +1,8 @@
-//! Watches the paying account for transactions that no reservation explains: whoever
-//! sent one has the chain's key, or t of the trustees' keys. Each node looks for itself,
-//! through its own endpoint: at the blocks of a ledger; elsewhere at the account's nonce,
-//! which must not be above the last reservation.
+//! Watches the paying account for transactions that no reservation explains. Whoever sent
+//! such a transaction has the ledger's account key, or the chain keys of t trustees.
+//!
+//! Each node checks through its own endpoint. On the ledger it scans the blocks. On
+//! Ethereum it checks that the account has not used a nonce beyond the last reservation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,17 +20,17 @@ use crate::watch::alerts::{Alerts, Name};
 /// The pause between two looks.
 const EVERY: Duration = Duration::from_secs(2);
 
-/// The most blocks that one look reads. Who falls further behind leaves a gap, and says
-/// so.
+/// The most blocks that one check reads. A node that falls further behind skips blocks and
+/// logs a warning.
 const MOST_BLOCKS: usize = 16_384;
 
 /// How long the chain's endpoint may take to give blocks: they may be many.
 const ANSWER: Duration = Duration::from_secs(30);
 
-/// How many transactions are remembered as told of.
+/// How many reported transactions are remembered, so that they are not reported again.
 const TOLD: usize = 1024;
 
-/// How long this node may take to believe what the log has.
+/// How long this node may take to catch up with the log.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// What is needed to tell an unexpected transaction.
@@ -43,9 +44,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Looks for as long as the node runs. It begins with the blocks that are new after
-    /// its first look: those before were another node's to see, or this one's before its
-    /// start.
+    /// Checks for as long as the node runs, starting with the blocks that follow its first
+    /// check. Earlier blocks were checked by other nodes, or by this node before it restarted.
     pub(crate) async fn run(mut self) {
         let mut seen: Option<u64> = None;
         let mut told = BTreeSet::new();
@@ -54,7 +54,7 @@ impl Watch {
             return;
         }
         loop {
-            // A chain that is away is the health monitor's to tell.
+            // The health monitor reports an unavailable chain.
             if let Some(report) = self.chain.report() {
                 match self.look_at_nonce(report.next_nonce, told_nonce).await {
                     Ok(told) => told_nonce = told,
@@ -87,7 +87,8 @@ impl Watch {
         let blocks = match after(self.chain.as_ref(), from, head).await {
             Ok(blocks) => blocks,
             Err(error) => {
-                tracing::warn!(%error, from, head, "strangers.unread: they are asked for again");
+                tracing::warn!(%error, from, head, "strangers.unread: cannot read new blocks to \
+                     check for unexpected transactions, retrying");
                 return Ok(from);
             }
         };
@@ -116,8 +117,8 @@ impl Watch {
         Ok(reached)
     }
 
-    /// Looks whether the last nonce that the account has used was given away; gives the
-    /// next one after those that were told of.
+    /// Checks that the account's last used nonce was reserved. Returns the nonce that follows
+    /// those already reported.
     async fn look_at_nonce(&mut self, next: u64, told: u64) -> Result<u64, Gone> {
         let Some(last) = next.checked_sub(1).filter(|_| next > told) else {
             return Ok(told);
@@ -128,16 +129,17 @@ impl Watch {
         let account = &self.rules.chain().account;
         tracing::error!(%account, nonce = last, "alert.orphan_submission");
         let detail = format!(
-            "account {account} has used nonce {last}, which no reservation explains: t of its owners have signed something past the cluster"
+            "account {account} has used nonce {last}, which no reservation explains: t of its \
+             owners signed a transaction outside Quorate"
         );
         let about = vec![("nonce", last.to_string())];
         self.alerts.raise(Name::OrphanSubmission, about, detail);
         Ok(next)
     }
 
-    /// Whether the log has given this nonce away. The reservation is in the log
-    /// before anything is sent; this node may not have read it yet. None while the log
-    /// cannot be asked.
+    /// Whether the log has reserved this nonce. A reservation is in the log before anything is
+    /// sent, but this node may not have read it yet, so it catches up first. Returns `None`
+    /// while the log is unavailable.
     async fn is_explained(&mut self, nonce: u64) -> Result<Option<bool>, Gone> {
         let reserved = async |mailbox: &Mailbox| {
             mailbox
@@ -154,8 +156,8 @@ impl Watch {
         let caught_up = self.mailbox.until(&self.pulse, believes);
         match tokio::time::timeout(CATCH_UP, caught_up).await {
             Ok(caught_up) => caught_up?,
-            // It may never believe so much of a store that was tampered with; and what
-            // it does not believe explains nothing.
+            // A stopped node may never catch up with a store that was tampered with, and entries
+            // that it has not accepted explain nothing.
             Err(_) if self.mailbox.look(|engine, _| engine.is_stopped()).await? => {}
             Err(_) => return Ok(None),
         }
@@ -169,7 +171,8 @@ impl Watch {
             "alert.orphan_submission"
         );
         let detail = format!(
-            "account {} sent {tx_hash} with nonce {} (block {block}), which no reservation explains",
+            "account {} sent transaction {tx_hash} with nonce {} (block {block}), which no \
+             reservation explains: somebody used the account's key outside Quorate",
             sent.account, sent.nonce
         );
         let about = vec![("tx_hash", tx_hash)];
@@ -186,9 +189,10 @@ async fn recent(chain: &dyn Chain, limit: usize) -> Result<Vec<Block>, ChainErro
     })
 }
 
-/// All blocks after `from` of a chain that was at `head`, newest first, with older ones
-/// behind them. Only the latest can be asked for, and more come in the meantime: it is
-/// asked for more until none is missing. Of more than [`MOST_BLOCKS`] the oldest are.
+/// Returns all blocks after `from`, newest first, possibly followed by older ones. The
+/// chain can only return its latest blocks and keeps growing, so the request is repeated
+/// with a higher limit until no block is missing. Beyond [`MOST_BLOCKS`], the oldest are
+/// left out.
 async fn after(chain: &dyn Chain, from: u64, head: u64) -> Result<Vec<Block>, ChainError> {
     let mut newest = head;
     let mut limit = 0;
@@ -207,7 +211,8 @@ async fn after(chain: &dyn Chain, from: u64, head: u64) -> Result<Vec<Block>, Ch
             tracing::warn!(
                 from,
                 head = newest,
-                "strangers.gap: not all blocks are looked at"
+                "strangers.gap: too many new blocks, so some were not checked for unexpected \
+                 transactions"
             );
             return Ok(blocks);
         }

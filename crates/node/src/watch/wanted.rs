@@ -1,6 +1,7 @@
-//! Tells this trustee of ballots that others have opened and that wait for its vote. The
-//! first few have an alert each; where there are more, one alert speaks for the rest: a
-//! client that opens ten thousand must not have anybody woken ten thousand times.
+//! Alerts this trustee to ballots that others have opened and that wait for its vote.
+//!
+//! The first few ballots get one alert each, and a single alert covers the rest. A client
+//! that opens ten thousand ballots must not page anybody ten thousand times.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::watch::metrics::Meter;
 const OWN: usize = 10;
 const WITHIN: Duration = Duration::from_secs(600);
 
-/// The part of the vote timeout that a trustee has without being told, and the most of it.
+/// The alert is raised after this fraction of the vote timeout, but no later than
+/// `LONGEST_MS`.
 const PART: u64 = 10;
 const LONGEST_MS: u64 = 60_000;
 
@@ -104,7 +106,8 @@ impl Wanted {
         let rest = waiting.len().saturating_sub(found.len());
         if rest > 0 {
             let detail = format!(
-                "{rest} more ballots wait for this trustee's vote: `quorate list --state collecting` names them"
+                "{rest} more ballots wait for this trustee's vote: list them with `quorate list \
+                 --state collecting`"
             );
             found.push(about(Vec::new(), detail));
         }
@@ -112,7 +115,7 @@ impl Wanted {
     }
 }
 
-/// What a ballot wants of this trustee.
+/// The text of the alert for one ballot.
 fn told(engine: &Engine, tx_id: &TxId) -> Option<String> {
     let ballot = engine.state().ballot(tx_id)?;
     let voters = ballot.votes.len();

@@ -1,4 +1,4 @@
-//! Calls that no generated client would make: any bytes, to any method.
+//! Makes calls that no generated client would make: arbitrary bytes to any method.
 
 use std::sync::LazyLock;
 

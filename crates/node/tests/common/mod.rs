@@ -1,4 +1,5 @@
-//! Real nodes in this process: own keys, own certificates, own ports, mutual TLS.
+//! Starts clusters of real nodes in the test process. Each node has its own keys, TLS
+//! certificates and ports, and uses mutual TLS.
 #![allow(
     dead_code,
     unreachable_pub,

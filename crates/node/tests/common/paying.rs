@@ -1,4 +1,4 @@
-//! Clusters that pay on a real Ethereum node, each from an account of its own.
+//! Starts clusters that pay on a real Ethereum node, each from its own account.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Asks a node's health port, as curl would, and reads what its metrics say.
+//! Sends HTTP requests to a node's health port and parses its metrics.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

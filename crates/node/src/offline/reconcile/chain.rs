@@ -1,4 +1,5 @@
-//! The log's reservations against the chain.
+//! Compares the reservations in the replicated log with what the chain shows for their
+//! nonces.
 
 use quorate_chain::Chain;
 use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
@@ -16,10 +17,10 @@ pub struct Reserved {
     pub state: BallotState,
     /// Its nonce.
     pub nonce: u64,
-    /// What the chain shows, for people.
+    /// A human-readable description of what the chain shows.
     pub shows: String,
-    /// It fits: an unexpected transaction, none where the log says CONFIRMED, or one
-    /// that took effect where it says FAILED, does not.
+    /// Whether the chain agrees with the log. It does not if it shows an unexpected
+    /// transaction, none for a CONFIRMED ballot, or a successful one for a FAILED ballot.
     pub fits: bool,
 }
 
@@ -33,8 +34,8 @@ const NO_SEARCH: LookHint = LookHint {
 /// What was reserved for a transaction, and its state.
 pub(crate) type Submission = (TxId, BallotState, Reservation);
 
-/// Looks at each reservation, and behind the last one. `collected` are those of ballots
-/// that have left the state, as far as they are known.
+/// Checks each reservation, and the nonce after the last one. `collected` holds the known
+/// reservations of ballots that have left the state.
 pub(crate) async fn compare(
     chain: &dyn Chain,
     log_state: &LogState,
@@ -54,8 +55,8 @@ pub(crate) async fn compare(
         let (shows, fits) = match look(chain, reservation.clone(), hint).await {
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),
             Ok(Sighting::Pending { payload, .. }) => match payload == reservation.payload {
-                true => ("its transaction, waiting".to_owned(), !done),
-                false => ("another's transaction, waiting".to_owned(), false),
+                true => ("its transaction, pending".to_owned(), !done),
+                false => ("another transaction, pending".to_owned(), false),
             },
             Ok(Sighting::Included {
                 payload,
@@ -81,11 +82,8 @@ pub(crate) async fn compare(
             }) => {
                 let paid = outcome == ChainOutcome::Confirmed;
                 let shows = match block_number {
-                    0 => format!("{} for good", outcome_word(outcome)),
-                    _ => format!(
-                        "{} for good, in block {block_number}",
-                        outcome_word(outcome)
-                    ),
+                    0 => format!("{} (final)", outcome_word(outcome)),
+                    _ => format!("{} (final), in block {block_number}", outcome_word(outcome)),
                 };
                 (shows, if paid { !failed } else { !done })
             }
@@ -109,10 +107,11 @@ pub(crate) async fn compare(
     let unexplained = match look(chain, behind, NO_SEARCH).await {
         Ok(Sighting::Nothing | Sighting::Unused { .. }) => None,
         Ok(_) => Some(format!(
-            "the account {} has a transaction with nonce {next}, which the log has given to nobody",
+            "the account {} has a transaction with nonce {next}, which the replicated log has \
+             not reserved",
             target.account
         )),
-        Err(why) => Some(format!("nonce {next} could not be looked at: {why}")),
+        Err(why) => Some(format!("cannot check nonce {next} on the chain: {why}")),
     };
     (all, unexplained)
 }

@@ -1,4 +1,5 @@
-//! The log that a node holds against the store's.
+//! Compares a node's own copy of the replicated log with the store's copy, and lists the
+//! conflicts between them.
 
 use std::collections::BTreeSet;
 
@@ -108,15 +109,15 @@ fn collects(entry: &BoardEntry) -> Option<TxId> {
 }
 
 impl Compared {
-    /// What this node has believed and the store says otherwise, so that signing by the
-    /// store's log could pay what was paid, or contradict what was proven.
+    /// Lists where the store's log contradicts what this node has applied. Signing under the
+    /// store's log could then pay twice or contradict a proof.
     pub(super) fn conflicts(&self) -> Vec<String> {
         contradictions(&self.own, &self.collected, &self.found)
     }
 }
 
-/// Every reservation and every end in the log that was `believed` which `state` does
-/// not have; of what left that log (`collected`), too.
+/// Lists every reservation and final state in `believed` that `state` does not have,
+/// including those of `collected` ballots.
 fn contradictions(
     believed: &LogState,
     collected: &BTreeSet<TxId>,
@@ -130,10 +131,10 @@ fn contradictions(
             continue;
         };
         let holder = match state.reserved_for(nonce) {
-            None => "now it is nobody's".to_owned(),
-            Some(other) if other != tx_id => format!("now it is {other}'s"),
+            None => "now it is not reserved".to_owned(),
+            Some(other) if other != tx_id => format!("now it is reserved for {other}"),
             Some(_) if is_reserved_alike(believed, state, tx_id, nonce) => continue,
-            Some(_) => "now it is reserved otherwise".to_owned(),
+            Some(_) => "now its reservation is different".to_owned(),
         };
         conflicts.push(format!("nonce {nonce} was reserved for {tx_id}; {holder}"));
         named.insert(tx_id);
@@ -184,7 +185,7 @@ pub(super) fn describe(op: &BoardOp) -> String {
         Some(Op::Unban(_)) => "unban",
         Some(Op::GiveUp(_)) => "give up",
         Some(Op::Accuse(_)) => "accuse",
-        Some(Op::MarkSilent(_)) => "mark the silent of",
+        Some(Op::MarkSilent(_)) => "mark the silent trustees of",
         Some(Op::Expire(_)) => "expire",
         Some(Op::Boot(_)) => "start of a node",
         Some(Op::Lease(_)) => "lease",

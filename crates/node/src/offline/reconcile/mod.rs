@@ -1,7 +1,9 @@
-//! A node's own log, the store's, the audit record and the chain are compared. What the
-//! store has lost at its end is put back, as a running node does by itself. Where two logs
-//! part and no t nodes hold either, people choose: whether it is safe to leave this node's,
-//! `conflicts` says.
+//! Implements `quorate reconcile`, which compares a node's own log with the store's log,
+//! the audit record and the chain.
+//!
+//! Segments that the store has lost at its end are restored, as a running node would do by
+//! itself. If the two logs have forked and neither branch is held by t nodes, an operator
+//! must choose. `conflicts` shows whether it is safe to abandon this node's branch.
 
 pub(crate) mod chain;
 mod log;
@@ -34,22 +36,21 @@ pub use crate::offline::reconcile::chain::Reserved;
 /// What to do beside comparing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Change nothing, neither the store nor this node's data directory, and tell what
-    /// would become of it.
+    /// Report what would happen, without changing the store or the data directory.
     pub dry_run: bool,
-    /// Let this node leave its own log for the store's although they contradict each other.
-    /// What is given up stays in its data directory, for people.
+    /// Let this node abandon its own branch for the store's, even if they conflict. The
+    /// abandoned entries stay in its data directory for inspection.
     pub accept_loss: bool,
 }
 
-/// An entry that this node has believed and that the store no longer had.
+/// An entry that this node has applied and that the store no longer had.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
-    /// Its revision when it was believed.
+    /// Its revision when it was applied.
     pub revision: u64,
     /// Milliseconds since the Unix epoch, as stamped on it.
     pub time_ms: u64,
-    /// What it was, for people: "reserve tx_7".
+    /// A human-readable description, such as "reserve for tx_7".
     pub what: String,
     /// What became of it.
     pub fate: Fate,
@@ -75,13 +76,13 @@ pub struct Reconciliation {
     pub kept: u64,
     /// Where the store's log ended before anything was put back.
     pub found: u64,
-    /// Up to this revision the store has what the node has believed.
+    /// Up to this revision, the store has the same entries as the node.
     pub same: u64,
     /// What the store had lost.
     pub lost: Vec<Lost>,
-    /// Entries of the store in place of lost ones, which this node never believed.
+    /// How many entries the store has in place of the lost ones. This node never applied them.
     pub others: u64,
-    /// Why living with the loss would be dangerous; for people.
+    /// Human-readable reasons why accepting the loss would be dangerous.
     pub conflicts: Vec<String>,
     /// Where the audit store stands, or why that is not known.
     pub audit: Result<u64, String>,
@@ -102,7 +103,7 @@ impl Reconciliation {
     }
 }
 
-/// Why nothing can be said, or nothing more be done.
+/// Why reconciliation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// Something cannot be opened.
@@ -112,13 +113,13 @@ pub enum ReconcileError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The log's store.
-    #[error("the log's store: {0}")]
+    #[error("the store of the replicated log: {0}")]
     Store(#[from] StoreError),
     /// What the store has lost could not be put back.
-    #[error("while the store got back what it has lost: {0}")]
+    #[error("cannot restore the segments that the store has lost: {0}")]
     PutBack(String),
     /// The log that earlier versions have kept.
-    #[error("the log of an earlier version: {0}")]
+    #[error("cannot read the log of an earlier version: {0}")]
     Earlier(String),
 }
 
@@ -132,11 +133,11 @@ struct Stores {
     kept: Replica,
 }
 
-/// Compares what a node that does not run has believed with the log, the audit store
-/// and the chain, and puts back what the log has lost.
+/// Compares what a stopped node has applied with the log's store, the audit store and the
+/// chain, and restores segments that the store has lost.
 ///
 /// # Errors
-/// [`ReconcileError`], for instance when the node runs; then repeating is safe.
+/// [`ReconcileError`], for example if the node is running. Repeating the call is safe.
 pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliation, ReconcileError> {
     let data_dir = config.node.data_dir.clone();
     let purpose = match options.dry_run {
@@ -222,12 +223,14 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
     Ok(done)
 }
 
-/// What becomes of an operation where the log has gone on without it: its trustee says again
-/// what still counts.
+/// What happens to an operation that the log continued without. Its trustee repeats
+/// whatever still counts.
 fn fate(state: &mut LogState, op: &BoardOp, verifier: &CachedVerifier) -> Fate {
     match state.apply(op, state.time_ms(), verifier) {
         Ok(Outcome::Unchanged) => Fate::Needless,
-        Ok(Outcome::Applied(_)) => Fate::Refused("it is said again by who it came from".to_owned()),
+        Ok(Outcome::Applied(_)) => {
+            Fate::Refused("the trustee that it came from sends it again".to_owned())
+        }
         Err(refusal) => Fate::Refused(refusal.to_string()),
     }
 }
@@ -247,7 +250,7 @@ fn open(config: &Config, purpose: Purpose) -> Result<Opened, StartError> {
     let kept = Replica::open(&node.data_dir)?;
     let (store, audit, _) = open_stores(config, &genesis, lineage.clone(), purpose)?;
     if purpose == Purpose::Follow {
-        // People have looked at why it was undone, if it was.
+        // If a final block was undone, the operator has investigated that by now.
         forget_final_block(&node.data_dir).map_err(|error| StartError::Directory {
             path: node.data_dir.clone(),
             reason: error.to_string(),

@@ -1,4 +1,4 @@
-//! A log that a test leads where it wants it.
+//! A test helper that builds a log state step by step.
 
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::state::{LogState, Outcome, RETENTION_MS};

@@ -1,4 +1,4 @@
-//! How long to wait before a peer is dialled again.
+//! Computes the exponential backoff, with jitter, between attempts to dial a peer.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// itself.
 const LONG_GONE: Duration = Duration::from_secs(300);
 
-/// The longest pause then. It bounds how long a mended network stays unnoticed.
+/// The longest pause for such a peer. It bounds how long a repaired network goes unnoticed.
 const RARE_PAUSE: Duration = Duration::from_secs(30);
 
 /// The pauses before one peer is dialled again.
@@ -34,9 +34,8 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// The pause after one more attempt that came to nothing. `share` is by chance,
-    /// from 0 to 1: many that lost one peer at one moment do not come back at one
-    /// moment.
+    /// Returns the pause after another failed attempt. `share` is a random number from 0 to 1,
+    /// so that nodes that lost a peer at the same time do not all redial at the same time.
     pub(super) fn pause(&mut self, now: Instant, share: f64) -> Duration {
         let since = *self.failing_since.get_or_insert(now);
         let longest = match now.saturating_duration_since(since) {

@@ -1,4 +1,5 @@
-//! Frames as raw bytes: what is no protobuf must still be seen, to be accused.
+//! Reads frames as raw bytes. The node must see bytes that are not valid protobuf, so that
+//! it can accuse their sender.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use prost::Message as _;
@@ -6,8 +7,8 @@ use quorate_protocol::wire::{self, Frame};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Status};
 
-/// Hands bytes through as they are, in both directions: a node reads its peers' frames
-/// so, and whoever tries a node with any bytes sends them so.
+/// A codec that passes bytes through unchanged. Nodes read their peers' frames with it, and
+/// tests use it to send arbitrary bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RawCodec;
 
@@ -45,7 +46,7 @@ impl Decoder for RawCodec {
     }
 }
 
-/// Bytes that are no frame.
+/// Bytes that are not a valid frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BadBytes {
     /// BLAKE3-256 of the bytes, or, where the library threw them away, of what it

@@ -1,16 +1,16 @@
-//! Dialling the members for as long as the node runs.
+//! Dials the other members for as long as the node runs.
 //!
-//! | the member | what is done |
+//! | if the member | this node |
 //! |---|---|
-//! | is connected, not welcome, or nowhere to be found | waited until that changes |
-//! | has a higher id | dialled at once |
-//! | has a lower id | given a moment to dial us, then dialled: it may not know where we are |
-//! | is not there | dialled again after ever longer pauses; at once when it says that it is elsewhere |
+//! | is connected, is refused, or has no known address | waits until that changes |
+//! | has a higher id | dials at once |
+//! | has a lower id | lets it dial first, then dials, because it may lack our address |
+//! | is unreachable | retries with backoff, or at once when it announces a new address |
 //!
-//! Should both dial at one moment all the same, the stream of the lower id is kept.
+//! If both nodes dial at the same time, the stream of the lower id is kept.
 //!
-//! Where it said itself that it is comes first, then the bootstrap peers. A bootstrap
-//! peer without an id is dialled while somebody is missing, whoever answers there.
+//! The address that a member announced is tried first, then the bootstrap peers. A
+//! bootstrap peer without an id is dialled whenever any member is not connected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,14 +30,14 @@ use super::{MAX_FRAME, PATH, Sessions};
 use crate::config::PeerAddress;
 use crate::shared::rules::InForce;
 
-/// How long whoever has the lower id is given to dial: two that dial each other at one
-/// moment would each end the other's stream.
+/// How long the node with the lower id is given to dial first. Two nodes that dial each
+/// other at the same time would each close the other's stream.
 const FIRST_IS_THEIRS: Duration = Duration::from_millis(500);
 
 /// A stream that lived so long was a good one: the pauses start anew.
 const GOOD_LIFE: Duration = Duration::from_secs(5);
 
-/// Who is dialled in vain for so long is named in the log.
+/// A peer that is unreachable for this long causes a warning.
 const WORTH_A_WARNING: Duration = Duration::from_secs(30);
 
 /// How long a peer that took the connection may take to open the stream.
@@ -246,7 +246,7 @@ impl Dialler {
     }
 }
 
-/// Since when somebody is dialled in vain.
+/// Tracks how long dialling a peer has been failing.
 #[derive(Default)]
 struct Vain {
     since: Option<Instant>,
@@ -285,18 +285,18 @@ pub(super) enum ConnectError {
     Refused(Box<Status>),
     #[error("the node is stopping")]
     Stopping,
-    #[error("this node itself is there")]
+    #[error("this address leads to this node itself")]
     Myself,
-    #[error("{0} is there, with whom this node does not speak")]
+    #[error("reached {0}, but this node refuses connections to it")]
     Unwelcome(NodeId),
-    #[error("there is a stream with {0} already")]
+    #[error("this node already has a stream with {0}")]
     Twice(NodeId),
 }
 
 /// Opens the stream on a connection.
 pub(super) async fn open(channel: Channel) -> Result<Ends, Status> {
     let (outgoing, stream) = Ends::outgoing();
-    // Pings alone keep a connection: who answers them and nothing else is left, too.
+    // A peer that answers only pings would keep the connection open for ever.
     let incoming = tokio::time::timeout(OPEN_TIME, call(channel, stream))
         .await
         .map_err(|_| Status::deadline_exceeded("the stream was not opened in time"))??;

@@ -1,6 +1,8 @@
-//! Exchange streams: one per pair of nodes, dialled by whoever finds the other first.
-//! Each has a bounded queue out; a peer that cannot keep up is resynchronised, never
-//! waited for.
+//! Maintains the Exchange streams, over which nodes send each other statements.
+//!
+//! Each pair of nodes has one stream, opened by whichever node finds the other first. Each
+//! stream has a bounded outgoing queue. The node never waits for a slow peer: it drops
+//! frames and resynchronises the peer later.
 
 mod backoff;
 mod codec;
@@ -86,9 +88,9 @@ impl Sessions {
         self
     }
 
-    /// Whether a stream that this node is about to open to a peer goes before one that
-    /// the peer opens now: of two that dial each other at one moment, the one with the
-    /// lower id. Else each would end the other's stream for its own.
+    /// Whether this node's outgoing stream takes precedence over one that the peer opens at the
+    /// same time. The lower id wins. Without this rule, each node would close the other's
+    /// stream in favour of its own.
     pub(crate) fn goes_first(&self, peer: &NodeId) -> bool {
         self.own < *peer && self.dialled.leads_to(peer) && !self.roster.is_connected(peer)
     }
@@ -128,8 +130,8 @@ impl Drop for DialledPlace {
     }
 }
 
-/// Which nodes are welcome, as the engine said last. Who is not is neither dialled
-/// nor heard, and its live connections end.
+/// Tracks which peers the engine admits. A refused peer is not dialled, its calls are
+/// rejected, and its open connections are closed.
 pub(crate) struct Admission {
     registry: Registry,
     refused: Mutex<HashMap<NodeId, bool>>,
@@ -186,8 +188,8 @@ impl Admission {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Carries the engine's word out. Connections of a node that is not welcome end
-    /// once a goodbye that is on its way could leave.
+    /// Applies the engine's decision about a peer. Connections to a refused peer are closed
+    /// after a short delay, so that a pending goodbye can still be sent.
     pub(crate) fn set(&self, node_id: &NodeId, welcome: bool) {
         let was = self.lock().insert(node_id.clone(), !welcome);
         if was == Some(!welcome) {

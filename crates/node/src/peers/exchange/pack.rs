@@ -1,5 +1,5 @@
-//! Many statements to a frame: what waits is put together, and what is too large for
-//! one frame is spread over several.
+//! Packs statements into frames. Waiting batches are merged, and a batch that is too large
+//! for one frame is split across several.
 
 use prost::Message as _;
 use quorate_protocol::batch::Said;

@@ -1,5 +1,6 @@
-//! A stream in a test's or a liar's hands: real TLS, a proper hello if wanted, and
-//! then any frame or any bytes. Nothing of a node runs behind it.
+//! Opens an Exchange stream without a node behind it, for tests and simulated Byzantine
+//! peers. The stream uses real TLS, can send a valid hello, and can then send any frame or
+//! any bytes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub enum RawError {
     /// No connection, or no stream.
     #[error("{0}")]
     Connect(String),
-    /// The peer would open a stream, and says when: it is opening one itself just now.
+    /// The peer asks for a retry, for example because it is opening a stream itself.
     #[error("{why}")]
     Later {
         /// In its words.
@@ -50,9 +51,9 @@ pub enum RawError {
     #[error("the stream ended: {}", .0.as_ref().map_or("without an error".to_owned(), |s| s.to_string()))]
     Ended(Option<Box<Status>>),
     /// Nothing came in time.
-    #[error("nothing came in time")]
+    #[error("no frame arrived in time")]
     TimedOut,
-    /// What came is no frame, or not the one that should come.
+    /// The peer sent an invalid or unexpected frame.
     #[error("unexpected: {0}")]
     Unexpected(String),
 }

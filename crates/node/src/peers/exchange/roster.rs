@@ -1,5 +1,5 @@
-//! What the diallers must know of the members: where they are reached, and with whom
-//! there is a stream already.
+//! Tracks what the diallers need to know about the members: their addresses, and which of
+//! them are already connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,5 +1,5 @@
-//! One stream, from the moment it stands to its end: a task that reads, a task that
-//! writes.
+//! Runs one Exchange stream from the moment it is established until it ends. One task reads
+//! frames and passes them to the driver, and another task writes the outgoing queue.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,8 +29,8 @@ const CHUNK: usize = 64;
 /// Fewer bytes than these, some 16 statements, are not worth another thread.
 const SMALL: usize = 4096;
 
-/// Bytes of one stream's frames that may wait for the engine: frames alone say little of
-/// the memory that they take.
+/// How many bytes of one stream may wait for the engine. A limit on the number of frames
+/// would not bound their memory.
 const ROOM: usize = 8 * MAX_FRAME;
 
 /// Encoded frames between the writer and the connection.
@@ -107,7 +107,7 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
         {}
     };
     if tokio::time::timeout(END_TIME, drain).await.is_err() {
-        // Whoever neither reads nor ends would keep what waits for it for ever.
+        // A peer that neither reads nor closes would hold its queued frames for ever.
         peer.cancel.cancel();
     }
     // A driver that is gone has no streams to forget.
@@ -203,7 +203,7 @@ async fn read(
             }
         }
     }
-    "the other end ended it".to_owned()
+    "the peer closed the stream".to_owned()
 }
 
 enum Ended {

@@ -1,5 +1,9 @@
-//! How a stream begins. Votes are signed anyway; but whoever has only a member's certificate must
-//! not take its stream away, nor say where the log has gone.
+//! Implements the handshake of a PBFT stream, in which each peer proves that it has its
+//! node key.
+//!
+//! PBFT votes are signed anyway. The handshake prevents somebody who has only a member's
+//! TLS certificate from taking over that member's stream or reporting where the log has
+//! moved.
 
 use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
@@ -29,7 +33,7 @@ async fn exchange(
         .message()
         .await?
         .and_then(|it| it.hello)
-        .ok_or("it has not said hello")?)
+        .ok_or("the peer did not send a hello")?)
 }
 
 impl Streams {
@@ -89,6 +93,6 @@ impl Streams {
             .rules_of(peer)
             .filter(|it| self.admits(peer) && has_signed(it))
             .map(|rules| (rules, asked.process))
-            .ok_or("it has not the node key of a member")?)
+            .ok_or("the peer did not prove that it has a member's node key")?)
     }
 }

@@ -1,7 +1,9 @@
-//! Fetches from peers what the store does not give. The digest at its end is known, by the
-//! store's first segment or by signed heads. So pages are fetched from the newest to the oldest,
-//! and each is checked as it comes: a liar can only waste its turn. They wait in a file until the
-//! oldest is there.
+//! Fetches segments from peers when the store does not provide them.
+//!
+//! The digest at the end of the missing range is known, either from the store's first
+//! segment or from signed heads. Pages are therefore fetched from newest to oldest, and
+//! each is verified when it arrives, so a dishonest peer can only waste its turn. The pages
+//! wait in a temporary file until the oldest one has arrived.
 
 use std::fs::File;
 use std::io;
@@ -46,7 +48,7 @@ impl Download {
         })
     }
 
-    /// The head that what has come stands behind.
+    /// The head that precedes the segments fetched so far.
     pub(crate) fn begins(&self) -> Head {
         self.missing
     }
@@ -56,7 +58,8 @@ impl Download {
         (self.missing.number + 1).saturating_sub(self.first)
     }
 
-    /// Takes what a peer gives within its turn; an error says why that is not all.
+    /// Fetches pages from one peer until its turn ends. An error says why some are still
+    /// missing.
     pub(crate) async fn ask(
         &mut self,
         tls: &Arc<ClientTls>,
@@ -74,12 +77,12 @@ impl Download {
             let mut pages = client.read_log(request).await.map_err(said)?.into_inner();
             while self.left() > 0 {
                 let page = pages.message().await.map_err(said)?;
-                self.push(&page.ok_or("it has no more")?)?;
+                self.push(&page.ok_or("the peer has no more segments")?)?;
             }
             Ok(())
         };
         let turn = tokio::time::timeout(TURN, turn).await;
-        turn.unwrap_or_else(|_| Err("its turn is over".to_owned()))
+        turn.unwrap_or_else(|_| Err("the peer did not send them all within its turn".to_owned()))
     }
 
     /// Keeps a page if it leads to the head that is missing.
@@ -94,10 +97,10 @@ impl Download {
         let next = |head: Head, segment: &Vec<u8>| head.next(segment);
         let before = before
             .filter(|before| page.segments.iter().fold(*before, next) == self.missing)
-            .ok_or("its segments do not lead to the store's")?;
+            .ok_or("the peer's segments do not match the expected digest")?;
         let (bytes, at) = (page.encode_to_vec(), self.end());
         let kept = self.file.write_all_at(&bytes, at);
-        kept.map_err(|error| format!("its segments cannot be kept in data_dir: {error}"))?;
+        kept.map_err(|error| format!("cannot store the peer's segments in data_dir: {error}"))?;
         self.ends.push(at + bytes.len() as u64);
         self.missing = before;
         Ok(())

@@ -1,8 +1,10 @@
-//! Compaction: the store keeps a day of the log, and every node keeps all of it. A node that
-//! lacks what has left the store [`fetch`]es it from peers, which [`serve`] it.
+//! Compacts the replicated log. The store keeps one day of it, and every node keeps all of
+//! it. A node that lacks compacted segments [`fetch`]es them from peers, which [`serve`]
+//! them.
 //!
-//! It gets segments and no snapshot, for the audit record, `audit verify` and `Watch` are
-//! derived from the whole log; and segments need no signatures beyond their digests.
+//! Peers send segments instead of a snapshot for two reasons. The audit record,
+//! `audit verify` and `Watch` are derived from the whole log, and segments can be verified
+//! by their digests without further signatures.
 
 pub(crate) mod fetch;
 pub(crate) mod serve;
@@ -27,7 +29,8 @@ const EVERY: Duration = Duration::from_secs(30);
 /// Between two looks whether t members hold the log.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Lets what is old and what t members hold leave the store, for as long as the node runs.
+/// Removes old segments from the store once t members hold them, for as long as the node
+/// runs.
 pub(crate) async fn compact(store: Arc<dyn LogStore>, journal: SharedJournal, mailbox: Mailbox) {
     let mut compacted = 1;
     let look = || mailbox.look(|engine, now| (engine.committed(), engine.is_in_service(), now));
@@ -52,7 +55,7 @@ pub(crate) async fn compact(store: Arc<dyn LogStore>, journal: SharedJournal, ma
         };
         match round.await {
             Ok(first) => compacted = first,
-            Err(error) => tracing::warn!(%error, "log.not_compacted: it is tried again"),
+            Err(error) => tracing::warn!(%error, "log.not_compacted: the node will retry"),
         }
         tokio::time::sleep(EVERY).await;
     }

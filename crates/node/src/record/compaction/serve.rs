@@ -1,4 +1,4 @@
-//! Gives peers the segments that they lack.
+//! Implements `ReadLog`, which gives peers the segments that they lack.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +21,8 @@ pub(crate) type Pages = BoxStream<'static, Result<ReadLogResponse, Status>>;
 /// This node's log, for members.
 pub(crate) struct History {
     replica: SegmentReader,
-    /// One call for each: who asks a thousand times and never reads holds one page.
+    /// Allows one call per member, so a member that asks repeatedly and never reads holds only
+    /// one page in memory.
     turns: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     rules: InForce,
 }
@@ -35,7 +36,7 @@ impl History {
         }
     }
 
-    /// None for who is no member.
+    /// Returns `None` if the caller is not a member.
     fn turn(&self, node_id: &NodeId) -> Option<Arc<Semaphore>> {
         self.rules.get().member(node_id)?;
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,10 +1,10 @@
-//! The journal: what this node must never forget, in a SQLite file of its own. The
-//! sign guard, the signed outcomes and the log's segments lie here, so nothing is signed before the
-//! commit (write-ahead log, `synchronous = FULL`) has answered.
+//! The journal is a SQLite file with everything that this node must never forget: the sign
+//! guard, the signed outcomes and the segments of the replicated log. The node signs
+//! nothing until the commit is durable (write-ahead log, `synchronous = FULL`).
 //!
-//! The tables refuse by themselves to change a guard's choice, to turn a signed outcome into
-//! its opposite, or to delete either: a bug above must not be able to make this
-//! trustee a liar.
+//! Triggers refuse to change a guarded choice, to turn a signed outcome into its opposite,
+//! or to delete either. This way, a bug in higher layers cannot make the trustee sign two
+//! contradictory statements.
 
 mod segments;
 #[cfg(test)]
@@ -39,7 +39,8 @@ pub struct Reached {
 pub enum JournalError {
     /// Another process works on this data directory.
     #[error(
-        "another process is using the data directory {}: one trustee runs once; stop the other, or give this one its own directory",
+        "another process is using the data directory {}, and a trustee's node may run only \
+         once: stop the other process, or give this one its own directory",
         .0.display()
     )]
     InUse(PathBuf),
@@ -51,12 +52,14 @@ pub enum JournalError {
         /// Why.
         reason: String,
     },
-    /// SQLite says no.
+    /// SQLite returned an error.
     #[error("the journal failed: {0}")]
     Sql(#[from] rusqlite::Error),
-    /// The entries of the log beside it.
+    /// `log.db`, the node's copy of the log's entries, is unusable.
     #[error(
-        "this node's copy of the log's entries, {}, cannot be used: {reason}. Move it away and start the node again: it derives them anew. Leave journal.db where it is: it keeps this trustee from voting twice",
+        "this node's copy of the log's entries, {}, cannot be used: {reason}. Move that file \
+         away and start the node again, which rebuilds it. Leave journal.db where it is, \
+         because it prevents this trustee from voting twice",
         path.display()
     )]
     Replica {
@@ -66,7 +69,10 @@ pub enum JournalError {
         reason: String,
     },
     /// It is another node's or another cluster's.
-    #[error("the journal belongs to {found}, not to {own}: use that node's own data directory")]
+    #[error(
+        "the journal belongs to {found}, not to {own}: set node.data_dir to this node's own \
+         data directory"
+    )]
     Foreign {
         /// Whose it is.
         found: String,
@@ -74,7 +80,10 @@ pub enum JournalError {
         own: String,
     },
     /// A newer version of this program wrote it.
-    #[error("the journal has schema version {0}, this program knows {SCHEMA}: use a newer program")]
+    #[error(
+        "the journal has schema version {0}, but this program supports only versions up to \
+         {SCHEMA}: run a newer version of Quorate"
+    )]
     NewerSchema(i64),
     /// The thread that worked with it.
     #[error("the journal's thread failed: {0}")]
@@ -85,9 +94,9 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// Whether it failed for want of room, or in writing: nothing was written, and to try
-    /// again later may help. (A flush that failed is another matter: what the system
-    /// dropped then is not written by a second try.)
+    /// Whether the error is a full disk or a failed write. In these cases nothing was written,
+    /// and a later retry may succeed. A failed flush does not count, because a retry would not
+    /// write the data that the system dropped.
     pub fn is_want_of_room(&self) -> bool {
         let Self::Sql(rusqlite::Error::SqliteFailure(error, _)) = self else {
             return false;
@@ -120,7 +129,7 @@ impl SharedJournal {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Works with it where waiting for the disk is allowed.
+    /// Runs `work` on a thread that may block on the disk.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Journal) -> Result<T, JournalError> + Send + 'static,
@@ -263,7 +272,7 @@ impl Journal {
         })
     }
 
-    /// What members have said of where they are reached.
+    /// The signed addresses that members have announced.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -281,8 +290,8 @@ impl Journal {
         Ok(all.query_map([], read)?.collect::<Result<_, _>>()?)
     }
 
-    /// Forgets where everybody else is reached: who is no member any more is not looked
-    /// for any more.
+    /// Deletes the addresses of all nodes except `members`, so that former members are no
+    /// longer dialled.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -311,8 +320,8 @@ impl Journal {
         audit_seen(&self.connection)
     }
 
-    /// The same of the journal in `data_dir`, beside a node that may be running on it;
-    /// none if there is no journal. Changes nothing.
+    /// Like [`Journal::audit_seen`], but reads the journal in `data_dir` without changing it,
+    /// even while its node runs. Returns `None` if there is no journal.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -501,7 +510,7 @@ fn domain_name(domain: Domain) -> Result<&'static str, JournalError> {
         Domain::Decision => Ok("decision"),
         Domain::Abort => Ok("abort"),
         other => Err(JournalError::Corrupt(format!(
-            "{other:?} is no signed outcome"
+            "{other:?} is not a kind of signed outcome"
         ))),
     }
 }

@@ -1,4 +1,5 @@
-//! This node's replica of the log: all segments, for good. The store keeps only the latest.
+//! Stores this node's replica of the replicated log. The node keeps all segments
+//! permanently, whereas the store keeps only the latest ones.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -70,7 +71,8 @@ impl Journal {
                 number: number - 1,
                 digest: row.get(1)?,
             };
-            // A newcomer checks the rest by what the first one says of it: junk will not do.
+            // A new node verifies older segments against the store's first one, so that segment
+            // must name its predecessor correctly.
             if Head::before(&row.get::<_, Vec<u8>>(2)?) == Some(before) {
                 let sql = "UPDATE floor SET number = ?1";
                 self.connection.execute(sql, [to_sql(number)?])?;
@@ -80,8 +82,9 @@ impl Journal {
         Ok(floor)
     }
 
-    /// Forgets the segments after this one, for t others hold another log; but none that the
-    /// store was allowed to forget. Gives the last one that stays.
+    /// Deletes the segments after `number`, because t other nodes hold another branch. Segments
+    /// that the store may already have compacted are never deleted. Returns the number of the
+    /// last remaining segment.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -119,8 +122,7 @@ fn page(
     Ok((segments, previous))
 }
 
-/// The segments in a data directory, for who only reads: beside its node, which never waits
-/// for that.
+/// Read-only access to the segments in a data directory. It never blocks the running node.
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentReader(PathBuf);
 

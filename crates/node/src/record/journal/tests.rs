@@ -1,3 +1,5 @@
+//! Tests that the journal keeps its records and refuses to contradict them.
+
 use quorate_protocol::Value;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests the projection of the replicated log into the audit store.
+
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -131,13 +133,13 @@ impl Node {
         let projector = &mut self.projector;
         loop {
             match projector.step().await.ok().expect("the store answers") {
-                Step::Projected | Step::Behind => {}
-                Step::UpToDate => return true,
-                Step::Others => {
+                Progress::Projected | Progress::Behind => {}
+                Progress::UpToDate => return true,
+                Progress::Others => {
                     projector.cursor = None;
                     return false;
                 }
-                Step::Parted | Step::Contradicted { .. } => panic!("one log"),
+                Progress::Parted | Progress::Contradicted { .. } => panic!("one log"),
             }
         }
     }

@@ -1,5 +1,6 @@
-//! The latest snapshot of the state in `log.db`, and the archive of ballots that are over. One
-//! transaction changes both, behind all entries up to there.
+//! Stores the latest snapshot of the state, and the archive of finished ballots, in
+//! `log.db`. One transaction updates both, after all entries up to the snapshot have been
+//! written.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use super::Replica;
 use crate::record::journal::{JournalError, column};
 
 impl Replica {
-    /// The log of the latest snapshot, if that can be read and the journal `holds` its head.
-    /// Else none, and all is derived anew.
+    /// Returns the state of the latest snapshot, if it is readable and the journal `holds` its
+    /// head. Otherwise returns `None`, and the state is derived from the beginning.
     pub(crate) fn restore(
         self: &Arc<Self>,
         rules: &Arc<Rules>,
@@ -34,7 +35,8 @@ impl Replica {
                 return Ok(Some(log_state));
             }
             tracing::warn!(
-                "snapshot.discarded: it is not of this log or version; all segments are read"
+                "snapshot.discarded: the snapshot belongs to another log or version, so the \
+                 node replays all segments"
             );
         }
         self.failure().map_or(Ok(()), Err)?;

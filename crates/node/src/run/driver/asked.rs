@@ -1,5 +1,6 @@
-//! Questions that are answered in time, if only with that there is no answer: the engine
-//! keeps an entry for each that is open, and asks the chain again and again.
+//! Puts a timeout on requests to the chain and to the chain key's signer. Every request
+//! must get an answer, even if that is only "unavailable", because the engine keeps an
+//! entry for each open request and asks the chain repeatedly.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 /// How long an endpoint of the chain may take.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// What the chain answers. Of what was sent and not answered nobody knows what became.
+/// Returns the chain's answers. If a send times out, its outcome is unknown.
 pub(super) async fn answered(chain: &dyn Chain, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
     let sends = asks.iter().map(|ask| matches!(ask, ChainAsk::Send { .. }));
     let sends: Vec<bool> = sends.collect();
@@ -26,7 +27,7 @@ pub(super) async fn answered(chain: &dyn Chain, asks: Vec<ChainAsk>) -> Vec<Chai
     answers.unwrap_or_else(|_| sends.into_iter().map(silence).collect())
 }
 
-/// A statement with what the chain key says beside it.
+/// Adds the chain key's approval to a signed statement.
 pub(super) async fn approved(
     chain: &dyn Chain,
     message: &[u8],
@@ -35,7 +36,7 @@ pub(super) async fn approved(
     let approval = timeout(ANSWER, chain.approve(message)).await;
     let approval = approval.unwrap_or_else(|_| {
         let why = format!(
-            "the chain key's signer gave no answer within {} s",
+            "the chain key's signer did not answer within {} s",
             ANSWER.as_secs()
         );
         Err(ChainError::Unavailable(why))
@@ -43,7 +44,7 @@ pub(super) async fn approved(
     match approval {
         Ok(approval) => Ok(SignedStatement { approval, ..signed }),
         Err(error) => {
-            tracing::warn!(%error, "approval.withheld: it is tried again");
+            tracing::warn!(%error, "approval.withheld: the node will retry");
             Err(error)
         }
     }

@@ -1,4 +1,5 @@
-//! Carrying out what the engine wants.
+//! Carries out the engine's effects. All records are made durable before any other effect
+//! of the same batch happens.
 
 use quorate_chain::Ownership;
 use quorate_engine::{Alert, Effect, Event, StreamId};
@@ -75,7 +76,8 @@ impl Driver {
                 let result =
                     signed.ok_or_else(|| "this node does not hold the vote key".to_owned());
                 match (approves, result) {
-                    // The chain key may lie elsewhere, and the account is looked at first.
+                    // This runs in a task, because the chain key may be in a remote signer and
+                    // the account is checked first.
                     (Some(message), Ok(signed)) => {
                         let (chain, payments) =
                             (self.ports.chain.clone(), self.ports.payments.clone());
@@ -125,26 +127,26 @@ impl Driver {
             Effect::Reach { node_id, address } => self.ports.roster.learn(node_id, address),
             Effect::Admit { node_id, welcome } => self.ports.admission.set(&node_id, welcome),
             Effect::Answer { request, result } => {
-                // Who is told no more was told before, and counted.
+                // A client that is missing here was already answered and counted.
                 if let Some(client) = self.clients.remove(&request) {
                     self.traces
                         .answered(request, result.as_ref().as_ref().err());
                     self.ports.meter.answered(&result);
-                    // The client may have gone; its vote is where it is.
+                    // The client may have disconnected, which does not affect its vote.
                     let _ = client.send(*result);
                 }
             }
             Effect::Operated { request, result } => {
                 if let Some(operator) = self.operators.remove(&request) {
-                    // The operator may have gone; its act is where it is.
+                    // The operator may have disconnected, which does not affect the act.
                     let _ = operator.send(result);
                 }
             }
             Effect::Message { from, data } => {
                 let bytes = data.len();
-                // A peer that floods must not fill the log, too.
+                // Log at debug level, so that a flooding peer cannot fill the log output.
                 tracing::debug!(node_id = %from, bytes, "message.received");
-                // Whoever watches sees it; nobody need.
+                // It is not an error if nobody is watching.
                 let _ = self.ports.messages.send(MessageReceived {
                     node_id: from.to_string(),
                     data,
@@ -175,7 +177,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Tells the other parts of new rules, before they hear of anything that stands under them.
+    /// Tells the other components about new rules, before they see anything that was signed
+    /// under those rules.
     fn follow_rules(&mut self) {
         let state = self.engine.state();
         self.ports.rules.learn(state.rules());
@@ -194,16 +197,19 @@ impl Driver {
         }
     }
 
-    /// t others hold another log: this node's ends where theirs parts from it.
+    /// Handles a fork in which t other nodes hold another branch. Discards this node's segments
+    /// after the fork, and stops the node.
     fn leave(&self, after: u64) -> Result<(), Stopped> {
         let left = self.journal.lock().forget_after(after);
         let after = left.map_err(|error| Stopped::Failed(error.to_string()))?;
         Err(Stopped::Failed(format!(
-            "t others hold another log than this node does after segment {after}: it has left its own, and takes theirs when it is started again"
+            "the replicated log has forked after segment {after}, and t other nodes hold a \
+             different branch. This node has discarded its own branch and will join theirs when \
+             it is started again"
         )))
     }
 
-    /// Asks somebody in a task of its own; the answer comes back as an event.
+    /// Runs a request in its own task. The answer comes back as an event.
     pub(super) fn ask(&self, span: Span, question: impl Future<Output = Event> + Send + 'static) {
         let mailbox = self.mailbox.clone();
         let ask = async move {

@@ -1,4 +1,5 @@
-//! The log, as the engine wants it: a segment behind its head, and what the store has lost.
+//! Writes to the log's store for the engine. It appends new segments, and restores segments
+//! that the store has lost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +12,7 @@ use quorate_protocol::wire::LogBatch;
 use crate::record::journal::SharedJournal;
 use crate::record::put_back::put_back;
 
-/// Puts a batch behind the log's head.
+/// Appends a batch as the segment after `head`.
 pub(super) async fn write(
     store: Arc<dyn LogStore>,
     ticket: Ticket,
@@ -25,7 +26,8 @@ pub(super) async fn write(
     Event::Written { ticket, result }
 }
 
-/// Compares the store with what this node holds, and puts back what it lacks; one at a time.
+/// Compares the store with this node's segments and restores what the store lacks. Only one
+/// such task runs at a time.
 #[derive(Clone, Default)]
 pub(super) struct PuttingBack(Arc<AtomicBool>);
 
@@ -39,7 +41,10 @@ impl PuttingBack {
         tokio::spawn(async move {
             match put_back(store.as_ref(), journal, held).await {
                 Ok(0) => {}
-                Ok(segments) => tracing::warn!(segments, "log.put_back: the store has them again"),
+                Ok(segments) => tracing::warn!(
+                    segments,
+                    "log.put_back: restored segments that the store had lost"
+                ),
                 // The engine asks again when it matters.
                 Err(error) => tracing::warn!(%error, "log.not_put_back"),
             }

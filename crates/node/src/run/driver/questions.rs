@@ -1,5 +1,6 @@
-//! Group commit: what the engine asks of one store in one turn is asked at once, and answered
-//! at once. So ballots that share a segment share each commit on their way to the chain.
+//! Implements group commit. All requests that the engine makes of one store in one
+//! iteration are sent and answered together. Ballots that share a segment therefore share
+//! each commit on their way to the chain.
 
 use quorate_engine::{AuditAsk, ChainAsk, Event, Ticket};
 use quorate_protocol::TxId;
@@ -8,7 +9,7 @@ use tracing::Span;
 use super::{Driver, Stopped, asked};
 use crate::shared::mailbox::Message;
 
-/// The questions of one turn.
+/// The requests of one iteration.
 #[derive(Default)]
 pub(super) struct Questions {
     pub(super) journal: Vec<(Ticket, TxId, Span)>,
@@ -18,7 +19,7 @@ pub(super) struct Questions {
 }
 
 impl Driver {
-    /// Asks all that was put by.
+    /// Sends all collected requests.
     pub(super) fn ask_questions(&mut self) -> Result<(), Stopped> {
         let Questions {
             journal,
@@ -48,13 +49,13 @@ impl Driver {
             });
         }
         if self.engine.state().rules().safe().is_some() {
-            // Nothing is committed there, and one slow answer must hold up no other.
+            // Ethereum requests share no commit, and one slow answer must not delay the others.
             chain.into_iter().for_each(|ask| self.ask_chain(vec![ask]));
         } else if !chain.is_empty() {
             self.ask_chain(chain);
         }
         for (ticket, tx_id, span) in journal {
-            // Three rows by their key: less than it takes to wake another thread.
+            // Reading three rows by key takes less time than waking another thread.
             let entry = self.journal.lock().lookup(&tx_id);
             let entry = entry.map_err(|error| Stopped::Failed(error.to_string()))?;
             self.own.push_back((Event::Found { ticket, entry }, span));

@@ -1,7 +1,9 @@
-//! What the driver does while the journal cannot be written for want of room: it waits
-//! with all that the records stand before, refuses votes at once, and goes on by itself
-//! when there is room. Nothing was signed or sent that is not durable, and nothing that
-//! was acknowledged is lost; whoever waited is told to repeat.
+//! Handles a full disk. While the journal cannot be written, the driver holds back all
+//! effects that depend on the pending records, and refuses votes immediately. It resumes by
+//! itself when there is space.
+//!
+//! Nothing is signed or sent before it is durable, and nothing that was acknowledged is
+//! lost. Clients that were waiting are told to retry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use crate::watch::metrics::number;
 /// The pause between two tries.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// The most messages that are put by. Beyond that their senders wait.
+/// The most messages that are held back. Beyond that, their senders wait.
 const MOST_HELD: usize = 4096;
 
 impl Driver {
@@ -50,7 +52,8 @@ impl Driver {
                 Err(error) => return Err(Stopped::Failed(error.to_string())),
             };
             if !std::mem::replace(&mut told, true) {
-                tracing::error!(%error, "node.no_room: votes are refused until there is room");
+                tracing::error!(%error, "node.no_room: the journal cannot be written, so votes \
+                     are refused until there is room on the disk of data_dir");
                 self.set_room(false);
             }
             self.refuse_all();
@@ -76,8 +79,8 @@ impl Driver {
         }
     }
 
-    /// Takes what comes until it is time to try again: answers what can be answered,
-    /// and puts by what is the engine's.
+    /// Handles messages until the next attempt is due. It answers those that it can, and holds
+    /// back those for the engine.
     async fn wait_for_room(&mut self) -> Result<(), Stopped> {
         let again = tokio::time::sleep(AGAIN);
         tokio::pin!(again);
@@ -97,7 +100,7 @@ impl Driver {
                     let _ = answer.send(self.clients.len());
                 }
                 Some(Message::Goodbye(done)) => self.goodbye(done),
-                // What is not durable was not acknowledged: it may be left.
+                // Records that are not durable were never acknowledged, so they can be dropped.
                 Some(Message::Stop) => return Err(Stopped::Shutdown),
                 Some(Message::Fatal(why)) => return Err(Stopped::Failed(why)),
                 Some(other) => self.held.push_back(other),
@@ -106,7 +109,7 @@ impl Driver {
         }
     }
 
-    /// Moves what was put by into a batch; true when there was some.
+    /// Moves held messages into a batch. Returns true if there were any.
     pub(super) fn take_held(
         held: &mut VecDeque<Message>,
         batch: &mut Vec<Message>,

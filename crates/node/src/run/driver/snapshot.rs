@@ -1,5 +1,5 @@
-//! Takes a snapshot now and then, so that memory and the time to start do not grow with what
-//! is over.
+//! Takes periodic snapshots, so that memory use and start-up time do not grow with the
+//! number of finished ballots.
 
 use super::Driver;
 use crate::record::journal::JournalError;
@@ -27,10 +27,11 @@ impl Driver {
         match stored.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(state) => self.engine.resume(state),
             Err(error) => {
-                tracing::warn!(%error, "snapshot.failed: memory grows until one succeeds")
+                tracing::warn!(%error, "snapshot.failed: memory use grows until a snapshot \
+                     succeeds")
             }
         }
-        // Each holds all open ballots: with very many of them it comes more seldom.
+        // Each snapshot contains all open ballots, so take fewer when there are very many.
         let resident = self.engine.state().ballots().count() as u64;
         self.snapshot_due = Some(progress + EVERY.max(4 * resident));
     }

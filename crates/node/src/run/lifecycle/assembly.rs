@@ -1,4 +1,4 @@
-//! How a running node is put together, one step after the other.
+//! Creates the components of a running node in order, connects them and spawns their tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -213,8 +213,8 @@ pub(super) async fn assemble(
     })
 }
 
-/// Looks at the audit store once, for what no waiting mends. A node whose audit store
-/// is away starts all the same, and takes votes.
+/// Checks the audit store once, to fail early on errors that waiting cannot fix. If the
+/// store is only unavailable, the node still starts and accepts votes.
 async fn look_at(
     audit: Arc<dyn AuditStore>,
     journal: &SharedJournal,
@@ -225,7 +225,8 @@ async fn look_at(
     match audit.cursor().await {
         Ok(cursor) => tracing::debug!(backend, cursor, "audit.opened"),
         Err(AuditError::Unavailable(why)) => {
-            tracing::warn!(%why, "audit.away: submissions pause, votes are still taken");
+            tracing::warn!(%why, "audit.away: votes are still accepted, and submissions to the \
+                 development ledger wait");
         }
         Err(error) => return Err(error.into()),
     }
@@ -250,7 +251,7 @@ fn listen(
     ))
 }
 
-/// Puts a watch on the stores, and says who this is.
+/// Wraps the stores so that their latency is measured, and sets the node's info metric.
 fn measure(parts: &mut Parts, meter: &Arc<Meter>) {
     let info = meter.node_info.of([
         parts.node_id.to_string(),

@@ -1,4 +1,4 @@
-//! What the parts of a node share, and how each is made from that.
+//! Holds the state that the components of a node share, and builds each component from it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -96,7 +96,7 @@ pub(super) struct Common {
 }
 
 impl Common {
-    /// What carries out the engine's effects; it is not run yet.
+    /// Builds the driver, without running it.
     pub(super) fn driver(
         &self,
         engine: Engine,
@@ -133,7 +133,7 @@ impl Common {
         Driver::new(engine, journal, self.clock, ports, traces, channel, beat)
     }
 
-    /// Begins to watch how the node and its surroundings are; gives what it finds.
+    /// Starts the health monitor and the other watchers, and returns the node's readiness.
     pub(super) fn look_after(&self, limits: HealthLimits) -> watch::Receiver<Readiness> {
         let (look, readiness) = watch::channel(Readiness::default());
         let monitor = Monitor {
@@ -180,7 +180,7 @@ impl Common {
         readiness
     }
 
-    /// Serves health and metrics; gives where.
+    /// Starts the HTTP server for health and metrics, and returns its address.
     pub(super) fn serve_health(
         &self,
         socket: std::net::TcpListener,
@@ -221,7 +221,7 @@ impl Common {
         Arc::new(sessions.with_roster(self.roster.clone()))
     }
 
-    /// What operators may ask and order.
+    /// Builds the operator service.
     pub(super) fn operators(
         &self,
         readiness: &watch::Receiver<Readiness>,
@@ -253,8 +253,7 @@ impl Common {
         }
     }
 
-    /// Serves clients, operators and other nodes. What it gives is cancelled when the
-    /// last call has ended.
+    /// Starts the gRPC server. The returned token is cancelled when the last call has ended.
     pub(super) fn serve(
         &self,
         listener: Listener,
@@ -307,8 +306,8 @@ impl Common {
         served
     }
 
-    /// Begins to follow the log: for the engine, for this node's own entries, for the audit
-    /// store, and for people who look into the store.
+    /// Starts the tasks that follow the log: the follower, compaction, the writer of `log.db`,
+    /// the writer of the store's human-readable keys, and the audit projector.
     pub(super) fn follow(&self, journal: SharedJournal, rows: Rows) {
         let (beats, faults) = self.watched();
         let follower = Follower {
@@ -371,7 +370,7 @@ impl Common {
         certificates
     }
 
-    /// What a loop that is watched for standing still needs.
+    /// What a loop needs to send heartbeats and to be frozen by tests.
     fn watched(&self) -> (Arc<Beats>, Faults) {
         (self.beats.clone(), self.faults.clone())
     }

@@ -1,5 +1,5 @@
-//! What holds a running node: questions to it, and its two ends, with a drain and
-//! without.
+//! Provides the handle of a running node. The handle can query the node, shut it down
+//! gracefully, or kill it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -57,8 +57,9 @@ pub(super) struct Running {
     pub(super) served: CancellationToken,
 }
 
-/// A running node. Dropping it is as a crash, and nobody waits for its threads: they let
-/// go of the data directory a moment later. [`NodeHandle::kill`] waits.
+/// A running node. Dropping the handle acts like a crash and does not wait for the node's
+/// threads, which release the data directory a moment later. [`NodeHandle::kill`] does
+/// wait.
 pub struct NodeHandle {
     node_id: NodeId,
     running: Arc<Running>,
@@ -68,8 +69,8 @@ pub struct NodeHandle {
 }
 
 impl NodeHandle {
-    /// That of a node which runs on these threads. As long as it is there, an operator
-    /// may have the node drained.
+    /// Creates the handle of a node that runs on these threads. Operators can drain the node
+    /// for as long as the handle exists.
     pub(super) fn of(
         node_id: NodeId,
         running: Running,
@@ -113,29 +114,28 @@ impl NodeHandle {
         self.running.health_addr
     }
 
-    /// How it was found at the last look.
+    /// The result of the latest health check.
     pub fn readiness(&self) -> Readiness {
         self.running.readiness.borrow().clone()
     }
 
-    /// Waits until a look at the node finds what is wanted; none when the node ended
-    /// before.
+    /// Waits until a health check satisfies `wanted`. Returns `None` if the node stops first.
     pub async fn until_found(&self, wanted: impl Fn(&Readiness) -> bool) -> Option<Readiness> {
         let mut readiness = self.running.readiness.clone();
         let found = readiness.wait_for(|found| wanted(found)).await;
         found.ok().map(|found| found.clone())
     }
 
-    /// What its own certificate in use says.
+    /// The TLS certificate that the node currently uses.
     pub fn certificate(&self) -> OwnCertificate {
         self.running.certificates.tls.own()
     }
 
-    /// Reads the certificates again now, as the node does by itself when a file changes.
+    /// Reloads the TLS certificates now, as the node does by itself when a file changes.
     ///
     /// # Errors
-    /// Why they were not taken; those in use stay in use, unless its own certificate is
-    /// revoked: then it takes nobody any more.
+    /// The reason why the files were rejected. The old certificates stay in use, unless the
+    /// node's own certificate is revoked, in which case the node refuses all connections.
     pub async fn reload_certificates(&self) -> Result<(), String> {
         self.running.certificates.reload().await
     }
@@ -166,7 +166,7 @@ impl NodeHandle {
         pulse.wait_for(|pulse| pulse.in_service).await.is_ok()
     }
 
-    /// Looks at the engine between two events; none when the node has ended.
+    /// Runs a read-only query on the engine. Returns `None` if the node has stopped.
     pub async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Engine) -> T + Send + 'static,
@@ -175,9 +175,9 @@ impl NodeHandle {
         mailbox.look(|engine, _| look(engine)).await.ok()
     }
 
-    /// Waits until a look at the engine gives something; none when the node ended
-    /// before. It looks after every change of the log, and every 50 ms besides, for
-    /// streams come and go without one.
+    /// Repeats a query until it returns a value. Returns `None` if the node stops first. The
+    /// query runs after every change of the log, and also every 50 ms, because streams come and
+    /// go without changing the log.
     pub async fn until<T: Send + 'static>(
         &self,
         look: impl Fn(&Engine) -> Option<T> + Clone + Send + 'static,
@@ -186,9 +186,9 @@ impl NodeHandle {
         running.mailbox.until(&running.pulse, look).await.ok()
     }
 
-    /// Waits until the node has ended by itself, and tells why: a fault, or something
-    /// that must not fail; all its tasks are gone then. Or an operator has it drained:
-    /// [`NodeHandle::shutdown`] then waits for the rest.
+    /// Waits until the node stops by itself, and returns the reason. After an injected fault or
+    /// a fatal error, all its tasks are gone by then. After an operator's drain, call
+    /// [`NodeHandle::shutdown`] to wait for the remaining tasks.
     pub async fn stopped(&self) -> Stopped {
         let mut ended = self.ended.clone();
         let stopped = ended.wait_for(Option::is_some).await;
@@ -198,9 +198,9 @@ impl NodeHandle {
             .unwrap_or(Stopped::Crash)
     }
 
-    /// Drains and ends, within 30 s: takes nothing new, answers clients that wait (or
-    /// tells them to repeat), says goodbye to peers, and leaves all that was
-    /// acknowledged durable.
+    /// Shuts the node down gracefully, within 30 s. The node refuses new work, answers waiting
+    /// clients or tells them to retry, and says goodbye to its peers. Everything that it
+    /// acknowledged stays durable.
     pub async fn shutdown(self) {
         drain(&self.node_id, &self.running, &self.threads).await;
     }
@@ -222,7 +222,7 @@ async fn drain_when_asked(
     threads: Threads,
     gone: CancellationToken,
 ) {
-    // Held by nobody meanwhile: the last handle's drop must free the data directory.
+    // Hold only a weak reference, because dropping the handle must release the data directory.
     let Some(asked) = running.upgrade().map(|running| running.drain.clone()) else {
         return;
     };
@@ -235,7 +235,7 @@ async fn drain_when_asked(
     }
 }
 
-/// See [`NodeHandle::shutdown`]; who comes second waits for the first.
+/// Implements [`NodeHandle::shutdown`]. A second caller waits for the first.
 async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
     let mut drained = running.draining.lock().await;
     if *drained {
@@ -256,7 +256,7 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
         let _ = running.mailbox.send(Message::Stop).await;
         running.drained.cancelled().await;
         running.served.cancelled().await;
-        // What this node has seen can then be put back from here.
+        // Wait until `log.db` has every entry that this node has applied.
         let head = *running.feed.heads().borrow();
         running.kept.reaches(head).await;
     };

@@ -1,4 +1,5 @@
-//! PBFT's place in a node. Every node has it, for any log may move there.
+//! Sets up the node's PBFT replica and the switch between log stores. Every node has a
+//! replica, because any cluster may move its log to PBFT.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The threads of a node, and who ends them.
+//! Owns the tokio runtime of a node. It shuts the runtime down when the node stops, crashes
+//! or fails to start.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -25,8 +26,8 @@ impl Threads {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Ends them: the node's tasks are gone when this returns true. False: somebody else
-    /// ends them.
+    /// Shuts the runtime down. Returns true once the node's tasks are gone, and false if
+    /// somebody else is already shutting it down.
     pub(super) async fn end(&self) -> bool {
         let Some(runtime) = self.take() else {
             return false;
@@ -45,8 +46,8 @@ impl Threads {
     }
 }
 
-/// The threads of a node that starts: they end when whoever starts it gives up. (A runtime
-/// must not be dropped where others wait for it, so it is nobody's local.)
+/// A guard that shuts the runtime down if the start is abandoned. The runtime cannot be a
+/// plain local variable, because it must not be dropped in an async context.
 pub(super) struct Starting(Option<Threads>);
 
 impl Starting {
@@ -68,7 +69,7 @@ impl Drop for Starting {
     }
 }
 
-/// How the driver's end ends the node.
+/// Shuts the node down when the driver ends.
 pub(super) struct Life {
     pub(super) threads: Threads,
     pub(super) ended: watch::Sender<Option<Stopped>>,

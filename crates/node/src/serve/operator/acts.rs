@@ -1,5 +1,6 @@
-//! `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`: handed to the engine, and followed until the log or the
-//! other node shows what came of it.
+//! Implements `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`. Each passes an
+//! operator's act to the engine, and then waits until the replicated log or the peer shows
+//! the result.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -19,11 +20,11 @@ use crate::serve::service::proposals;
 use crate::shared::mailbox::{Gone, Message};
 use crate::shared::status::ApiError;
 
-/// How long an answer waits for the log. What takes longer still goes on.
+/// How long a call waits for the log to show an act. The act continues after that time.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Operators {
-    /// Hands an act to the engine and waits for its word.
+    /// Passes an act to the engine and waits for the engine's answer.
     pub(super) async fn act(&self, act: OperatorAct, limit: Duration) -> Result<(), ApiError> {
         let request = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
         let asked = self
@@ -51,8 +52,8 @@ pub(super) async fn ban(node: &Operators, by: &str, whom: NodeId) -> Result<BanR
     };
     match node.until(SHOWN_WITHIN, shown).await? {
         Some(answer) => Ok(answer),
-        // The refusal stands, and the accusation is put in the log when that can be
-        // had.
+        // This node already refuses the peer. The accusation is written once the log is
+        // available.
         None => node.look(move |engine| accused(engine, &whom)).await,
     }
 }
@@ -79,7 +80,7 @@ pub(super) async fn unban(
         let digest = <[u8; 32]>::try_from(&**digest);
         digest.map_err(|_| ApiError::Invalid {
             field: "pardoned",
-            detail: "must be digests of 32 bytes, as Violations gives them".to_owned(),
+            detail: "must be digests of 32 bytes, as returned by Violations".to_owned(),
         })
     });
     let act = OperatorAct::Unban {
@@ -95,7 +96,9 @@ pub(super) async fn unban(
         return Err(ApiError::NotPossible {
             reason: "NOT_BANNED",
             why: format!(
-                "the cluster has not banned {whom}: it is this node that refuses and accuses it, and an accusation stands until a ban that rests on it is lifted"
+                "the cluster has not banned {whom}, so there is no ban to lift. This node \
+                 refuses {whom} and has accused it. An accusation cannot be withdrawn: it ends \
+                 only when a ban that is based on it is lifted"
             ),
         });
     }
@@ -118,7 +121,9 @@ pub(super) async fn unban(
     }
     Err(ApiError::Unavailable {
         reason: "NODE_KEY_AWAY",
-        why: "the node key did not sign the act".to_owned(),
+        why: "the node key did not sign the act: check /ready and the node's log output, then \
+             try again"
+            .to_owned(),
         retry: Duration::from_secs(1),
     })
 }
@@ -173,12 +178,13 @@ pub(super) async fn give_up(
     }
     Err(ApiError::Unavailable {
         reason: "CHAIN_KEY_AWAY",
-        why: "the node key and the chain key did not sign the act: /ready says why".to_owned(),
+        why: "the act was not signed by the node key and the chain key: see /ready for the reason"
+            .to_owned(),
         retry: Duration::from_secs(1),
     })
 }
 
-/// Why there is nothing to give up.
+/// Why this transaction cannot be given up, if it cannot.
 fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
     let log_state = engine.state();
     let refused = |why| {
@@ -194,14 +200,15 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
         return Some(ApiError::UnknownTransaction(tx_id));
     };
     if log_state.rules().safe().is_none() {
-        let why = "this chain has no transaction that hangs: nothing needs giving up";
+        let why = "this cluster pays on the embedded ledger, where a transaction cannot get \
+             stuck, so there is nothing to give up";
         return refused(why.to_owned());
     }
     let state_name = state_name(state);
     match state {
         BallotState::Submitted => None,
         _ => refused(format!(
-            "{tx_id} is {state_name}: only what is SUBMITTED can be given up"
+            "{tx_id} is {state_name}: only a SUBMITTED ballot can be given up"
         )),
     }
 }
@@ -254,7 +261,7 @@ pub(super) async fn propose(
     let shown = node.until(4 * SHOWN_WITHIN, shown).await?;
     shown.ok_or_else(|| ApiError::Unavailable {
         reason: "COORDINATOR_UNAVAILABLE",
-        why: "the log does not show the proposal yet; repeating it is safe".to_owned(),
+        why: "the replicated log does not show the proposal yet; repeating it is safe".to_owned(),
         retry: Duration::from_secs(1),
     })
 }

@@ -1,4 +1,4 @@
-//! `Info`: what the node is, how it is, and what waits in it.
+//! Implements `Info`, which reports the node's identity, health and queue lengths.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::watch::payments::trouble;
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;
 
-/// What a look at the engine gives.
+/// The values that are read from the engine.
 struct Seen {
     wall_ms: u64,
     generation: u64,
@@ -100,7 +100,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
     })
 }
 
-/// How the chain is, where it is reached over a network.
+/// The status of a chain that is reached over a network.
 fn status(node: &Operators, report: Report) -> ChainStatus {
     let rules = node.rules.get();
     let safe = rules.safe();

@@ -1,4 +1,5 @@
-//! `Peers` and `Reputation`: the other trustees as this node and the log see them.
+//! Implements `Peers` and `Reputation`, which describe the trustees as this node and the
+//! replicated log see them.
 
 use quorate_engine::Engine;
 use quorate_protocol::NodeId;
@@ -56,7 +57,10 @@ pub(super) async fn reputation(
         let members: Vec<_> = rules.members().map(|m| m.node_id.as_str()).collect();
         return Err(ApiError::Invalid {
             field: "node_id",
-            detail: format!("{node_id} is no trustee: they are {}", members.join(", ")),
+            detail: format!(
+                "{node_id} is not a trustee of this cluster: the trustees are {}",
+                members.join(", ")
+            ),
         });
     }
     let trustees = node

@@ -1,5 +1,6 @@
-//! `OperatorService`: what an operator sees of its own node, and does with it. The gate
-//! has let nobody else in; what an act means, the engine says.
+//! Implements `OperatorService`, through which an operator inspects and controls their own
+//! node. The gate has already refused all other callers. The engine decides what an act
+//! means.
 
 mod acts;
 mod info;
@@ -59,17 +60,17 @@ pub(crate) struct Operators {
     pub(crate) started_ms: u64,
     pub(crate) switch: Arc<Switch>,
     pub(crate) streams: Streams,
-    /// Its `embedded_dir` is not its own data directory.
+    /// Whether `embedded_dir` differs from the node's own data directory.
     pub(crate) shares_files: bool,
     pub(crate) chain: Arc<dyn Chain>,
-    /// The log of the process, if it may be changed from here.
+    /// The process's logger, if operators may change its level.
     pub(crate) log: Option<LogHandle>,
     /// Cancelled when an operator wants the node to drain.
     pub(crate) drain: CancellationToken,
 }
 
 impl Operators {
-    /// Looks at the engine.
+    /// Runs a read-only query on the engine.
     async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Engine) -> T + Send + 'static,
@@ -77,7 +78,7 @@ impl Operators {
         Ok(in_time(self.mailbox.look(|engine, _| look(engine))).await??)
     }
 
-    /// Looks until there is something to see, and for so long at most.
+    /// Repeats a query until it returns a value or `limit` has passed.
     async fn until<T: Send + 'static>(
         &self,
         limit: Duration,
@@ -99,7 +100,7 @@ fn node_id(text: &str) -> Result<NodeId, ApiError> {
     })
 }
 
-/// The same where all are meant when none is named.
+/// Like [`node_id`], but an empty name means all trustees.
 fn any_node_id(text: &str) -> Result<Option<NodeId>, ApiError> {
     match text {
         "" => Ok(None),
@@ -107,7 +108,7 @@ fn any_node_id(text: &str) -> Result<Option<NodeId>, ApiError> {
     }
 }
 
-/// Who calls, for the log.
+/// The caller's identity, for log output.
 fn caller<T>(request: &Request<T>) -> String {
     let peer = request.extensions().get::<PeerInfo>();
     peer.map_or_else(String::new, |peer| peer.identity.to_string())

@@ -1,4 +1,5 @@
-//! `MoveLog`: this trustee's wish for the store of the log.
+//! Implements `MoveLog`, which records that this trustee agrees to move the replicated log
+//! to another store. The log moves once t trustees agree.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use quorate_protocol::wire::MoveLogResponse;
 use super::Operators;
 use crate::shared::status::ApiError;
 
-/// How long the log is given to show a wish.
+/// How long a call waits for the log to show the request.
 const SHOWN_WITHIN: Duration = Duration::from_secs(4);
 
 fn refused(detail: impl ToString) -> ApiError {
@@ -44,7 +45,9 @@ pub(super) async fn move_log(
             .await?
             .ok_or_else(|| ApiError::Unavailable {
                 reason: "COORDINATOR_UNAVAILABLE",
-                why: "the log does not show the wish yet; repeating it is safe".to_owned(),
+                why: "the replicated log does not show the request to move yet; repeating it is \
+                     safe"
+                    .to_owned(),
                 retry: Duration::from_secs(1),
             })?;
     let in_use = custody.store.unwrap_or(node.switch.kind());
@@ -70,7 +73,8 @@ pub(super) async fn move_log(
     Ok(answer)
 }
 
-/// A log that has moved to where nobody can write cannot move back.
+/// Checks that the new store is usable. If the log moved to a store that nobody can write
+/// to, it could not move back.
 async fn check(node: &Operators, store: StoreKind) -> Result<(), ApiError> {
     let rules = node.rules.get();
     let (total, reached) = (
@@ -79,19 +83,21 @@ async fn check(node: &Operators, store: StoreKind) -> Result<(), ApiError> {
     );
     match store {
         StoreKind::Pbft if total > MAX_MEMBERS => Err(refused(format!(
-            "PBFT is for {MAX_MEMBERS} members at most"
+            "PBFT supports at most {MAX_MEMBERS} members"
         ))),
         StoreKind::Pbft if reached < quorum(total) => Err(ApiError::Unavailable {
             reason: "PEER_AWAY",
             why: format!(
-                "PBFT needs {} of {total} nodes, and this one reaches {reached}",
+                "PBFT needs {} of {total} nodes, but this node reaches only {reached}, counting \
+                 itself: start or reconnect the others first",
                 quorum(total)
             ),
             retry: Duration::from_secs(1),
         }),
         StoreKind::Pbft => Ok(()),
         StoreKind::Embedded if total > 1 && !node.shares_files => Err(refused(
-            "all nodes must share one storage.embedded_dir, and this one has none",
+            "all nodes must share one storage.embedded_dir, but this node does not set a shared \
+             directory",
         )),
         _ => {
             let store = node.switch.open(store, &rules).await.map_err(refused)?;

@@ -1,4 +1,4 @@
-//! `SetLogLevel` and `Drain`: what concerns the process.
+//! Implements `SetLogLevel` and `Drain`, which control the node's process.
 
 use quorate_protocol::wire::{DrainResponse, SetLogLevelRequest, SetLogLevelResponse};
 use quorate_telemetry::LogSettings;
@@ -6,7 +6,7 @@ use quorate_telemetry::LogSettings;
 use super::Operators;
 use crate::shared::status::ApiError;
 
-/// A node has ended so long after it began to drain.
+/// The longest time from the start of a drain until the node has stopped.
 const DRAIN_MS: u64 = 30_000;
 
 pub(super) fn set_log_level(
@@ -17,7 +17,9 @@ pub(super) fn set_log_level(
     let Some(log) = &node.log else {
         return Err(ApiError::NotPossible {
             reason: "NO_LOG",
-            why: "the process that this node runs in keeps its log to itself".to_owned(),
+            why: "the log level cannot be changed here, because the process that hosts this \
+                 node controls the log output"
+                .to_owned(),
         });
     };
     let previous = log.level();

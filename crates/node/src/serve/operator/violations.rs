@@ -1,4 +1,5 @@
-//! `Violations`: what the log shows, and what it has forgotten from the audit store.
+//! Implements `Violations`. It combines the violations in the state of the replicated log
+//! with older ones that only the audit store still has.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -92,7 +93,7 @@ pub(super) async fn violations(
             let lacking: Vec<_> = rows.filter(|row| !known.contains(&key(row))).collect();
             found.violations.extend(lacking);
         }
-        // The log's part is worth having without it; the answer says so.
+        // The violations from the log are useful on their own. `from_record` tells the caller.
         Ok(Err(error)) => tracing::debug!(%error, "operator.no_record"),
         Err(_) => tracing::debug!(error = "no answer", "operator.no_record"),
     }
@@ -108,8 +109,9 @@ fn key(violation: &ViolationRecord) -> (String, String, i32) {
     (v.node_id.clone(), v.tx_id.clone(), v.r#type)
 }
 
-/// What the log shows, of violations the latest only: nobody waits for the engine while
-/// evidence is copied that would be left out. Violations come without the rules.
+/// Collects accusations, bans and the latest violations from the log. Older violations are
+/// skipped, so that the engine is not held up by copying evidence that would be cut anyway.
+/// The evidence of violations does not include the rules yet.
 fn in_log(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
     let log_state = engine.state();
     let mut found = ViolationsResponse::default();
@@ -153,7 +155,7 @@ fn in_log(engine: &Engine, wanted: &Wanted) -> ViolationsResponse {
                 });
             }
         }
-        // A ban is of a trustee, in no transaction.
+        // A ban concerns a trustee and belongs to no transaction.
         if let Some(ban) = &state.ban
             && wanted.fits(&member.node_id, None)
         {
@@ -173,7 +175,7 @@ fn proof(kind: Kind) -> Proof {
     Proof { kind: Some(kind) }
 }
 
-/// The way to the rules that a statement names.
+/// The proof of the rules that a statement was signed under.
 fn signed_under<B: Body>(
     signed: Option<&wire::SignedStatement>,
     rules: &Arc<Rules>,
@@ -215,8 +217,8 @@ fn record(row: ViolationRow) -> ViolationRecord {
     }
 }
 
-/// Leaves what was asked for and fits into an answer, the latest first; true if
-/// something was left out.
+/// Cuts the lists to the requested limit and to the size of a response, keeping the latest
+/// items. Returns true if something was left out.
 fn cut(found: &mut ViolationsResponse, limit: usize) -> bool {
     let mut room = MAX_RESPONSE;
     // Bans first: there are at most as many as trustees, and they matter most.

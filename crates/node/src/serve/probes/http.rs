@@ -1,5 +1,5 @@
-//! `/health`, `/ready` and `/metrics` over plain HTTP. It tells nothing that is secret
-//! and changes nothing; it listens on the loopback address unless told otherwise.
+//! Serves `/health`, `/ready` and `/metrics` over plain HTTP. The server reveals no secrets
+//! and changes nothing. By default it listens on the loopback address.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use tokio::sync::{Semaphore, watch};
 use crate::serve::probes::sample::Sampler;
 use crate::watch::health::Readiness;
 
-/// Connections at once. Further ones wait: whoever reaches this port must not take the
-/// files that the node needs for its peers.
+/// The most concurrent connections. Further connections wait, so that callers of this port
+/// cannot use up the file descriptors that the node needs for its peers.
 const MOST_CONNECTIONS: usize = 64;
 
 /// How long one connection may last.
@@ -33,14 +33,14 @@ const CONNECTION_TIME: Duration = Duration::from_secs(30);
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is asked here.
+/// The state that the handlers share.
 struct Shared {
     node_id: NodeId,
     readiness: watch::Receiver<Readiness>,
     sampler: Sampler,
 }
 
-/// Where the node tells how it is.
+/// The HTTP server for health and metrics.
 pub(crate) struct Server {
     listener: TcpListener,
     shared: Arc<Shared>,
@@ -50,7 +50,7 @@ impl Server {
     /// Takes over a bound socket.
     ///
     /// # Errors
-    /// The system's.
+    /// Any error of the operating system.
     pub(crate) fn over(
         socket: std::net::TcpListener,
         node_id: NodeId,
@@ -98,7 +98,7 @@ impl Server {
             let (server, service) = (Arc::clone(&server), service.clone());
             tokio::spawn(async move {
                 let served = server.serve_connection(stream, service);
-                // Whoever goes, or stays for too long, asks again.
+                // A client that is cut off reconnects.
                 let _ = tokio::time::timeout(CONNECTION_TIME, served).await;
                 drop(place);
             });
@@ -114,7 +114,7 @@ fn answer(status: StatusCode, body: &serde_json::Value) -> Response {
     (status, headers, format!("{body}\n")).into_response()
 }
 
-/// Whoever answers is alive.
+/// Always succeeds, because a process that can answer is alive.
 async fn health(State(shared): State<Arc<Shared>>) -> Response {
     let body = json!({
         "alive": true,
@@ -139,6 +139,6 @@ async fn export(State(shared): State<Arc<Shared>>) -> Response {
 }
 
 async fn elsewhere() -> Response {
-    let body = json!({ "error": "there is nothing here: ask /health, /ready or /metrics" });
+    let body = json!({ "error": "unknown path: use /health, /ready or /metrics" });
     answer(StatusCode::NOT_FOUND, &body)
 }

@@ -1,4 +1,5 @@
-//! `/health`, `/ready` and `/metrics`, and the looks at the whole node that answer them.
+//! Serves `/health`, `/ready` and `/metrics`, and runs the checks that these endpoints
+//! report.
 
 pub(crate) mod http;
 pub(crate) mod monitor;

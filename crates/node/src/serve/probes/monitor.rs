@@ -1,15 +1,15 @@
-//! Looks from time to time at everything that a node needs: its loops, its stores, its
-//! certificates. Each look takes at most as long as a store may take to answer, and twice
-//! that for etcd's members.
+//! Periodically checks the node's loops, stores and certificates, and publishes the result
+//! as its readiness.
+//!
+//! One check takes at most the time that a store is given to answer, or twice that time for
+//! the members of etcd.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use quorate_chain::Chain;
 use quorate_log::{LogStore, MemberStatus};
 use quorate_tls::{OutwardTls, TlsMaterial};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -17,19 +17,20 @@ use crate::peers::clocks::PeerClocks;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::clock::wall_ms;
+use crate::shared::human;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::health::{Cause, Finding, HealthLimits, Readiness};
 use crate::watch::metrics::{Meter, seconds};
 use crate::watch::payments::Payments;
 
-/// What lasts for so long is worth an alert: shorter, others go on.
+/// How long a problem must last before it raises an alert. Other nodes cover shorter ones.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
 
 /// How often rows of the audit store are counted.
 const COUNT_EVERY: Duration = Duration::from_secs(60);
 
-/// What the monitor looks at.
+/// The parts of the node that the monitor checks.
 pub(crate) struct Monitor {
     pub(crate) limits: HealthLimits,
     /// What the node waits for from its peers.
@@ -49,7 +50,8 @@ pub(crate) struct Monitor {
     pub(crate) stopping: CancellationToken,
 }
 
-/// Beats for the driver, which may well wait for nothing: it is asked.
+/// Sends heartbeats on behalf of the driver. The driver may be idle for a long time, so
+/// this task queries it to see whether it still responds.
 pub(crate) async fn ask_the_driver(beats: Arc<Beats>, mailbox: Mailbox, every: Duration) {
     loop {
         beats.moves(Loop::Driver);
@@ -62,7 +64,7 @@ pub(crate) async fn ask_the_driver(beats: Arc<Beats>, mailbox: Mailbox, every: D
 }
 
 impl Monitor {
-    /// Looks for as long as the node runs, and says what it found.
+    /// Repeats the checks for as long as the node runs, and publishes each result.
     pub(crate) async fn run(mut self, found: watch::Sender<Readiness>) {
         let mut lasting = Lasting::new(self.alerts.clone());
         let mut counted: Option<Instant> = None;
@@ -131,14 +133,15 @@ impl Monitor {
         found.collect()
     }
 
-    /// One look at everything.
+    /// Runs all checks once.
     async fn look(&self) -> Readiness {
         let mut findings = Vec::new();
         if self.stopping.is_cancelled() {
-            findings.push(Finding::new(Cause::Stopping, "the node drains"));
+            findings.push(Finding::new(Cause::Stopping, "the node is draining"));
         }
         if !self.pulse.borrow().in_service {
-            let detail = "the log is not read to its end, or this start is not on it";
+            let detail = "the node has not read the replicated log to its end, or the log has \
+                 not recorded this start of the node yet";
             findings.push(Finding::new(Cause::NotInService, detail));
         }
         if !self.pulse.borrow().room {
@@ -150,7 +153,10 @@ impl Monitor {
         let (stores, (signing, has_none_to_spare)) = tokio::join!(self.stores(), self.engine());
         findings.extend(signing);
         for (which, late) in self.beats.stalled() {
-            let detail = format!("{which:?} has not moved for {} s", late.as_secs());
+            let detail = format!(
+                "the {which:?} loop has made no progress for {}",
+                human::duration(late)
+            );
             findings.push(Finding::new(Cause::stalled(which), detail));
         }
         findings.extend(stores);
@@ -167,8 +173,8 @@ impl Monitor {
         }
     }
 
-    /// Why nothing is signed or decided, and whether bans have left exactly t trustees. A driver
-    /// that does not answer is found by its beats.
+    /// Returns why nothing is signed or decided, and whether bans have left exactly t trustees.
+    /// An unresponsive driver is detected by its missing heartbeats instead.
     async fn engine(&self) -> (Vec<Finding>, bool) {
         let look = self.mailbox.look(|engine, now| {
             let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
@@ -229,7 +235,7 @@ impl Monitor {
         findings
     }
 
-    /// What is wrong with the chain: one that is followed knows it by itself.
+    /// Checks the chain. A chain that is followed over a network reports its own problems.
     async fn chain(&self, within: Duration) -> Vec<Finding> {
         if let Some(findings) = self.payments.look() {
             return findings;
@@ -241,7 +247,7 @@ impl Monitor {
             .collect()
     }
 
-    /// What members of the log's store say of themselves.
+    /// Checks the status that the members of the log's store report.
     fn members(&self, members: &[MemberStatus]) -> Vec<Finding> {
         for member in members {
             let label = || [member.endpoint.clone()];
@@ -266,14 +272,19 @@ impl Monitor {
                 "crl" => Cause::CrlExpiring,
                 _ => Cause::CertificateExpiring,
             };
+            let time = Duration::try_from_secs_f64(left.abs()).unwrap_or_default();
+            let time = human::duration(time);
             let detail = match left > 0.0 {
-                true => format!("{what}: runs out in {} s", left.ceil()),
-                false => format!("{what}: ran out {} s ago", (-left).floor()),
+                true => format!("{what}: expires in {time}"),
+                false => format!("{what}: expired {time} ago"),
             };
             (left <= margin).then(|| Finding::new(cause, detail))
         };
         let revoked = self.tls.own_revoked().then(|| {
-            let detail = format!("serial number {}", self.tls.own().serial);
+            let detail = format!(
+                "this node's TLS certificate (serial number {}) is revoked",
+                self.tls.own().serial
+            );
             Finding::new(Cause::CertificateRevoked, detail)
         });
         left.into_iter().filter_map(near).chain(revoked).collect()
@@ -305,31 +316,30 @@ async fn answered<T, E: std::fmt::Display>(
     }
 }
 
-/// How far the log's time is ahead, and until when.
+/// Describes how far the log's time is ahead of this node's clock, and until when.
 pub(crate) fn ahead_of(until_ms: u64, now_ms: u64) -> String {
-    let until = SystemTime::UNIX_EPOCH + Duration::from_millis(until_ms);
-    let until = OffsetDateTime::from(until).replace_nanosecond(0);
-    let until = until.ok().and_then(|until| until.format(&Rfc3339).ok());
+    let ahead = Duration::from_secs(until_ms.saturating_sub(now_ms).div_ceil(1_000));
     format!(
-        "the log's time is {} s ahead of this node's clock, until {}",
-        until_ms.saturating_sub(now_ms).div_ceil(1_000),
-        until.unwrap_or_else(|| format!("{until_ms} ms after 1970"))
+        "the log's time is {} ahead of this node's clock, until {}",
+        human::duration(ahead),
+        human::utc(until_ms)
     )
 }
 
-/// Whether members of the log's store have room. One that is away is a metric, and no
-/// cause: the others go on without it.
+/// Checks that the members of the log's store have space left. An unreachable member shows
+/// only in the metrics, because the other members continue without it.
 fn space(members: &[MemberStatus], quota_percent: u64) -> Vec<Finding> {
     let near = members.iter().find_map(|member| {
         let (used, quota) = (member.used_bytes.unwrap_or_default(), member.quota_bytes?);
         let detail = format!("{} uses {used} of {quota} bytes", member.endpoint);
         is_near(used, quota, quota_percent).then(|| Finding::new(Cause::LogQuota, detail))
     });
-    // The alarm of one member keeps all of them from taking anything.
+    // One member's alarm makes the whole etcd cluster refuse writes.
     let full = members.iter().find_map(|member| {
         let trouble = member.trouble.as_deref()?;
         let detail = format!(
-            "{} is out of space, and etcd takes nothing: compact, defragment, disarm the alarm",
+            "{} is out of space, so etcd refuses all writes: compact and defragment etcd, then \
+             disarm the alarm",
             member.endpoint
         );
         trouble
@@ -348,8 +358,8 @@ fn bytes(count: u64) -> f64 {
     count as f64
 }
 
-/// How many seconds certificates and lists have left, each under its name in the
-/// metrics, which are set by the way.
+/// Returns the seconds until each certificate and revocation list expires, by metric label,
+/// and updates those metrics.
 pub(crate) fn expiries(
     tls: &TlsMaterial,
     outward: Option<&OutwardTls>,

@@ -1,4 +1,5 @@
-//! Looks around when somebody asks for the metrics: what is not counted as it happens.
+//! Samples gauges and external counters when the metrics are scraped. All other metrics are
+//! updated as events happen.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::watch::alerts::Alerts;
 use crate::watch::metrics::{Meter, number, seconds};
 
-/// How long the engine may take to be looked at; then its last numbers stand.
+/// How long a scrape waits for the engine. After that, it reports the previous values.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What is looked at.
+/// The parts of the node that are sampled.
 pub(crate) struct Sampler {
     pub(crate) meter: Arc<Meter>,
     pub(crate) mailbox: Mailbox,
@@ -31,7 +32,7 @@ pub(crate) struct Sampler {
     pub(crate) alerts: Arc<Alerts>,
     /// Takes spans to the collector, if there is one.
     pub(crate) spans: Option<quorate_telemetry::Exporter>,
-    /// One at a time: what others count is carried over by difference.
+    /// Allows one scrape at a time, because external counters are copied by their difference.
     pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
@@ -51,7 +52,7 @@ impl Sampler {
         let depth = |queue: &'static str, length: usize| {
             meter.queue_depth.of([queue]).set(number(length));
         };
-        // Before the look, which waits there itself.
+        // Measure this first, because the query below waits in the same queue.
         depth("driver", self.mailbox.waiting());
         let look = self.mailbox.look(|engine, now| Seen {
             load: engine.load(),
@@ -90,7 +91,7 @@ impl Sampler {
         meter.queues();
         let in_service = self.pulse.borrow().in_service;
         meter.in_service.set(f64::from(u8::from(in_service)));
-        // Of history that is read again nobody knows yet how it goes on.
+        // While the node replays the log, an old submission may already have ended.
         let age_ms = match in_service {
             true => meter.submission_age_ms(wall_ms()),
             false => 0,

@@ -1,4 +1,5 @@
-//! What the log has forgotten, from the audit store.
+//! Reads the proofs of old ballots from the audit store, after those ballots have been
+//! removed from the state of the replicated log.
 
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use quorate_protocol::wire::{Evidence, GetCertificateResponse, Proof};
 
 use crate::shared::status::ApiError;
 
-/// When to ask again while the audit store is away.
+/// When the client should retry while the audit store is unavailable.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The proof of a collected ballot, and the evidence in it. Proofs prove themselves: a
-/// store that changed one shows what `verify` refuses.
+/// Returns the proof and the evidence of a collected ballot. The audit store need not be
+/// trusted: if it changed a proof, `verify` rejects that proof.
 pub(super) async fn certificate(
     audit: &dyn AuditStore,
     tx_id: &TxId,
@@ -29,7 +30,11 @@ pub(super) async fn certificate(
         evidence_in(&proof)
     });
     Ok(GetCertificateResponse {
-        proof: proof.map_err(|error| ApiError::Internal(format!("the record's proof: {error}")))?,
+        proof: proof.map_err(|error| {
+            ApiError::Internal(format!(
+                "cannot decode the proof in the audit record: {error}"
+            ))
+        })?,
         evidence: evidence.collect(),
     })
 }
@@ -44,7 +49,10 @@ fn evidence_in(proof: &[u8]) -> Option<Evidence> {
 fn away(error: AuditError) -> ApiError {
     ApiError::Unavailable {
         reason: "AUDIT_UNAVAILABLE",
-        why: format!("this transaction is in the audit store alone: {error}"),
+        why: format!(
+            "this transaction is old and only the audit store still has it, but reading the \
+             audit store failed: {error}"
+        ),
         retry: RETRY,
     }
 }

@@ -1,5 +1,5 @@
-//! What every call passes before its method: who calls and may it, how often, and a
-//! span for the log. One tower layer.
+//! The gate is a tower layer that every call passes before it reaches its method. It
+//! identifies the caller, checks the caller's rate and role, and opens a tracing span.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -26,7 +26,7 @@ use crate::shared::clock::Clock;
 use crate::shared::status::{ApiError, refine};
 use crate::watch::metrics::Meter;
 
-/// Every so many calls, identities that have not called for long are forgotten.
+/// After this many calls, the rate limiter forgets identities that have been idle for long.
 const FORGET_EVERY: u32 = 4096;
 
 /// Who may call what.
@@ -38,8 +38,8 @@ enum Allowed {
     OwnPeople,
     /// Operators of this node.
     OwnOperators,
-    /// Whoever has a certificate: health and reflection, what does not exist, and PBFT, which
-    /// knows its members itself.
+    /// Any caller with a certificate. This covers health, reflection, unknown methods, and
+    /// PBFT, which checks membership itself.
     Anybody,
 }
 
@@ -54,7 +54,7 @@ fn allowed(path: &str) -> Allowed {
     }
 }
 
-/// What the gate knows.
+/// The state of the gate, shared by all calls.
 pub(crate) struct Rules {
     own: NodeId,
     cluster: String,
@@ -88,7 +88,7 @@ impl Rules {
         }
     }
 
-    /// Says on an answer what time it is here.
+    /// Adds this node's time and version to the headers of a response.
     fn stamp(&self, answer: &mut http::Response<Body>) {
         let now = self.clock.wall_ms().into();
         answer.headers_mut().insert(clocks::HEADER, now);
@@ -103,7 +103,8 @@ impl Rules {
     }
 
     fn admit_identity(&self, path: &str, caller: &Identity) -> Result<(), ApiError> {
-        // Nodes too, and before anything is refused: a refusal costs a line in the log.
+        // Limit the rate first, and for nodes too, because each refusal writes a line of log
+        // output.
         self.limit(caller)?;
         let forbidden = self.judge(allowed(path), caller);
         if forbidden.is_err() {
@@ -119,7 +120,9 @@ impl Rules {
             needed,
         };
         match allowed {
-            _ if caller.cluster != self.cluster => Err(wrong("this cluster's")),
+            _ if caller.cluster != self.cluster => {
+                Err(wrong("members and clients of this cluster"))
+            }
             Allowed::Anybody => Ok(()),
             Allowed::Nodes if caller.role != Role::Node => Err(wrong("nodes")),
             Allowed::Nodes if self.admission.is_cut(&caller.node_id) => {
@@ -162,15 +165,15 @@ impl Rules {
         self.limiter.check_key(caller).map_err(|not_until| {
             self.meter.rate_limited.of(["calls"]).inc();
             let retry = not_until.wait_time_from(DefaultClock::default().now());
-            // There may be room by the time that this is computed; zero would mean "at once".
+            // The wait may already be over by now, and zero would mean "retry immediately".
             let retry = retry.max(Duration::from_millis(1));
             ApiError::RateLimited { retry }
         })
     }
 }
 
-/// Whoever calls too often hears of it after this time. A caller without manners calls
-/// again at once: a timer costs less than its next refusal.
+/// How long the refusal of a rate-limited call is delayed. A badly behaved caller retries
+/// immediately, and a timer costs less than its next refusal.
 const REFUSED_AFTER: Duration = Duration::from_millis(100);
 
 /// Puts the gate before a service.
@@ -219,7 +222,7 @@ where
             self.rules.meter.called(method, status.code());
             let reason = status.message();
             span.in_scope(|| match too_many {
-                // One line for each call of a flood would be a flood; it is counted.
+                // Logging each call of a flood would flood the log output. A metric counts them.
                 true => tracing::debug!(code = ?status.code(), reason, "call.refused"),
                 false => tracing::info!(code = ?status.code(), reason, "call.refused"),
             });
@@ -257,7 +260,7 @@ where
     }
 }
 
-/// The methods that are measured by name; whatever else is called is one.
+/// The methods that have their own metric label. All other paths share the label `other`.
 const METHODS: [&str; 23] = [
     "Replicate",
     "MoveLog",

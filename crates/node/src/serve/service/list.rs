@@ -1,4 +1,4 @@
-//! `List`: ballots by state, newest first, page by page.
+//! Implements `List`, which returns ballots by state, newest first, one page at a time.
 
 use prost::Message as _;
 use quorate_protocol::TxId;
@@ -11,11 +11,11 @@ use crate::shared::status::ApiError;
 const DEFAULT_PAGE: usize = 100;
 const LARGEST_PAGE: usize = 1000;
 
-/// Ballots rendered in one look at the engine, so that a large page does not keep it
-/// from its votes.
+/// How many ballots are rendered in one query of the engine, so that a large page does not
+/// delay votes.
 const AT_ONCE: usize = 50;
 
-/// Names that a search goes through in one look at the engine, and how often.
+/// How many ids a search scans in one query of the engine, and how many queries it makes.
 const SEARCHED: (usize, usize) = (2_000, 10);
 
 /// A checked request.
@@ -33,7 +33,7 @@ impl Query {
             Ok(state) if state != BallotState::Unspecified => Ok(state),
             _ => Err(invalid(
                 "states",
-                format!("{number} is no state of a ballot"),
+                format!("{number} is not a valid ballot state"),
             )),
         };
         let states = request.states.iter().map(|n| state(*n));
@@ -48,7 +48,8 @@ impl Query {
         let after = match &*request.page_token {
             "" => None,
             token => Some(read_token(token).ok_or_else(|| {
-                let detail = "is not one that List has given: begin with an empty one";
+                let detail =
+                    "is not a token that List returned: start again with an empty page_token";
                 invalid("page_token", detail.to_owned())
             })?),
         };
@@ -78,7 +79,8 @@ fn read_token(token: &str) -> Option<Place> {
     ))
 }
 
-/// The places of a page; and behind which the next one begins, if there may be more.
+/// Returns the positions of a page's ballots and, if there may be more, the position after
+/// which the next page begins.
 async fn places(api: &Api, query: Query) -> Result<(Vec<Place>, Option<Place>), ApiError> {
     let (mut found, mut after) = (Vec::new(), query.after);
     // One more than asked for tells whether there is a next page.
@@ -123,7 +125,7 @@ pub(super) async fn list(api: &Api, query: Query) -> Result<ListResponse, ApiErr
             wanted.iter().map(ballot).collect::<Vec<_>>()
         });
         for (place, ballot) in some.iter().zip(ballots.await?) {
-            // One that was removed meanwhile is not there any more.
+            // Skip a ballot that was removed in the meantime.
             let Some(ballot) = ballot else { continue };
             bytes += ballot.encoded_len() + 8;
             if bytes > MAX_RESPONSE && !response.ballots.is_empty() {

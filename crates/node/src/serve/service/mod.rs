@@ -1,4 +1,5 @@
-//! `VoteService` as clients see it.
+//! Implements the client methods of `VoteService`. Each method checks its request, passes
+//! it to the engine through the mailbox, and converts the answer.
 
 mod archived;
 mod gate;
@@ -52,7 +53,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 /// The largest request: a statement of 16 KiB with its signature fits many times.
 pub(crate) const MAX_REQUEST: usize = 256 * 1024;
 
-/// The largest response: what gRPC clients take unless told otherwise, less a margin.
+/// The largest response: the default limit of gRPC clients, less a margin.
 pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 
 /// What the methods need.
@@ -69,12 +70,12 @@ pub(crate) struct Api {
     pub(crate) pulse: watch_channel::Receiver<Pulse>,
     /// What each client may keep open.
     pub(crate) quota: Arc<Quota>,
-    /// The node goes down: nothing new is begun.
+    /// Cancelled when the node begins to stop. No new work is accepted after that.
     pub(crate) stopping: CancellationToken,
-    /// The node goes down: watchers are told.
+    /// Cancelled later in the shutdown, to end `Watch` streams.
     pub(crate) ending: CancellationToken,
     pub(crate) next_request: Arc<AtomicU64>,
-    /// Where direct messages are shown.
+    /// Broadcasts direct messages to watchers.
     pub(crate) messages: broadcast::Sender<MessageReceived>,
     pub(crate) payments: Arc<Payments>,
 }
@@ -94,7 +95,7 @@ pub(crate) fn shutting_down() -> ApiError {
     }
 }
 
-/// Takes a request's abandonment to the engine when its caller goes away.
+/// Tells the engine that a request was abandoned, when its caller disconnects.
 struct Abandon {
     request: RequestId,
     mailbox: Option<Mailbox>,
@@ -163,7 +164,7 @@ impl Api {
         match (&outcome, entered) {
             (Ok(answer), Some(entered)) if answer.ballot.started => entered.opened_none(),
             (Ok(_), Some(entered)) => entered.recorded(),
-            // It may be recorded all the same.
+            // The vote may be recorded despite this error.
             (Err(Reject::Unavailable { .. }), _) => {}
             (Err(_), Some(entered)) => entered.opened_none(),
             (_, None) => {}
@@ -171,7 +172,7 @@ impl Api {
         Ok(outcome?)
     }
 
-    /// Why this node takes no votes at the moment, whatever they are.
+    /// Why this node currently refuses all votes, if it does.
     fn not_now(&self) -> Option<ApiError> {
         if self.stopping.is_cancelled() {
             return Some(shutting_down());
@@ -182,7 +183,7 @@ impl Api {
         let off = self.clocks.off()?;
         Some(ApiError::Unavailable {
             reason: "NODE_CLOCK_OFF",
-            why: format!("{off}; this node takes votes again when that is done"),
+            why: format!("{off}. This node accepts votes again once its clock is correct"),
             retry: Duration::from_secs(10),
         })
     }
@@ -238,7 +239,10 @@ fn read_submit(request: SubmitRequest) -> Result<Submit, ApiError> {
         Ok(WaitFor::Decided) => Wait::Decided,
         Ok(WaitFor::Confirmed) => Wait::Confirmed,
         Err(_) => {
-            let detail = format!("{} is no WaitFor that this node knows", request.wait);
+            let detail = format!(
+                "{} is not a WaitFor value that this node knows",
+                request.wait
+            );
             return Err(invalid("wait", detail));
         }
     };
@@ -266,12 +270,12 @@ fn read_submit(request: SubmitRequest) -> Result<Submit, ApiError> {
     })
 }
 
-/// The most that [`deadline`] leaves for the way of the call and of its answer: a call round
-/// the world on a busy machine.
+/// The most time that [`deadline`] reserves for the request and the response to travel. It
+/// is enough for a call around the world on a busy machine.
 const FOR_THE_WAY: Duration = Duration::from_millis(500);
 
-/// How long this call may take: what the caller's `grpc-timeout` says, a little less,
-/// so that our answer arrives before the caller gives up; otherwise [`DEADLINE`].
+/// How long this call may take. That is slightly less than the caller's `grpc-timeout`, so
+/// that the response arrives before the caller gives up. The default is [`DEADLINE`].
 pub(crate) fn deadline(metadata: &MetadataMap) -> Duration {
     let asked = metadata
         .get("grpc-timeout")
@@ -302,8 +306,8 @@ fn parse_timeout(text: &str) -> Option<Duration> {
     })
 }
 
-/// The ballot as the engine shows it, and why its payment waits; a collected one is but
-/// its final state.
+/// Returns the engine's view of a ballot, with the reason why its payment waits. Of a
+/// collected ballot only the final state is left.
 fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
     let log_state = engine.state();
     let waits = waits.and_then(|waits| waits.of(log_state.ballot(tx_id)?, log_state));
@@ -318,7 +322,7 @@ fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Bal
         Some(Ballot {
             tx_id: tx_id.to_string(),
             state: state.into(),
-            reason: "finished long ago; the audit store has the rest".to_owned(),
+            reason: "finished long ago; the details are in the audit store".to_owned(),
             ..Ballot::default()
         })
     })
@@ -354,7 +358,7 @@ impl VoteService for Api {
         &self,
         _request: Request<Streaming<ExchangeRequest>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        Err(ApiError::Internal("Exchange was routed to the wrong place".into()).into())
+        Err(ApiError::Internal("Exchange was routed to the wrong handler".into()).into())
     }
 
     type ReadLogStream = serve::Pages;
@@ -379,7 +383,7 @@ impl VoteService for Api {
     ) -> Result<Response<SubmitResponse>, Status> {
         let arrived = Instant::now();
         let deadline = deadline(request.metadata());
-        // Linked, not adopted: the transaction has a trace of its own.
+        // The caller's trace is only linked, because the transaction has its own trace.
         let link = request.metadata().get(trace::HEADER);
         let link = link.and_then(|text| text.to_str().ok()?.parse().ok());
         let client = request.extensions().get::<PeerInfo>();
@@ -443,7 +447,8 @@ impl VoteService for Api {
             text => Some(tx_id(text)?),
         };
         let messages = tx_id.is_none().then(|| self.messages.subscribe());
-        // The engine's, so that it covers what `Status` has said: the feed may be behind.
+        // Use the engine's revision, so that the stream covers everything that `Status` has
+        // reported. The feed may lag.
         let last = match request.past_only {
             true => self.look(|engine| engine.state().revision()).await?,
             false => u64::MAX,
@@ -502,7 +507,7 @@ impl VoteService for Api {
         let member = rules.member(&self.own);
         Ok(Response::new(GetRulesResponse {
             rules: Some(rules.proof()),
-            // While the log is read again, its proposals may be of long ago.
+            // While the node replays the log, the proposals in its state may be outdated.
             proposals: if read == rules { proposals } else { Vec::new() },
             cluster_id: rules.cluster_id().0.to_vec(),
             rules_digest: rules.digest().0.to_vec(),

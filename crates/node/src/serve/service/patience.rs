@@ -1,5 +1,5 @@
-//! How long a request may take to arrive. A call whose bytes trickle in would hold its
-//! place, and what has come of it, for ever.
+//! Limits how long a request may take to arrive. Without a limit, a caller that sends its
+//! bytes very slowly would hold a call slot and its buffers for ever.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use tonic::body::Body;
 
 use crate::shared::status::ApiError;
 
-/// The only methods whose callers may go on speaking.
+/// The streaming methods, whose requests may stay open.
 const STREAMS: [&str; 3] = ["Exchange", "Replicate", "ServerReflectionInfo"];
 
-/// Ends the request with an error if it is not whole in time.
+/// Fails the request if it has not arrived completely in time.
 pub(super) fn within(patience: Duration, request: http::Request<Body>) -> http::Request<Body> {
     let method = request.uri().path().rsplit('/').next();
     if method.is_some_and(|method| STREAMS.contains(&method)) {

@@ -1,10 +1,12 @@
-//! How many ballots one client may keep open that too few others have voted on. The
-//! log gives a trustee 10,000 of them; without a share of its own, one client with a
-//! bug would use all of them up, and its trustee could vote on nothing more until they
-//! expire.
+//! Limits how many unstarted ballots one client may keep open. A ballot is unstarted while
+//! too few other trustees have voted on it.
 //!
-//! What is counted is what this node took from the client since its start: the log's
-//! own limit holds across restarts.
+//! The replicated log allows each trustee 10,000 unstarted ballots. Without a limit per
+//! client, one faulty client could use all of them, and its trustee could not vote on
+//! anything new until they expire.
+//!
+//! The quota counts only the votes that this node has accepted since it started. The limit
+//! of the replicated log also holds across restarts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
@@ -19,8 +21,8 @@ use quorate_tls::Identity;
 use super::Api;
 use crate::shared::status::ApiError;
 
-/// How long a vote whose call ended without an answer may still reach the log: so
-/// long it counts, although no log shows it.
+/// How long a vote may still reach the log after its call ended without an answer. The vote
+/// counts against the quota for this time.
 const UNDERWAY: Duration = Duration::from_secs(30);
 
 /// What each client keeps open.
@@ -69,7 +71,7 @@ impl Quota {
         self.most
     }
 
-    /// Counts a ballot; none when it was counted before.
+    /// Counts a ballot. Returns `None` if it is already counted.
     pub(super) fn enter(&self, client: &Identity, tx_id: &TxId) -> Result<Option<Entered>, Full> {
         let mut clients = lock(&self.clients);
         let open = clients.entry(client.clone()).or_default();
@@ -91,7 +93,7 @@ impl Quota {
         }))
     }
 
-    /// Takes what the log tells: ballots that have started or ended count no more.
+    /// Processes applied entries: ballots that have started or ended no longer count.
     pub(crate) fn believed(&self, engine: &Engine, entries: &[BoardEntry]) {
         let events = entries.iter().flat_map(|entry| &entry.events);
         for tx_id in events.filter_map(|event| TxId::new(&event.tx_id).ok()) {
@@ -147,8 +149,8 @@ fn lock(clients: &Clients) -> MutexGuard<'_, HashMap<Identity, BTreeMap<TxId, St
 }
 
 impl Api {
-    /// Counts the ballot among those that this client keeps open, while it has room
-    /// for one more; none when it need not be counted.
+    /// Counts the ballot against this client's quota, or fails if the quota is used up. Returns
+    /// `None` if the ballot need not be counted.
     pub(super) async fn enter(
         &self,
         client: &Identity,

@@ -1,5 +1,5 @@
-//! Where a call of `VoteService` goes: Exchange as raw bytes to the sessions, all
-//! else to the generated server.
+//! Routes the calls of `VoteService`. `Exchange` goes to the peer sessions as raw bytes,
+//! and all other methods go to the generated server.
 
 use std::convert::Infallible;
 use std::future::{Future, Ready, ready};
@@ -79,7 +79,7 @@ impl Open {
         if self.0.goes_first(&peer.identity.node_id) {
             return Err(ApiError::Unavailable {
                 reason: "DIALLED",
-                why: "this node is opening a stream to the caller at this moment".to_owned(),
+                why: "this node is already opening a stream to the caller".to_owned(),
                 retry: Duration::from_secs(1),
             });
         }

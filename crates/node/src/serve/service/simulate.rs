@@ -1,4 +1,5 @@
-//! `Simulate`: asks this node's Ethereum endpoints what would happen. Nothing is signed or sent.
+//! Implements `Simulate`, which asks this node's Ethereum endpoints what a payment would
+//! do. Nothing is signed or sent.
 
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ pub(super) async fn simulate(
         Some(Subject::Execution(execution)) => {
             if execution.signed_gas > MOST_SIGNED_GAS || execution.data.len() > u16::MAX.into() {
                 let detail = format!(
-                    "it may have {MOST_SIGNED_GAS} gas and {} bytes at most",
+                    "may have at most {MOST_SIGNED_GAS} gas and {} bytes of data",
                     u16::MAX
                 );
                 return Err(invalid("execution", detail));

@@ -1,5 +1,5 @@
-//! `Watch`: the events of entries that this node believes, from a revision on, and the
-//! direct messages that come meanwhile.
+//! Implements `Watch`, which streams the events of the entries that this node has applied,
+//! from a given revision on. It also streams direct messages that arrive in the meantime.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,15 +22,15 @@ pub(super) type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, St
 /// Entries read at once.
 const CHUNK: usize = 256;
 
-/// Events between the reader and the connection: a slow watcher makes its own reader
-/// wait, and nobody else.
+/// How many events are buffered for one connection. A slow watcher delays only its own
+/// stream.
 const BUFFER: usize = 64;
 
 /// Which events are sent: a `WatchRequest` that was checked.
 pub(super) struct Wanted {
     pub(super) tx_id: Option<TxId>,
     pub(super) from_revision: u64,
-    /// The watch ends behind this revision.
+    /// The stream ends after this revision.
     pub(super) last: u64,
 }
 
@@ -43,7 +43,7 @@ pub(super) fn watch(
 ) -> WatchStream {
     let (sender, receiver) = mpsc::channel(BUFFER);
     let (feed, ending) = (feed.clone(), ending.clone());
-    // The place is taken now: what happens from this moment on will be seen.
+    // Fix the starting revision now, so that the watcher sees everything from this moment on.
     let head = feed.head();
     let after = match (wanted.from_revision, &wanted.tx_id) {
         (0, None) => head,
@@ -64,8 +64,8 @@ pub(super) fn watch(
     Box::pin(ReceiverStream::new(receiver))
 }
 
-/// Sends direct messages until the watcher goes away; who is too slow misses some, for
-/// they are stored nowhere.
+/// Sends direct messages until the watcher disconnects. A slow watcher misses some, because
+/// they are not stored.
 async fn show(
     messages: Option<broadcast::Receiver<MessageReceived>>,
     sender: &mpsc::Sender<Result<WatchResponse, Status>>,

@@ -1,4 +1,5 @@
-//! The alerts that fire now, for operators who ask the node and have no Alertmanager at hand.
+//! Tracks the alerts that are currently firing, so that operators without an Alertmanager
+//! can ask the node for them.
 
 use std::cmp::Reverse;
 use std::sync::{Mutex, PoisonError};
@@ -8,10 +9,10 @@ use quorate_protocol::wire::FiringAlert;
 
 use super::Raised;
 
-/// As at Alertmanager: what is not told again ends after this time.
+/// An alert that is not repeated ends after this time, as it does in Alertmanager.
 const LASTS: Duration = Duration::from_secs(300);
 
-/// The most that are kept: the gravest, and of those the latest.
+/// How many alerts are kept. The most severe are preferred, and then the latest.
 const MOST: usize = 100;
 
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
-//! Alerts about what lasts: told when it has lasted for a while, again before Alertmanager
-//! would end them by itself, and once more when it is over.
+//! Raises alerts for conditions that persist. An alert is sent once its condition has
+//! lasted for a while. It is repeated before Alertmanager would resolve it by timeout, and
+//! is sent a last time when the condition ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,17 +8,18 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::{About, Alerts, Name, Severity};
 
-/// An alert that is not told again ends at Alertmanager (`resolve_timeout`, 5 minutes).
+/// How often an alert is repeated. Alertmanager resolves it after 5 minutes without a
+/// repeat (`resolve_timeout`).
 const AGAIN: Duration = Duration::from_secs(120);
 
-/// Something that is so at the moment.
+/// A condition that currently holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) name: Name,
-    /// What it is about: with the name it tells one from the other.
+    /// The labels that identify the alert, together with its name.
     pub(crate) about: About,
     pub(crate) detail: String,
-    /// How long it must last before anybody hears of it.
+    /// How long the condition must last before the alert is raised.
     pub(crate) after: Duration,
 }
 
@@ -30,7 +32,7 @@ struct Since {
     seen: bool,
 }
 
-/// Follows what lasts.
+/// Tracks persistent conditions and sends their alerts.
 #[derive(Debug)]
 pub(crate) struct Lasting {
     alerts: Arc<Alerts>,
@@ -43,7 +45,8 @@ impl Lasting {
         Self { alerts, known }
     }
 
-    /// Takes all that is so now: what is not among it is over.
+    /// Takes all conditions that hold now. Any known condition that is not among them has
+    /// ended.
     pub(crate) fn now(&mut self, now: Instant, found: Vec<Found>) {
         self.known.values_mut().for_each(|since| since.seen = false);
         for found in found {
@@ -74,7 +77,7 @@ impl Lasting {
             if since.told.is_some() {
                 tracing::info!(alert = name.word(), ?about, "alert.over");
                 let over = Some(SystemTime::now());
-                let detail = "it is over".to_owned();
+                let detail = "the condition has ended".to_owned();
                 self.alerts.send(name, about, detail, since.at, over);
             }
         }
@@ -124,7 +127,7 @@ mod tests {
         assert_eq!(at(11, &[low("c")]), [("c".to_owned(), false)]);
         assert!(at(12, &[low("d")]).is_empty());
         assert_eq!(at(131, &[low("e")]), [("e".to_owned(), false)]);
-        assert_eq!(at(132, &[]), [("it is over".to_owned(), true)]);
+        assert_eq!(at(132, &[]), [("the condition has ended".to_owned(), true)]);
         assert!(at(133, &[]).is_empty());
         assert_eq!(alerts.meter.alerts.of(["wallet_low"]).get(), 1);
     }

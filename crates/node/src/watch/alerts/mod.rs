@@ -1,5 +1,6 @@
-//! What an operator must hear of: logged, counted, and, if a webhook is configured, sent
-//! at once. Nothing here waits: a queue that is full drops the alert and counts it.
+//! Raises alerts for operators. Each alert is logged and counted, and it is sent
+//! immediately if a webhook is configured. Raising an alert never blocks: if the queue is
+//! full, the alert is dropped and the drop is counted.
 
 mod firing;
 mod lasting;
@@ -74,17 +75,17 @@ macro_rules! names {
 }
 
 names! {
-    /// A trustee was caught.
+    /// A trustee was caught misbehaving.
     Misbehaviour, "misbehaviour", "QuorateMisbehaviour", Critical;
     /// A ballot ended as ABORTED_BYZANTINE.
     TransactionAborted, "transaction_aborted", "QuorateTransactionAborted", Critical;
-    /// Somebody wrote to a store past all nodes.
+    /// Somebody other than a node wrote to a store.
     StoreTampering, "store_tampering", "QuorateStoreTampering", Critical;
     /// A store is older than what this node has seen.
     StoreRollback, "store_rollback", "QuorateStoreRollback", Critical;
     /// Two processes run one trustee.
     NewerSelf, "newer_self", "QuorateNewerSelf", Critical;
-    /// The journal was lost or is old: nothing is signed for a while.
+    /// The journal was lost or is outdated, so the node does not sign for a while.
     Quarantine, "quarantine", "QuorateQuarantine", Warning;
     /// Somebody else's transaction took a reserved nonce.
     NonceTaken, "nonce_taken", "QuorateNonceTaken", Critical;
@@ -94,19 +95,19 @@ names! {
     OrphanSubmission, "orphan_submission", "QuorateOrphanSubmission", Critical;
     /// Two clocks are further apart than the rules allow.
     Clock, "clock", "QuorateClockSkew", Warning;
-    /// Certificates on the disk are no good, or this node's own is revoked.
+    /// The certificate files are invalid, or this node's own certificate is revoked.
     CertificatesNotTaken, "certificates_not_taken", "QuorateCertificatesNotTaken", Warning;
     /// A peer speaks no version of the protocol that this node speaks.
     NoCommonVersion, "no_common_version", "QuorateNoCommonVersion", Warning;
-    /// What keeps the log does not answer.
+    /// The store of the replicated log does not answer.
     LogUnavailable, "board_unavailable", "QuorateEtcdUnhealthy", Critical;
     /// The audit store does not answer.
     AuditUnavailable, "audit_unavailable", "QuoratePostgresDown", Critical;
     /// Old rows could not be archived.
     CollectionFailed, "collection_failed", "QuorateCollectionFailed", Warning;
-    /// A block of the chain that was final is another one now.
+    /// A block that was final has been replaced.
     FinalityBroken, "finality_broken", "QuorateFinalityBroken", Critical;
-    /// The paying account is not as the rules have it.
+    /// The paying account does not match the rules.
     AccountWrong, "account_wrong", "QuorateAccountWrong", Critical;
     /// No endpoint of the chain answers.
     ChainUnavailable, "chain_unavailable", "QuorateChainUnavailable", Warning;
@@ -122,9 +123,9 @@ names! {
     EndpointRefuses, "endpoint_refuses", "QuorateEndpointRefuses", Warning;
     /// A rate limit or the request budget delays requests.
     RateLimited, "rate_limited", "QuorateRateLimited", Warning;
-    /// A payment does not get on.
+    /// A payment makes no progress.
     SubmissionStuck, "submission_stuck", "QuorateSubmissionStuck", Critical;
-    /// What pays for gas is nearly used up.
+    /// The gas wallet is nearly empty.
     WalletLow, "wallet_low", "QuorateWalletLow", Warning;
     /// Something else sends from that wallet.
     WalletShared, "wallet_shared", "QuorateWalletShared", Warning;
@@ -132,7 +133,8 @@ names! {
     VoteWanted, "vote_wanted", "QuorateVoteWanted", Info;
 }
 
-/// Whom or what an alert is about, beside the cluster: equal labels are one alert.
+/// The labels of an alert, apart from the cluster. Alerts with equal labels are the same
+/// alert.
 pub(crate) type About = Vec<(&'static str, String)>;
 
 /// One alert on its way out.
@@ -143,7 +145,7 @@ pub(crate) struct Raised {
     detail: String,
     /// Since when it is so.
     at: SystemTime,
-    /// Until when it was; of what only happened nobody says that.
+    /// When the condition ended. Always `None` for one-time events.
     over: Option<SystemTime>,
     detected: Instant,
 }
@@ -159,8 +161,8 @@ pub(crate) struct Alerts {
 }
 
 impl Alerts {
-    /// Alerts of one node. With a webhook, a task sends them for as long as the node
-    /// runs; this must be called within its runtime then.
+    /// Creates the alerts of one node. With a webhook, this spawns a task that sends them, so
+    /// it must then be called within the node's runtime.
     pub(crate) fn new(
         meter: Arc<Meter>,
         own: NodeId,
@@ -188,7 +190,7 @@ impl Alerts {
         }
     }
 
-    /// Raises one: counts it, and lets it leave at once. Whoever calls has logged it.
+    /// Counts an alert and queues it for sending. The caller is responsible for logging it.
     pub(crate) fn raise(&self, name: Name, about: About, detail: impl Into<String>) {
         self.count(name);
         self.send(name, about, detail.into(), SystemTime::now(), None);
@@ -239,7 +241,7 @@ impl Alerts {
             .map_or(0, |queue| queue.max_capacity() - queue.capacity())
     }
 
-    /// What the engine wants an operator to hear.
+    /// Logs and raises an alert of the engine.
     pub(crate) fn engine(&self, alert: &Alert) {
         match alert {
             Alert::Misbehaviour {
@@ -265,14 +267,19 @@ impl Alerts {
             Alert::NewerSelf { generation } => {
                 tracing::error!(generation, "alert.newer_self");
                 let detail = format!(
-                    "another process with this trustee's keys has started (generation {generation}); this one signs nothing any more"
+                    "another process with this trustee's keys has started (generation \
+                     {generation}), so this process no longer signs. Stop one of the two. If \
+                     you keep this one, restart it"
                 );
                 self.raise(Name::NewerSelf, self.this_node(), detail);
             }
             Alert::Quarantine { until_ms } => {
                 tracing::warn!(until_ms, "alert.quarantine");
+                let until = crate::shared::human::utc(*until_ms);
                 let detail = format!(
-                    "the journal was lost or is old: nothing is signed until {until_ms} ms since 1970"
+                    "this node's journal was lost or is outdated, so the node will not sign \
+                     until {until}. The quarantine ends by itself; do not restore an old \
+                     journal"
                 );
                 self.raise(Name::Quarantine, self.this_node(), detail);
             }
@@ -310,7 +317,7 @@ impl Alerts {
         self.raise(Name::Misbehaviour, about, detail);
     }
 
-    /// Looks through entries that the engine believes for what is an alert by itself.
+    /// Raises the alerts that follow directly from applied entries.
     pub(crate) fn believed(&self, entries: &[BoardEntry]) {
         use board_event::Event as E;
         for entry in entries.iter().filter(|entry| self.meter.is_news(entry)) {

@@ -1,6 +1,8 @@
-//! Sends alerts to Alertmanager's API, version 2. A delivery that fails is tried again
-//! with growing pauses, and given up when it is old or refused; meanwhile others wait in
-//! the queue, and what finds no room there is dropped.
+//! Sends alerts to version 2 of Alertmanager's API.
+//!
+//! A failed delivery is retried with exponential backoff, until Alertmanager rejects the
+//! alert or the alert is too old. Meanwhile other alerts wait in the queue, and are dropped
+//! if it is full.
 
 use std::fmt;
 use std::str::FromStr;
@@ -46,15 +48,16 @@ const TOO_OLD: Duration = Duration::from_secs(15 * 60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Webhook(Uri);
 
-/// Why an address is no webhook.
+/// Why a URL cannot be used as the webhook.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadWebhook {
-    /// It is no address at all, or one without a host.
+    /// It is not a URL, or it has no host.
     #[error("must be the address of an Alertmanager, such as http://localhost:9093")]
     NoAddress,
     /// TLS is asked for.
     #[error(
-        "must begin with http://: this version sends without TLS, so name an Alertmanager (or a proxy with TLS) on this machine"
+        "must begin with http://, because this version sends alerts without TLS: use an \
+         Alertmanager on this machine, or a local proxy that adds TLS"
     )]
     Scheme,
 }
@@ -114,7 +117,7 @@ pub(super) async fn send(
         let mut pause = FIRST_PAUSE;
         while let Err((mut left, why)) = sender.hand_over(together).await {
             if pause == FIRST_PAUSE {
-                tracing::warn!(webhook = %sender.webhook, %why, "alerts.not_delivered: tried again");
+                tracing::warn!(webhook = %sender.webhook, %why, "alerts.not_delivered: retrying");
             }
             let old = left.extract_if(.., |alert| alert.detected.elapsed() >= TOO_OLD);
             sender.meter.alerts_dropped.inc_by(old.count() as u64);
@@ -128,9 +131,9 @@ pub(super) async fn send(
 
 /// Why alerts did not get through.
 enum Failed {
-    /// They may the next time.
+    /// A retry may succeed.
     Away(String),
-    /// Not as they are.
+    /// The alerts were rejected, so a retry would fail too.
     Refused(String),
 }
 
@@ -166,7 +169,7 @@ impl Sender {
                 tracing::error!(webhook = %self.webhook, %why, "alerts.refused");
                 Ok(())
             }
-            // One of them is at fault, and the others do not wait for it.
+            // One alert is at fault. Send them one by one, so that the others get through.
             Failed::Refused(_) => {
                 let (mut left, mut last) = (Vec::new(), None);
                 for alert in alerts {
@@ -194,7 +197,7 @@ impl Sender {
             .map_err(|error| Failed::Away(error.to_string()))?;
         let (status, said) = (
             response.status(),
-            format!("it answered {}", response.status()),
+            format!("the webhook answered {}", response.status()),
         );
         match status {
             _ if status.is_success() => Ok(()),
@@ -221,8 +224,8 @@ fn body(identity: &Identity, alert: &Raised) -> Value {
             .format(&Rfc3339)
             .unwrap_or_default()
     };
-    // When it begins Alertmanager says: it refuses an alert from the future, which one is by
-    // the clock of a node that is ahead.
+    // Alertmanager sets the start time itself. It refuses alerts from the future, which this
+    // node would send if its clock were ahead.
     let anchor = alert.name.alertname().to_ascii_lowercase();
     let mut body = json!({
         "labels": labels,

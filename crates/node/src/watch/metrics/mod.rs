@@ -1,5 +1,5 @@
-//! What a node measures about itself: the list is `quorate-telemetry`'s, here is what
-//! feeds it. [`state`] counts what the log says, [`stores`] times the stores.
+//! Feeds the node's metrics, which are declared in `quorate-telemetry`. [`state`] counts
+//! the events of the replicated log, and [`stores`] times the requests to the stores.
 
 mod pbft;
 mod state;
@@ -22,7 +22,7 @@ use crate::shared::clock::wall_ms;
 use crate::shared::queue::Queue;
 use state::InLog;
 
-/// What stands for a node that is no member: names that others choose must not become
+/// The label for any node that is not a member. Names that others choose must not create
 /// series.
 const NO_MEMBER: &str = "other";
 
@@ -67,8 +67,7 @@ impl Default for Meter {
 }
 
 impl Meter {
-    /// The metrics of a node under these rules; whatever may be asked for before it
-    /// happened is there, at zero.
+    /// Creates the metrics of a node under these rules. Known series start at zero.
     pub(crate) fn new(own: &NodeId, rules: &Rules) -> Self {
         let meter = Self::of(Some(own.clone()));
         meter.begin();
@@ -89,8 +88,8 @@ impl Meter {
         }
     }
 
-    /// Shows at zero what alerts and dashboards ask for: an increase from nothing to one
-    /// is none to Prometheus.
+    /// Initialises the series that alerts and dashboards use, because Prometheus sees no
+    /// increase when a series first appears with the value 1.
     fn begin(&self) {
         for kind in KINDS {
             self.votes_rejected_byzantine.of([violation_word(kind)]);
@@ -186,7 +185,7 @@ impl Meter {
         }
     }
 
-    /// Whether an entry of the log is news, and not history that was read again.
+    /// Whether an entry is new, as opposed to history that is being replayed.
     pub(crate) fn is_news(&self, entry: &BoardEntry) -> bool {
         entry.time_ms >= self.started_ms
     }
@@ -298,7 +297,7 @@ pub struct Counts {
     pub calls_limited: u64,
     /// Exchange streams that came up.
     pub streams_opened: u64,
-    /// Frames that were no frames.
+    /// Frames that could not be decoded.
     pub frames_malformed: u64,
     /// Alerts raised.
     pub alerts: u64,

@@ -1,4 +1,4 @@
-//! What this node's replica does.
+//! Updates the metrics of this node's PBFT replica.
 
 use quorate_pbft::Notice;
 use quorate_protocol::wire::{PbftPhase, PbftStatus};

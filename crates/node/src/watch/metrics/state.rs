@@ -1,4 +1,4 @@
-//! Counts what the log says, as this node believes it.
+//! Updates the metrics of ballots and members from the entries that this node applies.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
@@ -65,8 +65,8 @@ impl Meter {
         }
     }
 
-    /// Takes in entries that the engine believes, in order, from there on: gauges
-    /// follow all of them, counters those that are news.
+    /// Processes applied entries in order. Gauges follow all entries, and counters only new
+    /// ones.
     pub(crate) fn believed(&self, entries: &[BoardEntry], rules: &Arc<Rules>) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         for entry in entries {

@@ -1,5 +1,5 @@
-//! Times what the stores are asked: a thin wrapper round each of them, so that every
-//! backend is measured alike.
+//! Times the requests to the log's store, the audit store and the chain. A thin wrapper
+//! around each of them measures all backends in the same way.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ use tokio::sync::watch;
 
 use super::{Meter, number};
 
-/// A store with a watch on it.
+/// A store whose requests are timed.
 pub(crate) struct Timed<S: ?Sized> {
     inner: Arc<S>,
     meter: Arc<Meter>,

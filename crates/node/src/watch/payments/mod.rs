@@ -1,6 +1,8 @@
-//! What people are told of payments on a chain that is reached over a network. The chain
-//! says how it is ([`Report`]); here that becomes causes of not being ready, metrics and
-//! alerts ([`trouble`]), and the reason why a payment waits ([`waits`]).
+//! Reports on payments when the chain is reached over a network.
+//!
+//! The chain describes its condition in a [`Report`]. This module turns the report into
+//! readiness causes, metrics and alerts ([`trouble`]), and into the reason why a payment
+//! waits ([`waits`]).
 
 mod transactions;
 pub(crate) mod trouble;
@@ -17,11 +19,11 @@ use crate::watch::health::{Cause, Finding};
 use crate::watch::metrics::{Meter, number};
 use waits::{Passed, Waits};
 
-/// An approval that was withheld is forgotten when nobody has asked for another one for so
-/// long: the engine asks every second for as long as one is needed.
+/// A failed approval is forgotten after this time without another request. The engine asks
+/// every second for as long as it needs an approval.
 const WITHHELD: Duration = Duration::from_secs(60);
 
-/// See the module's head.
+/// Turns the chain's reports into readiness causes, metrics and alerts.
 pub(crate) struct Payments {
     chain: Arc<dyn Chain>,
     meter: Arc<Meter>,
@@ -73,8 +75,8 @@ impl Payments {
         }
     }
 
-    /// Looks at how the chain is: sets the metrics, tells people, and gives what keeps this
-    /// node from being ready. None for a chain that is a file.
+    /// Updates the chain's metrics and alerts, and returns what makes this node unready.
+    /// Returns `None` for the embedded ledger.
     pub(crate) fn look(&self) -> Option<Vec<Finding>> {
         let report = self.chain.report()?;
         self.measure(&report);
@@ -89,7 +91,8 @@ impl Payments {
         Some(trouble::causes(&report).chain(withheld).collect())
     }
 
-    /// What is wrong and does not keep this node from being ready: a stable word, and the details.
+    /// Returns the problems that do not make this node unready, each as a stable name and a
+    /// description.
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
         let troubles = self.chain.report().into_iter().flat_map(trouble::warnings);
         let unrecorded = self.seen().unrecorded.clone();
@@ -119,13 +122,13 @@ impl Payments {
         Some(Waits { report, passed })
     }
 
-    /// Holds this node's clock against a block that has just come: nothing here rests on it,
-    /// but votes do.
+    /// Compares this node's clock with the time of a block that has just arrived. Payments do
+    /// not depend on the clock, but votes do.
     fn clock_off(&self, seen: &mut Seen, report: &Report) -> Option<Found> {
         let head = report.latest_block;
         match &seen.head {
             Some((known, off)) if *known == head => return off.clone(),
-            // Nobody knows how old the first one is.
+            // The age of the first block that the node sees is unknown.
             None => {
                 seen.head = Some((head, None));
                 return None;
@@ -134,7 +137,7 @@ impl Payments {
         }
         let block_ms = report.latest_seconds.saturating_mul(1_000);
         let off_ms = self.clock.wall_ms().abs_diff(block_ms);
-        // It takes some time to come here.
+        // Allow for the time that a block takes to reach this node.
         let most = Duration::try_from_secs_f64(2.0 * report.block_seconds).unwrap_or_default();
         let is_off =
             off_ms > self.skew_ms + u64::try_from(most.as_millis()).unwrap_or(u64::MAX / 2);
@@ -142,8 +145,9 @@ impl Payments {
             name: Name::Clock,
             about: self.alerts.this_node(),
             detail: format!(
-                "this node's clock is {} s away from the time of the chain's latest block: is its time service running?",
-                off_ms / 1_000
+                "this node's clock differs by {} from the time of the chain's latest block: \
+                 check this machine's time service (NTP, chrony)",
+                crate::shared::human::duration(Duration::from_millis(off_ms))
             ),
             after: Duration::ZERO,
         });

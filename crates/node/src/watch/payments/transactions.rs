@@ -1,5 +1,6 @@
-//! Tells people which Ethereum transaction carried a payment. Trustees sign only the Safe's own
-//! hash, which no block explorer knows, so each node reads the real one from its endpoints.
+//! Finds the Ethereum transaction that carried a payment. Trustees sign only the Safe's own
+//! hash, which no block explorer knows, so each node reads the transaction's hash from its
+//! endpoints.
 
 use std::time::Duration;
 
@@ -48,15 +49,12 @@ impl Payments {
             }
             let failed = audit.record_transactions(&waiting).await.err();
             let why = failed.map(|error| {
-                format!("transaction hashes are not written to the audit record: {error}")
+                format!("cannot write transaction hashes to the audit record: {error}")
             });
             match &why {
                 None => waiting.clear(),
                 Some(why) if self.seen().unrecorded.is_none() => {
-                    tracing::warn!(
-                        why,
-                        "audit.transactions_unrecorded: they are written again later"
-                    );
+                    tracing::warn!(why, "audit.transactions_unrecorded: the node will retry");
                 }
                 Some(_) => {}
             }

@@ -1,6 +1,6 @@
-//! What is wrong with a chain, as people hear of it.
+//! Maps each problem of the chain to its alert, and says whether it makes the node unready.
 //!
-//! | trouble | alert | `/ready` says no |
+//! | trouble | alert | unready |
 //! |---|---|---|
 //! | `finality_broken` | `QuorateFinalityBroken` | yes |
 //! | `account_wrong` | `QuorateAccountWrong` | yes |
@@ -21,7 +21,7 @@ use quorate_chain::{Report, TroubleKind};
 use crate::watch::alerts::{About, Found, Name};
 use crate::watch::health::{Cause, Finding};
 
-/// What lasts shorter mends itself before anybody looks.
+/// How long a problem must last before it raises an alert. Shorter ones resolve themselves.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
 
 /// A payment is stuck after this many blocks without progress. A block counts as two seconds at
@@ -106,7 +106,7 @@ pub(crate) fn warnings(report: Report) -> impl Iterator<Item = (&'static str, St
     })
 }
 
-/// What people must hear of if it lasts, one of each name.
+/// The alerts to raise if these problems last, at most one for each alert name.
 pub(crate) fn alerts(report: &Report, about: &About) -> Vec<Found> {
     let mut found: Vec<Found> = Vec::new();
     for trouble in &report.troubles {

@@ -1,4 +1,5 @@
-//! Why a payment waits: what the log has decided, held against what the chain shows.
+//! Explains why a payment is waiting, by comparing what the replicated log has decided with
+//! what the chain shows.
 
 use std::collections::VecDeque;
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,10 +11,10 @@ use quorate_protocol::wire::BallotState;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// How many blocks are remembered that used nonces up: payments of older ones are final.
+/// How many nonce changes are remembered. Payments in older blocks are final.
 const REMEMBERED: usize = 512;
 
-/// What holds a payment that is not in a block yet.
+/// The problems that delay a payment that is not in a block yet.
 const BEFORE: [TroubleKind; 8] = [
     TroubleKind::AccountWrong,
     TroubleKind::Away,
@@ -25,7 +26,7 @@ const BEFORE: [TroubleKind; 8] = [
     TroubleKind::WalletLow,
 ];
 
-/// What holds one that is in a block.
+/// The problems that delay a payment that is already in a block.
 const AFTERWARDS: [TroubleKind; 7] = [
     TroubleKind::FinalityBroken,
     TroubleKind::Away,
@@ -36,7 +37,7 @@ const AFTERWARDS: [TroubleKind; 7] = [
     TroubleKind::FinalityLate,
 ];
 
-/// When the account's next nonce was first seen to be which.
+/// Each value of the account's next nonce, with the time at which it was first seen.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Passed(VecDeque<(u64, u64)>);
 
@@ -62,7 +63,7 @@ impl Passed {
     }
 }
 
-/// What tells why a payment waits.
+/// The information needed to explain why a payment waits.
 pub(crate) struct Waits {
     pub(super) report: Report,
     pub(super) passed: Passed,
@@ -99,8 +100,10 @@ impl Waits {
             (stands, held(&AFTERWARDS))
         } else if nonce > next {
             let first = match state.reserved_for(next) {
-                Some(tx_id) => format!("nonce {next}, of {tx_id}, comes before its own, {nonce}"),
-                None => format!("nonce {next} comes before its own, {nonce}"),
+                Some(tx_id) => format!(
+                    "its nonce is {nonce}, and it waits for nonce {next}, which belongs to {tx_id}"
+                ),
+                None => format!("its nonce is {nonce}, and it waits for nonce {next}"),
             };
             (first, held(&BEFORE))
         } else {
@@ -110,7 +113,7 @@ impl Waits {
         Some(stands + &held)
     }
 
-    /// When what used a nonce is final.
+    /// Describes when the transaction that used a nonce is expected to be final.
     fn is_final(&self, nonce: u64) -> String {
         let takes = Duration::try_from_secs_f64(self.report.finality_seconds);
         let takes = takes.ok().filter(|takes| !takes.is_zero());
@@ -166,7 +169,7 @@ mod tests {
         );
         assert_eq!(
             of(&waits, &second),
-            format!("nonce 0, of first, comes before its own, 1{held}")
+            format!("its nonce is 1, and it waits for nonce 0, which belongs to first{held}")
         );
         // Both are in one block. What a fee is matters no more.
         waits.report.next_nonce = 2;

@@ -1,5 +1,5 @@
-//! What is kept of one ballot while its spans are composed: a few words for each vote
-//! that is on its way, nothing of one that has arrived.
+//! Holds the tracing state of one ballot. It keeps a small record for each vote in flight,
+//! and drops that record once the vote has arrived in the log.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use quorate_protocol::{Choice, NodeId};
 use quorate_telemetry::span::{Attributes, SpanEvent};
 use quorate_telemetry::{Span, SpanId, TraceContext};
 
-/// Votes on their way that are followed in one ballot, beside one for each member: a
-/// peer that makes votes up gets no memory for them.
+/// How many votes in flight are tracked per ballot, beyond one per member. The limit keeps
+/// a peer that invents votes from using up memory.
 const SPARE_TRACKS: usize = 16;
 
 /// What is remembered of a ballot's way, and told at its end.
@@ -77,7 +77,7 @@ pub(super) struct Submission {
     pub(super) raws: Vec<Vec<u8>>,
 }
 
-/// See the module's head.
+/// The tracing state of one ballot.
 #[derive(Debug)]
 pub(super) struct Ballot {
     /// The root span.

@@ -1,5 +1,6 @@
-//! From the certificate to the chain's word: what this node writes into the log, and what it
-//! asks the audit store and the chain.
+//! Builds the spans from a ballot's decision certificate to its result on the chain. They
+//! cover this node's writes to the replicated log and its requests to the audit store and
+//! the chain.
 
 use std::collections::BTreeSet;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! Lies that the log shows: what proves them, who is banned for them, and which streams
-//! were closed for them.
+//! Builds the spans for misbehaviour that the replicated log shows: the evidence, the
+//! resulting bans, and the streams that were closed because of it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

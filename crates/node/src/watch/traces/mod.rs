@@ -1,25 +1,27 @@
-//! Composes the spans of a transaction's trace from what passes through the driver,
-//! and measures the stages, also when nothing is exported. Facts go in, each with its
-//! time; finished spans come out. It asks nobody, waits for nobody, and keeps only
-//! what is on its way: votes and submissions of ballots that are open.
+//! Builds the spans of a transaction's trace from the events that pass through the driver.
+//! It also measures the duration of each stage, even when no traces are exported.
 //!
-//! The OpenTelemetry SDK would not do: there one node owns the root, a span exists only once
-//! it is closed, and what is not sampled cannot be shown when its ballot aborts.
+//! Timestamped events go in, and finished spans come out. The module does no I/O and never
+//! waits. It keeps state only for the votes and submissions of open ballots.
+//!
+//! The OpenTelemetry SDK does not fit this purpose. In the SDK, one node owns the root span,
+//! a span is visible only once it has ended, and an unsampled trace cannot be exported later
+//! when its ballot aborts.
 //!
 //! | span | from | until |
 //! |---|---|---|
 //! | `decision` | the log's time of opening | the same: it is there at once |
-//! | `vote.receive` | the vote is here | this node's mirror of the log has it |
+//! | `vote.receive` | the vote is here | this node has applied its entry |
 //! | `vote.validate` | its signature waits for verification | it is verified |
 //! | `vote.store` | this node writes it into the log | the store has answered |
-//! | `vote.count` | its entry was read from the log | the mirror counts it |
-//! | `byzantine.check` | the mirror takes the entries up | all are held against what was signed before |
+//! | `vote.count` | its entry was read from the log | the engine counts it |
+//! | `byzantine.check` | the engine applies the entries | all are compared with earlier votes |
 //! | `vote.aggregate` | | the ballot's votes are counted by value |
 //! | `threshold.check` | | the table was asked for the next move |
 //! | `board.*` | this node writes what moves a ballot | the store has answered |
 //! | `submission.lock` | this node writes the certificate, which gives it the lease | the store has answered |
-//! | `submission.submit` | the first bytes are about to be signed, or were found signed | the chain's word is in the log |
-//! | `submission.persist` | the audit store is asked to write | it has |
+//! | `submission.submit` | the first bytes are about to be signed, or were found signed | the result is in the log |
+//! | `submission.persist` | the audit store is asked to write | the write is done |
 //! | `ballot.waiting` | the ballot came to its state | nothing moved for 2 s, 8 s, and so on |
 //! | `violation`, `member.banned` | the log's time | |
 //! | `stream.closed` | a liar's stream is closed | |
@@ -107,7 +109,7 @@ struct Handled {
     ended: Instant,
 }
 
-/// See the module's head.
+/// Builds the spans of all open ballots on one node.
 pub(crate) struct Traces {
     own: NodeId,
     cluster_id: ClusterId,

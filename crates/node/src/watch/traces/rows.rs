@@ -1,5 +1,5 @@
-//! The last step of a submission: the audit store has the rows that say how it ended.
-//! The projector writes them, beside the driver.
+//! Traces the last step of a submission, in which its outcome is written to the audit
+//! store. The projector does that outside the driver, so this step is traced separately.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,7 +11,7 @@ use quorate_telemetry::{Exporter, Span, SpanIds, Stage, StageSink, TraceContext}
 
 use super::{Settings, wall_ns};
 
-/// See the module's head.
+/// Builds the spans of the projector's writes.
 pub(crate) struct Rows {
     own: Arc<str>,
     cluster_id: ClusterId,

@@ -1,4 +1,5 @@
-//! What the log says: ballots open, move and end, votes are there. Lies are in `lies`.
+//! Builds spans from the events of the replicated log: a ballot opens, changes state or
+//! ends, or a vote is recorded. Misbehaviour is handled in `lies`.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,7 +17,7 @@ use super::ballot::Way;
 use super::{ENDED, Handled, Traces, VoteKey, WAITS_MS};
 use crate::shared::mailbox::Arrival;
 
-/// When the entries that are believed now came, and were handled together.
+/// When the entries that are being applied were read and handled.
 pub(super) struct Reading {
     pub(super) read: Instant,
     pub(super) handled: Handled,
@@ -24,7 +25,7 @@ pub(super) struct Reading {
 }
 
 impl Traces {
-    /// The engine believes these entries: its mirror holds what they say.
+    /// Processes entries that the engine has applied.
     pub(crate) fn believed(
         &mut self,
         entries: &[BoardEntry],

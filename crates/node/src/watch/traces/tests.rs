@@ -1,3 +1,5 @@
+//! Tests the spans that are built from the events of a ballot.
+
 use std::sync::Mutex;
 
 use quorate_engine::{Now, Written};

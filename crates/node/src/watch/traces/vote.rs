@@ -1,5 +1,5 @@
-//! A vote's way through this node: it comes, is verified, is written into the log, and is
-//! there.
+//! Builds the spans of one vote on this node, from its arrival through verification until
+//! the replicated log has recorded it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -346,8 +346,8 @@ pub(super) fn outcome(span: Span, result: &Result<Written, String>) -> Span {
     }
 }
 
-/// A choice as people read it. Where it is long it is cut in the middle: a call begins with
-/// its payee, and ends with what is paid.
+/// Formats a choice for display. A long one is shortened in the middle, because a call
+/// begins with its payee and ends with the amount.
 pub(super) fn shown(rules: &Rules, choice: &Choice) -> Value {
     const LONGEST: usize = 512;
     let text = match choice {

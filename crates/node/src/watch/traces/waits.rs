@@ -1,4 +1,5 @@
-//! Ballots in which nothing moves: what each waits for, and what an operator must hear of.
+//! Builds the spans for ballots that make no progress. They say what each ballot waits for,
+//! and record the alerts about it.
 
 use std::sync::Arc;
 use std::time::Instant;

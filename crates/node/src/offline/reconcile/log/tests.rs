@@ -1,3 +1,5 @@
+//! Tests which differences between two logs count as conflicts.
+
 use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
 
 use crate::offline::reconcile::log::*;
@@ -44,12 +46,12 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
     let mut now = Script::new();
     assert_eq!(
         said(&believed, [&paid], &now),
-        ["nonce 7 was reserved for paid; now it is nobody's"]
+        ["nonce 7 was reserved for paid; now it is not reserved"]
     );
     now.submitted("other", 1);
     assert_eq!(
         said(&believed, [&paid], &now),
-        ["nonce 7 was reserved for paid; now it is other's"]
+        ["nonce 7 was reserved for paid; now it is reserved for other"]
     );
     // Whether the log has collected that or not.
     let mut now = Script::new();
@@ -57,7 +59,7 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
     now.collect(&other);
     assert_eq!(
         said(&believed, [&paid], &now),
-        ["nonce 7 was reserved for paid; now it is other's"]
+        ["nonce 7 was reserved for paid; now it is reserved for other"]
     );
 }
 
@@ -99,7 +101,7 @@ fn another_payload_for_the_same_nonce_is_a_conflict() {
     now.submitted("a", 2);
     assert_eq!(
         said(&believed, [], &now),
-        ["nonce 7 was reserved for a; now it is reserved otherwise"]
+        ["nonce 7 was reserved for a; now its reservation is different"]
     );
     // What had not ended may have an end now.
     let mut now = Script::new();

@@ -1,0 +1,50 @@
+//! Formats durations and times for messages that operators read.
+
+use std::time::Duration;
+
+use time::OffsetDateTime;
+
+/// Formats a duration in the unit that suits its length, such as `24 h`. It rounds down.
+pub(crate) fn duration(duration: Duration) -> String {
+    match duration.as_secs() {
+        0 => format!("{} ms", duration.as_millis()),
+        seconds @ 1..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// Formats milliseconds since the Unix epoch as a date, such as `2026-12-27 10:01:05 UTC`.
+pub(crate) fn utc(time_ms: u64) -> String {
+    let seconds = (time_ms / 1_000).cast_signed();
+    let Ok(at) = OffsetDateTime::from_unix_timestamp(seconds) else {
+        return "a date after the year 9999".to_owned();
+    };
+    let (hour, minute, second) = (at.hour(), at.minute(), at.second());
+    format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duration_is_shown_in_the_unit_that_suits_it() {
+        for (ms, shown) in [
+            (250, "250 ms"),
+            (119_999, "119 s"),
+            (420_000, "7 min"),
+            (86_488_000, "24 h"),
+            (172_800_000, "2 days"),
+        ] {
+            assert_eq!(duration(Duration::from_millis(ms)), shown);
+        }
+    }
+
+    #[test]
+    fn a_time_is_shown_as_a_date() {
+        assert_eq!(utc(1_798_365_665_999), "2026-12-27 10:01:05 UTC");
+        assert_eq!(utc(u64::MAX), "a date after the year 9999");
+    }
+}
