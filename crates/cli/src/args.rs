@@ -1,23 +1,23 @@
-//! Arguments that many commands have.
+//! Command-line arguments and value parsers that many commands share.
 
 use clap::Args;
 use quorate_protocol::{NodeId, TxId};
 
-/// A transaction, by position or by flag.
+/// A transaction id, given either as a positional argument or with `--tx-id`.
 #[derive(Clone, Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct TxArg {
-    /// The transaction
+    /// The transaction id
     #[arg(value_name = "TX", value_parser = parse_tx_id)]
     tx: Option<TxId>,
 
-    /// The transaction: A-Z a-z 0-9 . _ : -, 1 to 128 characters
+    /// The transaction id, as a flag: 1 to 128 characters from A-Z a-z 0-9 . _ : -
     #[arg(long, value_name = "TX", value_parser = parse_tx_id, allow_hyphen_values = true)]
     tx_id: Option<TxId>,
 }
 
 impl TxArg {
-    /// The transaction given in one of the two ways.
+    /// The transaction id, whichever way it was given.
     pub(crate) fn tx_id(&self) -> String {
         let given = self.tx.as_ref().or(self.tx_id.as_ref());
         // Clap requires exactly one of the two.
@@ -25,15 +25,15 @@ impl TxArg {
     }
 }
 
-/// The same where a command also makes sense without.
+/// A transaction id for commands that also work without one.
 #[derive(Clone, Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct OptionalTxArg {
-    /// Only this transaction
+    /// Show only this transaction
     #[arg(value_name = "TX", value_parser = parse_tx_id)]
     tx: Option<TxId>,
 
-    /// Only this transaction
+    /// Show only this transaction (the same as the positional argument)
     #[arg(long, value_name = "TX", value_parser = parse_tx_id, allow_hyphen_values = true)]
     tx_id: Option<TxId>,
 }

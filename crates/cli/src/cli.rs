@@ -1,5 +1,5 @@
-//! The command line: one variant per command, each with its own file under
-//! `commands`.
+//! Defines the top-level command line and dispatches to the commands. Each command has one variant
+//! here and its own file under `commands`.
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
@@ -23,20 +23,20 @@ const LAB_EXAMPLES: &str = match cfg!(feature = "lab") {
     false => "",
     true => {
         "
-  quorate demo                                  seven scenarios, told and checked
-  quorate dev                                   a five-node cluster on this machine
-  quorate sim                                   hunts for faults in a simulated world"
+  quorate demo                                  run and check seven example scenarios
+  quorate dev                                   start a five-node cluster on this machine
+  quorate sim                                   test the protocol in a random simulation"
     }
 };
 
-/// Lets N independent trustees decide, submits what t of them agree on exactly once,
-/// and proves who lied.
+/// Quorate lets N independent trustees vote on a transaction, submits it exactly once when t of
+/// them agree, and proves which trustees lied.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, propagate_version = false)]
 #[command(after_help = format!("{EXAMPLES}{LAB_EXAMPLES}\n\n{EXIT_CODES}"))]
 #[command(arg_required_else_help = true, max_term_width = 100)]
 pub(crate) struct Cli {
-    /// Print JSON instead of text; errors go to standard error, as JSON too
+    /// Print JSON instead of text. Errors go to standard error, also as JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
 

@@ -1,4 +1,5 @@
-//! A node as its client sees it: mutual TLS, one call per method, failures in words.
+//! The gRPC client for a node's `VoteService`. It connects with mutual TLS, has one function for
+//! each RPC method, and turns errors into a [`Failure`] with advice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +20,10 @@ use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::remote::Target;
 
-/// The most that one answer may have: a page of ballots of a large cluster.
+/// The size limit of a response. It must fit a page of ballots of a large cluster.
 const MAX_ANSWER_LEN: usize = 64 * 1024 * 1024;
 
-/// How much longer than the call's own deadline to wait for the node to say so.
+/// How long to wait beyond a call's deadline, so that the node can report the timeout itself.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// A client of one node.
@@ -37,7 +38,7 @@ impl Client {
     /// Reads the certificates; the connection is made by the first call.
     ///
     /// # Errors
-    /// When a file cannot be read or is not what it should be.
+    /// Fails if a certificate or key file cannot be read or is not valid.
     pub(crate) fn connect(target: &Target) -> Outcome<Self> {
         let channel = channel(&target.context)?;
         let inner = VoteServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_LEN);
@@ -48,14 +49,14 @@ impl Client {
         })
     }
 
-    /// Hands in a vote.
+    /// Submits a vote.
     pub(crate) async fn submit(&self, request: SubmitRequest) -> Outcome<SubmitResponse> {
         let mut inner = self.inner.clone();
         self.call(request, async |request| inner.submit(request).await)
             .await
     }
 
-    /// The vote ledger of a transaction.
+    /// The ballot of a transaction.
     pub(crate) async fn status(&self, tx_id: &str) -> Outcome<Ballot> {
         let mut inner = self.inner.clone();
         let request = StatusRequest {
@@ -76,7 +77,7 @@ impl Client {
             .await
     }
 
-    /// The proofs that a ballot left.
+    /// The proofs for a ballot.
     pub(crate) async fn certificate(&self, tx_id: &str) -> Outcome<GetCertificateResponse> {
         let mut inner = self.inner.clone();
         let request = GetCertificateRequest {
@@ -88,7 +89,7 @@ impl Client {
         .await
     }
 
-    /// What the node's Ethereum endpoints say to a value or to an approved transaction.
+    /// Simulates a value or an approved transaction at the node's Ethereum endpoints.
     pub(crate) async fn simulate(&self, subject: Subject) -> Outcome<SimulateResponse> {
         let (mut inner, subject) = (self.inner.clone(), Some(subject));
         self.call(SimulateRequest { subject }, async |request| {
@@ -130,8 +131,8 @@ impl Client {
     }
 }
 
-/// One call with a deadline: the node is told of it and ends the wait itself, which
-/// gives the better answer.
+/// Makes one call with a deadline. The deadline is sent to the node, because the node's own timeout
+/// error is more informative than a local one.
 pub(crate) async fn timed<Q, A>(
     endpoint: &str,
     timeout: Duration,
@@ -147,15 +148,16 @@ pub(crate) async fn timed<Q, A>(
             Exit::Unavailable,
             format!("{endpoint} did not answer within {} s", timeout.as_secs()),
         )
-        .hint("try again, or wait longer with --timeout")),
+        .hint("repeat the command, or wait longer with --timeout")),
     }
 }
 
-/// A channel that connects when it is first used: of several endpoints to the first that
-/// answers.
+/// Creates a channel that connects when it is first used. If the context has several endpoints, the
+/// channel uses the first one that answers.
 ///
 /// # Errors
-/// When a file cannot be read or is not what it should be, or the address is none.
+/// Fails if a certificate or key file cannot be read or is not valid, or if an endpoint is not a
+/// valid address.
 pub(crate) fn channel(context: &Context) -> Outcome<Channel> {
     let tls = ClientTls::load(&ClientPaths {
         ca_cert: context.cacert.clone(),
@@ -163,18 +165,25 @@ pub(crate) fn channel(context: &Context) -> Outcome<Channel> {
         key: context.key.clone(),
     })
     .map_err(|e| {
-        Failure::usage(e).hint("`quorate certs show FILE` tells what a certificate is for")
+        Failure::usage(e).hint(
+            "check the certificate and key files. `quorate certs show FILE` shows what a TLS \
+             certificate is for",
+        )
     })?;
     let endpoints: Vec<_> = context.endpoint.split(',').map(str::trim).collect();
     let (any, options) = (ExpectedPeer::any(), DialOptions::default());
     quorate_tls::connect_any(&tls, &endpoints, any, options).map_err(|e| {
-        Failure::usage(e).hint("give it as with --endpoint localhost:9001, several with commas")
+        Failure::usage(e).hint(
+            "give the address as in --endpoint localhost:9001, and separate several addresses \
+             with commas",
+        )
     })
 }
 
-/// The document in force, checked from the genesis on.
+/// The current rules, verified epoch by epoch from the genesis.
 pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
-    let bad = |why: String| Failure::failed(format!("the node's rules do not hold: {why}"));
+    let bad =
+        |why: String| Failure::failed(format!("the rules from the node are not valid: {why}"));
     let cluster_id = ClusterId::try_from(&*answer.cluster_id).map_err(|e| bad(e.to_string()))?;
     let chain = answer.rules.clone().unwrap_or_default();
     let all = quorate_protocol::proof::verify_rules(
@@ -185,5 +194,5 @@ pub(crate) fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
     .map_err(|e| bad(e.to_string()))?;
     all.last()
         .cloned()
-        .ok_or_else(|| bad("there are none".into()))
+        .ok_or_else(|| bad("the response contains no rules".into()))
 }

@@ -1,5 +1,6 @@
-//! Named contexts: where a node listens and which certificate to show it. One TOML
-//! file, `~/.config/quorate/contexts.toml` unless `QUORATE_CONFIG` names another.
+//! Stores the user's contexts. A context is a name for a node's address and the TLS certificates to
+//! use for it. All contexts are in one TOML file, which is `~/.config/quorate/contexts.toml` unless
+//! `QUORATE_CONFIG` names another.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::{self, write_atomically};
 
-/// One node as a client sees it.
+/// The address of one node, and the certificates that a client uses for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Context {
@@ -21,17 +22,18 @@ pub(crate) struct Context {
     pub(crate) cert: PathBuf,
     /// The client certificate's private key.
     pub(crate) key: PathBuf,
-    /// An operator's certificate, by the trustee's own CA: for what operators do.
+    /// An operator certificate from the trustee's own CA, which operator commands need.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) operator_cert: Option<PathBuf>,
     /// The operator certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) operator_key: Option<PathBuf>,
-    /// Where a local cluster's Ethereum node answers. Others have keys in their URLs, which
-    /// do not belong here.
+    /// The URL of a local cluster's Ethereum node. URLs of other endpoints contain API keys, and
+    /// must not be stored here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rpc_url: Option<String>,
-    /// The cluster's id, hexadecimal: for people, who compare it.
+    /// The cluster id in hexadecimal. It groups contexts by cluster, and `doctor` compares it with
+    /// the node's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_id: Option<String>,
 }
@@ -40,7 +42,7 @@ pub(crate) struct Context {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Contexts {
-    /// The one that is used when nothing else is said.
+    /// The context that commands use by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<String>,
     /// All of them by name.
@@ -50,7 +52,7 @@ pub(crate) struct Contexts {
 
 #[cfg(any(feature = "lab", test))]
 impl Context {
-    /// Whether it leads to this machine alone, as those of a local cluster do.
+    /// Whether all endpoints are on this machine, as those of a local cluster are.
     fn is_local(&self) -> bool {
         let is_local = |endpoint: &str| {
             let host = endpoint.trim().rsplit_once(':').map(|(host, _)| host);
@@ -65,12 +67,12 @@ impl Context {
 }
 
 impl Contexts {
-    /// Takes in the contexts of a cluster on this machine, and makes its first the current
-    /// one unless that leads elsewhere: nobody who tries something may find later that a
-    /// payment went another way.
+    /// Adds the contexts of a local cluster. The first becomes the current context, unless the
+    /// current context points to another machine. Otherwise, a real vote could later go to the test
+    /// cluster unnoticed.
     ///
     /// # Errors
-    /// When one of the names is that of a context that leads elsewhere.
+    /// Fails if one of the names belongs to a context that points to another machine.
     #[cfg(any(feature = "lab", test))]
     pub(crate) fn take_in(&mut self, local: Vec<(String, Context)>) -> Outcome {
         let elsewhere = |name: &String| {
@@ -79,10 +81,11 @@ impl Contexts {
         };
         if let Some((name, _)) = local.iter().find(|(name, _)| elsewhere(name)) {
             return Err(Failure::failed(format!(
-                "the context {name:?} leads to another machine, and is not written over"
+                "the context {name:?} points to another machine, so it was not overwritten"
             ))
             .hint(
-                "give this cluster a contexts file of its own: QUORATE_CONFIG=dev.toml quorate dev",
+                "use a separate contexts file for this cluster: QUORATE_CONFIG=dev.toml quorate \
+                 dev",
             ));
         }
         if !self.current.as_ref().is_some_and(elsewhere) {
@@ -103,8 +106,11 @@ impl Contexts {
         let base = env_path("XDG_CONFIG_HOME")
             .or_else(|| env_path("HOME").map(|home| home.join(".config")))
             .ok_or_else(|| {
-                Failure::usage("no home directory is known, so there is no contexts file")
-                    .hint("set QUORATE_CONFIG to the path of the contexts file")
+                Failure::usage(
+                    "cannot find the contexts file, because neither HOME nor XDG_CONFIG_HOME is \
+                     set",
+                )
+                .hint("set QUORATE_CONFIG to the path of the contexts file")
             })?;
         Ok(base.join("quorate/contexts.toml"))
     }
@@ -112,19 +118,25 @@ impl Contexts {
     /// Reads the file; an absent one is empty.
     ///
     /// # Errors
-    /// When it cannot be read or is not what it should be.
+    /// Fails if the file cannot be read or is not valid.
     pub(crate) fn load(path: &Path) -> Outcome<Self> {
         if !path.exists() {
             return Ok(Self::default());
         }
         let text = files::read_text(path)?;
         toml::from_str(&text).map_err(|e| {
-            Failure::usage(format!("{} is no contexts file: {e}", path.display()))
-                .hint("mend the file, or delete it and let `quorate dev` write it anew")
+            Failure::usage(format!(
+                "{} is not a valid contexts file: {e}",
+                path.display()
+            ))
+            .hint(
+                "fix the file, or delete it and create the contexts again with `quorate \
+                     config set-context` or `quorate dev`",
+            )
         })
     }
 
-    /// Writes the file, whole or not at all.
+    /// Writes the file atomically.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -136,7 +148,7 @@ impl Contexts {
     /// A context by name.
     ///
     /// # Errors
-    /// When there is none, naming those that there are.
+    /// Fails if there is no such context. The advice lists the existing ones.
     pub(crate) fn named(&self, name: &str) -> Outcome<&Context> {
         self.contexts.get(name).ok_or_else(|| {
             let known: Vec<_> = self.contexts.keys().map(String::as_str).collect();
@@ -144,7 +156,7 @@ impl Contexts {
                 [] => "start a local cluster with `quorate dev`, or give --endpoint, --cacert, \
                        --cert and --key"
                     .to_owned(),
-                names => format!("the contexts known here are {}", names.join(", ")),
+                names => format!("use one of the existing contexts: {}", names.join(", ")),
             };
             Failure::new(Exit::Usage, format!("there is no context named {name:?}")).hint(hint)
         })
@@ -203,7 +215,7 @@ mod tests {
             contexts.take_in(here(2)).unwrap();
             assert_eq!(contexts.contexts["node1"], at("127.0.0.1:2"));
         }
-        // What is chosen leads elsewhere: it stays chosen.
+        // A current context that points to another machine stays current.
         let production = at("node1.example.org:9000");
         contexts.contexts.insert("prod".into(), production.clone());
         contexts.current = Some("prod".into());
@@ -213,7 +225,7 @@ mod tests {
             contexts.contexts.insert("node1".into(), at(elsewhere));
             let before = contexts.clone();
             let failure = contexts.take_in(here(4)).unwrap_err();
-            assert!(failure.message().contains("not written over"), "{failure}");
+            assert!(failure.message().contains("not overwritten"), "{failure}");
             assert_eq!(contexts, before);
         }
     }

@@ -1,5 +1,5 @@
-//! How a command fails: a message, what to try next, and the exit code that scripts
-//! rely on.
+//! Defines [`Failure`], the error of every command. A failure has a message, advice on what to do
+//! next, and an exit code that scripts rely on. This module also turns gRPC errors into failures.
 
 use std::error::Error;
 use std::fmt;
@@ -11,30 +11,30 @@ use tonic_types::StatusExt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// The answer is no: refused, or the outcome is not what was asked for.
+    /// The request was refused, or the outcome is not the one that was asked for.
     Failed = 1,
     /// The command line, an input file or a configuration is wrong.
     Usage = 2,
-    /// Nobody answered, or not now: repeating is safe.
+    /// A node or store is unreachable or temporarily unavailable. It is safe to repeat the command.
     Unavailable = 3,
     /// There is no such transaction.
     NotFound = 4,
-    /// The time to wait ran out; a vote stays recorded.
+    /// The wait timed out. A vote that was recorded stays recorded.
     Deadline = 5,
-    /// The proof holds, but nothing says for which cluster.
+    /// The proof is self-consistent, but no cluster id was given to check it against.
     Unpinned = 6,
 }
 
 /// The documentation of [`Exit`], shown by `quorate --help`.
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  refused or failed: the answer is no
-  2  wrong usage, input file or configuration
-  3  unavailable: not reached, or not now; repeating is safe
-  4  no such transaction
-  5  the time to wait ran out; a vote stays recorded
-  6  verify: the proof holds, but no --cluster-id was given";
+  0  success
+  1  the request was refused, or it failed
+  2  the command line, an input file or the configuration is not valid
+  3  a node or store is unavailable; it is safe to repeat the command
+  4  the transaction was not found
+  5  the wait timed out; a vote that was recorded stays recorded
+  6  verify: the proof is self-consistent, but no --cluster-id was given";
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Failure {
         }))
     }
 
-    /// The answer is no.
+    /// A failure with exit code 1: the request was refused or has failed.
     pub(crate) fn failed(message: impl fmt::Display) -> Self {
         Self::new(Exit::Failed, message)
     }
@@ -76,7 +76,7 @@ impl Failure {
         Self::new(Exit::Usage, message)
     }
 
-    /// The input is wrong, in a way that has a name for machines.
+    /// The input is wrong, and the failure has a machine-readable reason.
     pub(crate) fn named(reason: &str, message: impl fmt::Display) -> Self {
         let mut failure = Self::usage(message);
         failure.0.reason = Some(reason.into());
@@ -95,11 +95,11 @@ impl Failure {
         self
     }
 
-    /// The deadline of a call passed at this end before the node's word of it came: the
-    /// same as that word.
+    /// The failure for a deadline that passed locally before the node reported it. It looks the
+    /// same as the node's own report.
     fn deadline() -> Self {
-        let message = "the deadline passed: if this was a vote, it may be recorded; repeating it \
-                       is safe";
+        let message = "the request timed out. If it was a vote, the vote may have been recorded, \
+             and it is safe to repeat it";
         let mut failure = Self::new(Exit::Deadline, message);
         failure.0.code = Some(Code::DeadlineExceeded);
         failure.0.reason = Some("DEADLINE_EXCEEDED".into());
@@ -107,7 +107,7 @@ impl Failure {
         failure
     }
 
-    /// A node's refusal, in the words of its error details.
+    /// Converts a gRPC status, using its error details for the reason and the advice.
     pub(crate) fn from_status(status: &Status, endpoint: &str) -> Self {
         if has_timed_out_here(status) {
             return Self::deadline();
@@ -128,14 +128,20 @@ impl Failure {
         if info.is_none() && is_connection_trouble(status.code()) {
             let cause = root_cause(status);
             failure.0.exit = Exit::Unavailable;
-            failure.0.message = format!("cannot talk to {endpoint}: {cause}");
+            failure.0.message = format!("cannot communicate with {endpoint}: {cause}");
             failure.0.hint = Some(connection_hint(&cause, endpoint));
             return failure;
         }
         let retry = details
             .retry_info()
             .and_then(|retry| retry.retry_delay)
-            .map(|delay| format!("repeat the same command in {} ms", delay.as_millis()));
+            .map(|delay| {
+                let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+                format!(
+                    "repeat the same command in about {}",
+                    crate::output::span(ms)
+                )
+            });
         failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));
         failure
     }
@@ -165,7 +171,7 @@ impl Failure {
         self.0.exit
     }
 
-    /// The failure for machines.
+    /// The failure as JSON.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         let inner = &self.0;
         let metadata: serde_json::Map<_, _> = inner
@@ -235,8 +241,8 @@ fn exit_of(code: Code) -> Exit {
     }
 }
 
-/// Whether it was this end that gave up, when the deadline that it told the node passed.
-/// The transport says that it cancelled.
+/// Whether the client itself gave up when the deadline passed. The transport reports this as a
+/// cancellation.
 fn has_timed_out_here(status: &Status) -> bool {
     causes(status).any(|cause| cause.is::<tonic::TimeoutExpired>())
 }
@@ -246,7 +252,7 @@ fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |&cause| cause.source())
 }
 
-/// In TLS 1.3 a refused client learns of it at its first call, under any of these.
+/// In TLS 1.3, a client learns only at its first call that it was refused, with any of these codes.
 fn is_connection_trouble(code: Code) -> bool {
     matches!(
         code,
@@ -263,58 +269,67 @@ fn connection_hint(cause: &str, endpoint: &str) -> String {
     let cause = cause.to_lowercase();
     if cause.contains("refused") && cause.contains("os error") {
         return format!(
-            "is a node running at {endpoint}? `quorate dev` starts a local cluster, \
-             `quorate config get-contexts` shows where this command looks"
+            "check that a node is running at {endpoint}. `quorate config get-contexts` shows the \
+             configured addresses, and `quorate dev` starts a local cluster"
         );
     }
     if cause.contains("expired") {
-        return "a certificate has expired: look at it with `quorate certs show FILE`".into();
+        return "find the TLS certificate that has expired with `quorate certs show FILE`, and \
+             renew it with `quorate certs renew`"
+            .into();
     }
     if ["certificate", "certified", "alert", "unknownissuer"]
         .iter()
         .any(|word| cause.contains(word))
     {
-        return "check --cacert, --cert and --key: the client certificate must be issued by the \
-                CA of this node's own trustee, and --cacert is the cluster CA \
-                (`quorate certs show FILE`)"
+        return "check --cacert, --cert and --key with `quorate certs show FILE`. The client \
+             certificate must be issued by the CA of this node's own trustee, and --cacert must \
+             be the cluster CA"
             .into();
     }
-    format!("check that a node of the cluster listens at {endpoint} and try again")
+    format!("check that a node of the cluster is listening at {endpoint}, and repeat the command")
 }
 
 fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
     let hint = match (code, reason) {
         (Code::FailedPrecondition, Some("SECOND_CHOICE")) => {
-            "look at it with `quorate status`; `quorate test-byzantine` shows what happens to a \
-             trustee that does sign two"
+            "see the first vote with `quorate status`. A vote cannot be changed. `quorate \
+             test-byzantine` shows what happens to a trustee that signs two different votes"
         }
         (Code::FailedPrecondition, Some("BALLOT_CLOSED")) => {
-            "look at it with `quorate status`: what is SUBMITTED or CONFIRMED is paid or will be, so \
-             never vote for the same payment again; an aborted one may be tried again under a new \
-             tx_id once `quorate certificate` finds its abort proof"
+            "check the ballot with `quorate status`. If it is SUBMITTED or CONFIRMED, the \
+             payment has been made or may still be made, so never vote for it again. If it was \
+             aborted, you may try again under a new tx_id once `quorate certificate` finds its \
+             abort proof"
         }
-        (Code::NotFound, _) => "list what there is with `quorate list`",
+        (Code::NotFound, _) => "list the known transactions with `quorate list`",
         (_, Some("BANNED")) => {
-            "`quorate violations` shows why; t trustees lift a ban with `quorate unban NODE_ID`"
+            "see the reason for the ban with `quorate violations`. To lift it, t trustees must \
+             run `quorate unban NODE_ID`"
         }
-        (_, Some("NOT_A_MEMBER")) => "`quorate rules show --history` says what has changed",
+        (_, Some("NOT_A_MEMBER")) => {
+            "see how the trustees have changed with `quorate rules show --history`"
+        }
         (_, Some("WRONG_ROLE")) => {
-            "use a certificate of the role that the message names; an operator's is made with \
-             `quorate certs issue --role operator` and named with `quorate config set-context \
-             NAME --operator-cert FILE --operator-key FILE`"
+            "use a certificate with the role that the message names. Create an operator \
+             certificate with `quorate certs issue --role operator`, and add it to a context \
+             with `quorate config set-context NAME --operator-cert FILE --operator-key FILE`"
         }
         (Code::PermissionDenied | Code::Unauthenticated, _) => {
-            "use a client certificate of this node's own trustee: `quorate certs show FILE` names \
-             its role, `quorate config get-contexts` the ones known here"
+            "use a client certificate from this node's own trustee. `quorate certs show FILE` \
+             shows a certificate's role, and `quorate config get-contexts` lists the configured \
+             certificates"
         }
         (Code::DeadlineExceeded, _) => {
             "follow the ballot with `quorate watch`, or repeat the same command with a longer \
              --timeout"
         }
         (Code::Unavailable | Code::ResourceExhausted, _) => {
-            "repeat the same command: that is always safe"
+            "repeat the same command, which is always safe"
         }
-        (Code::Internal, _) => "the node's log has the details under the id in the message",
+        (Code::Internal, _) => {
+            "search the node's log output for the id in this message to find the details"
+        }
         _ => return None,
     };
     Some(hint.into())
@@ -344,7 +359,7 @@ mod tests {
         assert_eq!(json["metadata"]["first"], "1");
     }
 
-    /// Whoever is late for a ballot that was decided must not have it paid twice.
+    /// A trustee that votes late on a decided ballot must not be advised to pay it again.
     #[test]
     fn nobody_is_told_to_pay_again_what_is_paid() {
         let hint = hint_of(Code::FailedPrecondition, Some("BALLOT_CLOSED")).unwrap();

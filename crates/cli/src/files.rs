@@ -1,4 +1,5 @@
-//! Files that the user named, with errors that say what to do.
+//! Reads and writes the files that the user names on the command line, and turns errors into a
+//! [`Failure`] with the right exit code.
 
 use std::path::{Path, PathBuf};
 
@@ -6,8 +7,8 @@ use quorate_crypto::file;
 
 use crate::failure::{Failure, Outcome};
 
-/// Puts a readable file in place, whole or not at all, and makes the directories on
-/// the way. The path `-` means standard output.
+/// Writes a world-readable file atomically, and creates its parent directories. The path `-` means
+/// standard output.
 ///
 /// # Errors
 /// When the directory or the file cannot be written.
@@ -42,7 +43,7 @@ pub(crate) fn read_text(path: &Path) -> Outcome<String> {
     file::read_text(path).map_err(Failure::usage)
 }
 
-/// The path from the root on, for files that are read from another directory later.
+/// Makes a path absolute, for files that will later be read from another working directory.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -1,5 +1,9 @@
-//! The command `quorate`: runs nodes, talks to them, and checks what they prove.
-// The doc comments of arguments are the help that clap prints: <FILE> is no HTML there.
+//! The `quorate` command-line program. It runs a node, calls nodes as a client or an operator, and
+//! verifies their proofs offline.
+//!
+//! `cli` defines the command line, and `commands` has one module for each command. With the feature
+//! `lab`, the program also includes the tools for development and testing.
+// The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
 mod args;
@@ -29,7 +33,7 @@ use clap::Parser;
 
 use crate::failure::{Exit, Failure};
 
-/// Votes are many small values that come and go.
+/// Processing votes allocates and frees many small values, which mimalloc does quickly.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -42,7 +46,7 @@ fn main() -> ExitCode {
         .map_err(|e| Failure::new(Exit::Failed, format!("cannot start: {e}")))
         .and_then(|runtime| {
             let done = runtime.block_on(cli.run(out));
-            // Whatever still reads a terminal or a name server must not hold the exit.
+            // A task that is blocked on a terminal or on a DNS lookup must not delay the exit.
             runtime.shutdown_background();
             done
         });

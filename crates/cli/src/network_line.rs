@@ -1,5 +1,5 @@
-//! The state of a node's network as a line of JSON: how `quorate dev --processes` tells
-//! its nodes, on their standard input.
+//! Encodes a node's simulated network faults as one line of JSON. `quorate dev --processes` sends
+//! these lines to its nodes on their standard input.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ struct Line {
     delay_ms: u64,
 }
 
-/// The line.
+/// Encodes the faults as one line.
 pub(crate) fn line_of(hurt: &Hurt) -> String {
     let line = Line {
         cut: hurt.cut.iter().map(NodeId::to_string).collect(),
@@ -25,7 +25,7 @@ pub(crate) fn line_of(hurt: &Hurt) -> String {
     serde_json::to_string(&line).unwrap_or_default()
 }
 
-/// What a line says; none for a line that is not one of these.
+/// Decodes a line, or returns `None` if the line is not valid.
 pub(crate) fn hurt_from_line(line: &str) -> Option<Hurt> {
     let line: Line = serde_json::from_str(line).ok()?;
     let cut = line.cut.iter().map(|name| NodeId::new(name).ok());

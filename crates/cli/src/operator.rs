@@ -1,5 +1,5 @@
-//! A node as its operator sees it: which nodes a command means, and one call per
-//! method.
+//! The gRPC client for a node's `OperatorService`. This module also selects the nodes that an
+//! operator command acts on, and the operator certificate to use for each.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::remote::{RemoteArgs, Target};
 
-/// The most that one answer may have.
+/// The size limit of a response.
 const MAX_ANSWER_LEN: usize = 64 * 1024 * 1024;
 
-/// The nodes that an operator's command means.
+/// The nodes that an operator command acts on.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct OperatorArgs {
-    /// Every node of the cluster whose operator certificate the contexts hold
+    /// Act on every node of the cluster whose context has an operator certificate
     #[arg(long, conflicts_with = "nodes")]
     pub(crate) all: bool,
 
@@ -70,14 +70,14 @@ fn every_operator(contexts: &Contexts, timeout: Duration) -> Outcome<Vec<Target>
         (None, 0 | 1) => clusters.first().copied().unwrap_or(&None),
         (None, _) => {
             return Err(Failure::usage(
-                "the contexts are of several clusters, and none is current",
+                "the contexts belong to several clusters, and there is no current context",
             )
             .hint("choose one with `quorate config use-context NAME`"));
         }
     };
     let mut endpoints = BTreeSet::new();
     let targets = contexts.contexts.iter().filter(|(_, context)| {
-        // Two names of one node would act twice.
+        // Skip a second context for the same node, or the node would get the request twice.
         context.operator_cert.is_some()
             && context.cluster_id == *cluster
             && endpoints.insert(&context.endpoint)
@@ -90,16 +90,19 @@ fn every_operator(contexts: &Contexts, timeout: Duration) -> Outcome<Vec<Target>
         })
         .collect();
     if targets.is_empty() {
-        return Err(no_certificate("no context of this cluster"));
+        return Err(no_certificate(
+            "no context of this cluster has an operator certificate",
+        ));
     }
     targets.into_iter().map(as_operator).collect()
 }
 
-fn no_certificate(who: &str) -> Failure {
-    Failure::usage(format!("{who} has an operator's certificate")).hint(
-        "make one where the trustee's own CA is, with `quorate certs issue --role operator`, and \
-         name it with `quorate config set-context NAME --operator-cert FILE --operator-key FILE` \
-         (`quorate dev` does both), or give --endpoint, --cacert, --cert and --key",
+fn no_certificate(message: &str) -> Failure {
+    Failure::usage(message).hint(
+        "create one with `quorate certs issue --role operator` on the machine that has the \
+         trustee's own CA, and add it with `quorate config set-context NAME --operator-cert FILE \
+         --operator-key FILE` (`quorate dev` does both). Or give --endpoint, --cacert, --cert and \
+         --key",
     )
 }
 
@@ -117,7 +120,7 @@ pub(crate) fn as_operator(target: Target) -> Outcome<Target> {
         (Some(cert), Some(key)) => (context.cert, context.key) = (cert.clone(), key.clone()),
         _ => {
             return Err(no_certificate(&format!(
-                "the context {name} is not one that"
+                "the context {name} has no operator certificate"
             )));
         }
     }
@@ -152,29 +155,29 @@ macro_rules! methods {
 }
 
 methods! {
-    /// What the node is, how it is, and what waits in it.
+    /// The node's identity, health and queues.
     info: InfoRequest -> InfoResponse;
     /// The other trustees' nodes.
     peers: PeersRequest -> PeersResponse;
-    /// What the log says of trustees.
+    /// The trustees' reputations and bans.
     reputation: ReputationRequest -> ReputationResponse;
     /// Violations, accusations and bans.
     violations: ViolationsRequest -> ViolationsResponse;
     /// Refuses and accuses a trustee.
     ban: BanRequest -> BanResponse;
-    /// This node's part of lifting a ban.
+    /// Asks to lift a ban.
     unban: UnbanRequest -> UnbanResponse;
-    /// This node's part of giving a payment up.
+    /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
-    /// This trustee's wish for the store of the log.
+    /// Asks to move the replicated log to another store.
     move_log: MoveLogRequest -> MoveLogResponse;
     /// Hands a message to another node.
     send: SendRequest -> SendResponse;
     /// Changes what the process logs.
     set_log_level: SetLogLevelRequest -> SetLogLevelResponse;
-    /// Has the node drained.
+    /// Shuts the node down gracefully.
     drain: DrainRequest -> DrainResponse;
 }
 
@@ -182,7 +185,7 @@ impl Operator {
     /// Reads the certificates; the connection is made by the first call.
     ///
     /// # Errors
-    /// When a file cannot be read or is not what it should be.
+    /// Fails if a certificate or key file cannot be read or is not valid.
     pub(crate) fn connect(target: &Target) -> Outcome<Self> {
         let channel = channel(&target.context)?;
         Ok(Self {

@@ -1,5 +1,5 @@
-//! Which node a command talks to: flags as with etcdctl, `QUORATE_*` variables, or a
-//! named context.
+//! Selects the node that a command talks to. The node is given by flags like those of etcdctl, by
+//! `QUORATE_*` environment variables, or by a named context.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -15,25 +15,25 @@ use crate::files::absolute;
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Which node")]
 pub(crate) struct RemoteArgs {
-    /// Node to talk to, by the name of its context; may be repeated, or a list with
-    /// commas, where several make sense; wins over --endpoint
+    /// The node to use, by the name of its context. For commands that accept several nodes, repeat
+    /// the option or separate the names with commas. Overrides --endpoint
     #[arg(long = "node", short = 'n', value_name = "NAME", value_delimiter = ',')]
     pub(crate) nodes: Vec<String>,
 
-    /// Node to talk to, by its address; several with commas are tried one after the
-    /// other. Needs --cacert, --cert and --key, or a --context that has them
+    /// The node to use, by its address. Several addresses, separated by commas, are tried in order.
+    /// Needs --cacert, --cert and --key, or a --context that has them
     #[arg(long, value_name = "HOST:PORT", env = "QUORATE_ENDPOINT")]
     pub(crate) endpoint: Option<String>,
 
-    /// The context that gives the address and the files not given here
+    /// The context that supplies the address and the files that other options do not give
     #[arg(long, value_name = "NAME", env = "QUORATE_CONTEXT")]
     pub(crate) context: Option<String>,
 
-    /// The cluster CA, which certified the node
+    /// The certificate of the cluster CA, which issued the node's TLS certificate
     #[arg(long, value_name = "FILE", env = "QUORATE_CACERT")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// The client certificate, by the CA of the node's own trustee
+    /// The client certificate, issued by the CA of the node's own trustee
     #[arg(long, value_name = "FILE", env = "QUORATE_CERT")]
     pub(crate) cert: Option<PathBuf>,
 
@@ -46,8 +46,8 @@ pub(crate) struct RemoteArgs {
     pub(crate) timeout: u64,
 }
 
-/// The command line with the options that name a node behind the command, where clap
-/// knows them: people also write them in front of it, as with other such tools.
+/// Moves the options that select a node to after the subcommand, where clap expects them. Users
+/// also write them before the subcommand, as they do with similar tools.
 pub(crate) fn node_options_last(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let known = RemoteArgs::augment_args(Command::new(""));
     let written: Vec<_> = args.into_iter().collect();
@@ -98,7 +98,7 @@ fn node_option(known: &Command, arg: &OsStr) -> Option<bool> {
 pub(crate) struct Target {
     /// The context's name, or the endpoint.
     pub(crate) name: String,
-    /// Where and how.
+    /// The node's address and the certificates to use.
     pub(crate) context: Context,
     /// How long to wait for an answer.
     pub(crate) timeout: Duration,
@@ -111,7 +111,7 @@ impl RemoteArgs {
     /// When they name none.
     pub(crate) fn targets(&self) -> Outcome<Vec<Target>> {
         let timeout = Duration::from_secs(self.timeout);
-        // Often from the environment, and then meant for when nothing else is said.
+        // The endpoint often comes from the environment as a default, so --node overrides it.
         if let Some(endpoint) = self.endpoint.as_ref().filter(|_| self.nodes.is_empty()) {
             let context = self.by_flags(endpoint)?;
             let name = endpoint.clone();
@@ -179,7 +179,7 @@ impl RemoteArgs {
         match (targets.pop(), targets.is_empty()) {
             (Some(target), true) => Ok(target),
             _ => Err(Failure::usage(
-                "this command asks one node: give --node once",
+                "this command asks only one node, so give --node only once",
             )),
         }
     }
@@ -192,7 +192,7 @@ impl RemoteArgs {
         let file = |flag: &str, given: &Option<PathBuf>, known: Option<&PathBuf>| {
             let given = given.as_deref().map(absolute);
             given.or_else(|| known.cloned()).ok_or_else(|| {
-                Failure::usage(format!("--endpoint needs --{flag} too")).hint(format!(
+                Failure::usage(format!("--endpoint also needs --{flag}")).hint(format!(
                     "give --{flag} FILE, set QUORATE_{}, or name a --context that has it",
                     flag.to_uppercase()
                 ))
@@ -201,7 +201,7 @@ impl RemoteArgs {
         let known = context.as_ref();
         let cert = file("cert", &self.cert, known.map(|c| &c.cert))?;
         let key = file("key", &self.key, known.map(|c| &c.key))?;
-        // Whose a certificate is that was given by hand, the node tells.
+        // A certificate from --cert is also tried as an operator's, and the node checks its role.
         let (operator_cert, operator_key) = match (&self.cert, known) {
             (None, Some(known)) => (known.operator_cert.clone(), known.operator_key.clone()),
             _ => (Some(cert.clone()), Some(key.clone())),

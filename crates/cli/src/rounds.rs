@@ -1,4 +1,5 @@
-//! One act at several nodes, and what each of them said.
+//! Sends the same request to several nodes, prints each node's result, and derives the command's
+//! exit code from the results.
 
 use prost::Message;
 use serde_json::{Value, json};
@@ -7,13 +8,13 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone, message_json};
 use crate::remote::Target;
 
-/// What each node said, by its context's name.
+/// Each node's result, by the name of its context.
 pub(crate) struct Round<A> {
     /// In the order of the nodes.
     pub(crate) answers: Vec<(String, Outcome<A>)>,
 }
 
-/// Does it at every node, all at once.
+/// Sends the request to all nodes concurrently.
 pub(crate) async fn each<A>(
     targets: Vec<Target>,
     act: impl AsyncFn(&Target) -> Outcome<A>,
@@ -26,7 +27,7 @@ pub(crate) async fn each<A>(
     }
 }
 
-/// Does it at one node after the other.
+/// Sends the request to one node after the other.
 pub(crate) async fn in_turn<A>(
     targets: Vec<Target>,
     mut act: impl AsyncFnMut(&Target) -> Outcome<A>,
@@ -46,7 +47,7 @@ impl<A> Round<A> {
             .filter_map(|(_, answer)| answer.as_ref().ok())
     }
 
-    /// Shows what came of it at each node, and gives how it ended: as [`Round::end`].
+    /// Prints each node's result, and returns the same outcome as [`Round::end`].
     pub(crate) fn shown(self, out: Out, told: impl Fn(&A) -> String) -> Outcome {
         let mut table = out.table(&["node", "what came of it"]);
         for (name, answer) in &self.answers {
@@ -60,8 +61,8 @@ impl<A> Round<A> {
         self.end("acted")
     }
 
-    /// The same for an act that takes t operators. Once `is_reached` holds for any answer, the
-    /// nodes that have not acted are not needed any more, and the command has succeeded.
+    /// Like [`Round::shown`], for an action that needs t operators. Once `is_reached` holds for any
+    /// answer, the nodes that have not acted are not needed, and the command has succeeded.
     pub(crate) fn shown_until(
         self,
         is_reached: impl Fn(&A) -> bool,
@@ -76,7 +77,7 @@ impl<A> Round<A> {
     /// Success if every node gave an answer. The failures were shown.
     ///
     /// # Errors
-    /// The only failure; or that so many of several failed.
+    /// If one node was asked, its failure. Otherwise, a failure that says how many nodes failed.
     pub(crate) fn end(mut self, done: &str) -> Outcome {
         let all = self.answers.len();
         let bad = all - self.good().count();
@@ -93,8 +94,10 @@ impl<A> Round<A> {
             false => Exit::Failed,
         };
         Err(
-            Failure::new(exit, format!("{bad} of {all} nodes have not {done}"))
-                .hint("the answers name them; repeating it is safe"),
+            Failure::new(exit, format!("{bad} of {all} nodes have not {done}")).hint(
+                "see the results above for the nodes that failed. It is safe to repeat the \
+                     command",
+            ),
         )
     }
 }

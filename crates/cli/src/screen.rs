@@ -1,4 +1,4 @@
-//! A terminal that is drawn over and over, and given back as it was.
+//! Draws a full-screen view on the terminal, and restores the terminal afterwards.
 
 use std::io::{self, Write as _};
 
@@ -12,7 +12,7 @@ use crossterm::terminal::{
 
 use crate::failure::{Failure, Outcome};
 
-/// How high a terminal is that does not say it.
+/// The height to assume for a terminal that does not report one.
 const USUAL_HEIGHT: u16 = 24;
 
 /// The whole terminal, until it is dropped.
@@ -20,17 +20,17 @@ pub(crate) struct Screen;
 
 fn cannot(error: &io::Error) -> Failure {
     Failure::failed(format!("cannot draw on the terminal: {error}"))
-        .hint("pipe it through cat for plain lines")
+        .hint("pipe the output through `cat` to get plain lines")
 }
 
 impl Screen {
-    /// Takes the terminal: keys come one by one, and what was on it comes back later.
+    /// Switches the terminal to raw mode and to the alternate screen.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if the output is not a terminal.
     pub(crate) fn enter() -> Outcome<Self> {
         enable_raw_mode().map_err(|e| cannot(&e))?;
-        // From here on it is given back, whatever happens.
+        // From here on, dropping `screen` restores the terminal, even after an error.
         let screen = Self;
         let mut out = io::stdout().lock();
         queue!(out, EnterAlternateScreen, DisableLineWrap, Hide).map_err(|e| cannot(&e))?;
@@ -50,7 +50,7 @@ impl Screen {
     }
 }
 
-/// Over what was there before, so that nothing flickers.
+/// Draws over the previous content without clearing it first, to avoid flicker.
 fn draw(out: &mut impl io::Write, lines: &[String], height: u16) -> io::Result<()> {
     for (row, line) in (0..height).zip(lines) {
         queue!(
@@ -70,7 +70,7 @@ fn draw(out: &mut impl io::Write, lines: &[String], height: u16) -> io::Result<(
 impl Drop for Screen {
     fn drop(&mut self) {
         let mut out = io::stdout().lock();
-        // A terminal that is gone needs nothing back.
+        // Errors are ignored, because a closed terminal does not need to be restored.
         let _ = queue!(out, Show, EnableLineWrap, LeaveAlternateScreen);
         let _ = out.flush();
         let _ = disable_raw_mode();

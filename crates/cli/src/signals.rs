@@ -1,11 +1,13 @@
-//! Being told to stop, or to look at the configuration again. Signals are caught from the
-//! call on, not from when its future is first polled: what a command prints before it
-//! waits may be the word to somebody who then sends one, and it would end the process.
+//! Waits for the signals that stop the process or make it read its configuration again.
+//!
+//! Each function installs its handlers when it is called, and not when its future is first polled.
+//! Another program may send a signal as soon as a command prints that it is ready, and without a
+//! handler that signal would kill the process.
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for SIGTERM, SIGINT (Ctrl-C) or SIGHUP, and gives its name. Where signals
-/// cannot be had, waits for ever.
+/// Waits for SIGTERM, SIGINT (Ctrl-C) or SIGHUP, and returns its name. Waits forever if the
+/// handlers cannot be installed.
 pub(crate) fn until_told_to_stop() -> impl Future<Output = &'static str> {
     let (terminated, hangup) = (until_terminated(), until(SignalKind::hangup()));
     async {
@@ -16,7 +18,7 @@ pub(crate) fn until_told_to_stop() -> impl Future<Output = &'static str> {
     }
 }
 
-/// The same without SIGHUP.
+/// Waits for SIGTERM or SIGINT, and returns its name.
 pub(crate) fn until_terminated() -> impl Future<Output = &'static str> {
     let (terminate, interrupt) = (
         until(SignalKind::terminate()),

@@ -1,17 +1,17 @@
-//! Waiting for something to become true: looked at often, given up after a while,
-//! never slept for.
+//! Polls a condition until it holds or a timeout passes, so that no command sleeps for a fixed
+//! time.
 
 use std::time::{Duration, Instant};
 
 use crate::failure::{Exit, Failure, Outcome};
 
-/// How often a condition is looked at.
+/// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 
-/// Looks until something is there.
+/// Calls `look` until it returns a value.
 ///
 /// # Errors
-/// What looking gives, or, after `patience`, that it was not there.
+/// Fails with the error of `look`, or with a timeout after `patience`.
 pub(crate) async fn until_some<T>(
     what: &str,
     patience: Duration,
@@ -26,7 +26,7 @@ pub(crate) async fn until_some<T>(
             let waited = patience.as_secs();
             return Err(Failure::new(
                 Exit::Deadline,
-                format!("waited {waited} s for {what}"),
+                format!("timed out after waiting {waited} s for {what}"),
             ));
         }
         tokio::time::sleep(LOOK_EVERY).await;

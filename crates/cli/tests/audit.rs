@@ -1,5 +1,5 @@
-//! `quorate audit`: the record of a running cluster is compared with the log,
-//! and the tables on PostgreSQL are made for a role that may do no more than it needs.
+//! Tests `quorate audit`. It must compare a running cluster's audit record with the replicated log,
+//! and create PostgreSQL tables on which the nodes' role has only the privileges that it needs.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,7 +24,7 @@ fn the_record_of_a_running_cluster_holds() {
     assert_eq!(report["findings"].as_array().map(Vec::len), Some(0));
     assert_eq!(report["chain"]["reserved"][0]["tx_id"], "tx_001");
     let told = home.run(&["audit", "verify", "--config", config]).expect(0);
-    for text in ["holds", "chain   1 reservations, 1 of them"] {
+    for text in ["holds", "chain   1 reservations, of which 1 match"] {
         assert!(told.stdout.contains(text), "{}", told.stdout);
     }
     let gc = home.run(&["gc", "--config", config, "--dry-run", "--json"]);
@@ -67,7 +67,7 @@ fn the_record_of_a_running_cluster_holds() {
     let ledger = home.path().join("cluster/shared/ledger.db");
     std::fs::remove_file(&ledger).expect("a ledger");
     let told = home.run(&["audit", "verify", "--config", config]).expect(0);
-    let why = "there is none to look at from here";
+    let why = "it is not accessible from here";
     assert!(told.stdout.contains(why), "{}", told.stdout);
     assert!(!ledger.exists(), "none is made");
     // Put away while no node runs: made anew, it is empty, and not as it was seen.

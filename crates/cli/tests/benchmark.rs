@@ -1,4 +1,5 @@
-//! `quorate benchmark` counts what the cluster has done, and says what it has not.
+//! Tests that `quorate benchmark` counts the ballots that the cluster has completed, and reports
+//! those that failed.
 
 use crate::common::{Dev, Home};
 
@@ -32,7 +33,11 @@ fn ballots_are_confirmed_and_counted() {
     assert!(told["seconds"].as_f64().unwrap() >= 1.0, "{told}");
 
     let few = home.run(&["benchmark", "--node", "node1"]).expect(2);
-    assert!(few.stderr.contains("takes 2 trustees"), "{}", few.stderr);
+    assert!(
+        few.stderr.contains("votes from 2 trustees"),
+        "{}",
+        few.stderr
+    );
 
     home.run(&["ban", "node3", "--node", "node1,node2"])
         .expect(0);

@@ -1,5 +1,5 @@
-//! `quorate test-byzantine` against a running `quorate dev`: each lie is caught, and
-//! the table says so.
+//! Runs `quorate test-byzantine` against a `quorate dev` cluster, and tests that each kind of
+//! misbehaviour is detected and reported.
 
 use crate::common::{Dev, Home};
 

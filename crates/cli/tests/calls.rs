@@ -1,5 +1,5 @@
-//! Payments and calls that are typed wrongly: refused with a name, before anything is asked
-//! or signed.
+//! Tests that a mistyped payment or call is refused with a specific reason, before any node is
+//! asked and before anything is signed.
 
 use crate::common::{Dev, Home};
 
@@ -58,7 +58,12 @@ fn a_cluster_without_ethereum_takes_no_calls() {
     let home = Home::new();
     let _dev = Dev::start(&home, &["--nodes", "1", "--threshold", "1"]);
     let pay = ["--call", PAYEE, "--amount", "0.1ether"];
-    refused(&home, &pay, "NO_CALLS_HERE", "takes no calls");
+    refused(
+        &home,
+        &pay,
+        "NO_CALLS_HERE",
+        "does not support Ethereum payments or calls",
+    );
     // A key in an endpoint's URL is in no error.
     let url = "http://ethereum.example/SECRET";
     let pay = [&pay[..], &["--rpc-url", url]].concat();

@@ -1,4 +1,4 @@
-//! Certificates after their first day: renewed, revoked, and the lists that say so.
+//! Tests the renewal and revocation of TLS certificates, and the revocation lists.
 
 use crate::common::Home;
 use serde_json::Value;

@@ -1,6 +1,6 @@
-//! A cluster of five processes, driven from outside: by the command line and by a
-//! plain gRPC client with the certificates that `quorate dev` made. One node is killed
-//! in the middle of a ballot.
+//! Tests a cluster of five processes from outside, through the command line and through a plain
+//! gRPC client with the TLS certificates from `quorate dev`. One node is killed in the middle of a
+//! ballot.
 
 use std::time::Duration;
 

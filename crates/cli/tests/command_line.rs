@@ -1,5 +1,5 @@
-//! What the command line promises without a cluster: help with examples, exit codes,
-//! errors that say what to try, contexts, certificates and rules.
+//! Tests the parts of the command line that need no cluster: help texts with examples, exit codes,
+//! advice in errors, contexts, TLS certificates and rules.
 
 use crate::common::{Home, NOBODY, enrol, until};
 
@@ -266,7 +266,7 @@ fn contexts_are_listed_chosen_and_forgotten() {
     assert_eq!(json["current"], serde_json::Value::Null);
     let missing = home.run(&["config", "use-context", "b"]).expect(2);
     assert!(
-        missing.stderr.contains("known here are a"),
+        missing.stderr.contains("existing contexts: a"),
         "{}",
         missing.stderr
     );

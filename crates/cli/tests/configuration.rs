@@ -1,5 +1,5 @@
-//! `quorate config check`: what is in force and where it comes from, secrets masked,
-//! and what would stop a node from starting.
+//! Tests that `quorate config check` shows each setting and its source, masks secrets, and reports
+//! what would stop a node from starting.
 
 use crate::common::{Home, enrol};
 use serde_json::Value;

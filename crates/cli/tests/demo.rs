@@ -1,4 +1,5 @@
-//! `quorate demo`: seven scenarios, every outcome as told, nothing left behind.
+//! Tests that `quorate demo` runs its seven scenarios with the announced outcomes, and leaves
+//! nothing behind.
 
 use crate::common::Home;
 

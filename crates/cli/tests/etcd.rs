@@ -1,4 +1,5 @@
-//! `quorate dev --etcd`: five processes, their log in an etcd that `dev` starts.
+//! Tests `quorate dev --etcd`, which runs five processes and stores their replicated log in an etcd
+//! that it starts.
 
 use crate::common::{Dev, Home, signal, until};
 

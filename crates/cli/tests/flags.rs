@@ -1,5 +1,5 @@
-//! Flags that no story needs: each does what its help says. (tools/surface holds that
-//! every flag has a test.)
+//! Tests that the flags which no other test uses do what their help says. `tools/surface` checks
+//! that every flag has a test.
 
 use crate::common::{Dev, Home, until};
 use quorate_testkit::servers::Postgres;

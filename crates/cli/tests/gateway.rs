@@ -1,4 +1,4 @@
-//! The HTTP gateway and clients that are slow, disconnected, or behind a proxy.
+//! Tests the HTTP gateway with clients that are slow, that disconnect, or that are behind a proxy.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,6 +1,6 @@
-//! What people do to a node by mistake: start it twice, on a port that is taken, or in a
-//! directory that it may not write. Each is refused with what to do, and the node that
-//! runs goes on.
+//! Tests common operator mistakes: starting a node twice, on a port that is in use, or in a
+//! directory that it cannot write to. Each mistake must be refused with advice, and a node that is
+//! already running must not be affected.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,7 @@
-//! What `--json` prints has field names that scripts rely on. Every command runs here,
-//! and its fields are held against `json_fields.txt`: a name that goes away or is spelt
-//! otherwise is a break. New names are added with `QUORATE_REWRITE=1`.
+//! Tests that the field names of `--json` output stay the same, because scripts rely on them. The
+//! test runs every command and compares its fields with `json_fields.txt`. Removing or renaming a
+//! field is a breaking change. To add new fields to the file, run the test with
+//! `QUORATE_REWRITE=1`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};

@@ -1,4 +1,5 @@
-//! A cluster of 25 on one machine: its statements travel along a mesh.
+//! Tests a cluster of 25 nodes on one machine, which is large enough to send statements over the
+//! gossip mesh.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! One program for all tests of this crate: it is linked once, and tests that wait do so side
-//! by side.
+//! Combines all integration tests of this crate into one program, so that they are linked only once
+//! and tests that wait can run in parallel.
 
 mod audit;
 mod benchmark;

@@ -1,4 +1,4 @@
-//! The manual's commands run, and what its pages show is what comes.
+//! Runs the commands in the manual, and compares their output with what the manual shows.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
-//! The operator's commands on a cluster that `quorate dev` has just started, by the
-//! contexts that it wrote.
+//! Tests the operator commands on a new `quorate dev` cluster, with the contexts that `quorate dev`
+//! has written.
 
 use serde_json::Value;
 
@@ -119,7 +119,7 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
     until_streams(&home, "node2");
     let text = home.run(&["peers", "--node", "node2"]).expect(0).stdout;
     assert!(
-        text.contains("as node2 sees them") && text.contains("from "),
+        text.contains("the peers of node2") && text.contains("from "),
         "{text}"
     );
 
@@ -150,7 +150,7 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
     assert_eq!(set["nodes"][0]["answer"]["level"], "warn");
     assert_eq!(set["nodes"][0]["answer"]["previous"], "error");
     let text = home.run(&["log-level", "error", "--all"]).expect(0).stdout;
-    assert!(text.contains("logs error"), "{text}");
+    assert!(text.contains("the log level is now error"), "{text}");
     let bad = home.run(&["log-level", "loud", "--json"]).expect(2).error();
     assert_eq!(bad["reason"], "FIELD_INVALID");
 
@@ -278,7 +278,7 @@ fn one_bans_for_its_node_and_all_for_the_cluster_and_all_lift_it() {
         ],
     );
     let said = home.run(&["reputation", "node4"]).expect(0).stdout;
-    assert!(said.contains("to be lifted, say"), "{said}");
+    assert!(said.contains("unban requested by"), "{said}");
     let all = json(&home, &["unban", "node4", "--all"]);
     assert_eq!(all["lifted"], true, "{all}");
     assert_eq!(all["nodes"].as_array().map(Vec::len), Some(4));
@@ -554,7 +554,7 @@ fn on_a_terminal_the_monitor_draws_a_screen_and_q_gives_it_back() {
     });
     let mut shown = String::new();
     // Drawn twice: a key that is pressed between two looks counts.
-    while shown.matches("q ends it").count() < 2 {
+    while shown.matches("press q to quit").count() < 2 {
         let piece = pieces.recv_timeout(PATIENCE).expect("a screen");
         shown += &String::from_utf8_lossy(&piece);
     }

@@ -1,4 +1,5 @@
-//! A command does its work and tells the truth in its exit code, wherever its output goes.
+//! Tests that a command finishes its work and returns the right exit code, even when its output
+//! cannot be written.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileTypeExt as _, symlink};

@@ -1,4 +1,4 @@
-//! Processes of `quorate pbft`, killed, paused and left behind.
+//! Tests `quorate pbft` processes that are killed, are paused or fall behind.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -339,7 +339,7 @@ fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
         "submit what?",
         "no command \"nonsense\"",
         "256 KiB",
-        "tolerates no liar; 1 of 1 hybrid",
+        "tolerates no faulty node; 1 of 1 hybrid",
     ] {
         assert!(
             said.contains(words) && !said.contains("segment 3"),

@@ -1,5 +1,5 @@
-//! `quorate dev` while one hurts it: every act, with nodes as tasks and as processes,
-//! and what becomes of ballots meanwhile.
+//! Injects every kind of fault into `quorate dev`, with nodes as tasks and as processes, and tests
+//! what happens to ballots in the meantime.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;

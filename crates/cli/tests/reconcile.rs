@@ -1,4 +1,4 @@
-//! `quorate reconcile`: the log is put back to an older copy under five nodes.
+//! Tests `quorate reconcile` after the store of five nodes has been restored from an older copy.
 
 use std::path::Path;
 
@@ -64,7 +64,7 @@ fn a_log_put_back_to_an_older_copy_is_made_whole_again() {
     for i in 1..=5 {
         let done = home.run(&["reconcile", "--config", &config(i)]).expect(0);
         assert!(done.stdout.contains("may sign again"), "{}", done.stdout);
-        assert_eq!(i == 1, done.stdout.contains("reserve for lost: put back"));
+        assert_eq!(i == 1, done.stdout.contains("reserve for lost: restored"));
     }
     let dev = Dev::start(&home, &[]);
     until_status(&home, "node1", "lost", |ballot| {

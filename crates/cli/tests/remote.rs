@@ -1,5 +1,5 @@
-//! Which node a command reaches: contexts that people make, several addresses with
-//! failover, and files that come from a context.
+//! Tests how a command selects its node: user-defined contexts, failover between several addresses,
+//! and certificate files that come from a context.
 
 use crate::common::{Dev, Home, NOBODY};
 

@@ -1,4 +1,4 @@
-//! Changes of the rules beside the usual ones, which are those of docs/rules.md.
+//! Tests unusual changes of the rules. The usual ones are tested by running docs/rules.md.
 
 use crate::common::chain::Chain;
 use crate::common::{Dev, Home, change_rules, metrics, until, until_status};
@@ -8,8 +8,8 @@ fn a_node_that_missed_three_epochs_follows_and_one_is_left_alone() {
     let home = Home::new();
     let dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
     for (flags, words) in [
-        (["--remove", "node9"], "no trustee"),
-        (["--remove", "node1,node2"], "give --threshold"),
+        (["--remove", "node9"], "not a trustee"),
+        (["--remove", "node1,node2"], "give a --threshold"),
         (["--threshold", "2"], "changes nothing"),
         (["--add", "nothing.member"], "nothing.member"),
     ] {

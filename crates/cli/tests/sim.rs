@@ -1,5 +1,5 @@
-//! `quorate sim`: the same seed gives the same schedule, threads change nothing, a
-//! schedule can be taken away as text and run again, and wrong wishes are told.
+//! Tests `quorate sim`. The same seed must give the same schedule with any number of threads, a
+//! schedule can be saved as text and replayed, and invalid options are reported.
 
 use crate::common::Home;
 use serde_json::Value;

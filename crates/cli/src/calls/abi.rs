@@ -1,4 +1,5 @@
-//! Reads a function and its arguments as people type them, and encodes the call.
+//! Parses a Solidity function signature and its arguments from the command line, and ABI-encodes
+//! the call.
 //!
 //! alloy reads the signature and the numbers, as Foundry's `cast` does, and encodes. The list of
 //! arguments is split here, because alloy accepts an address with a wrong checksum, and has no
@@ -24,8 +25,8 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
             format!("the function {function:?} is not valid: {why}"),
         )
         .hint(
-            "give its name and types as in --function 'transfer(address,uint256)', or the whole \
-             call with --call-data",
+            "give the function's name and parameter types, as in --function \
+             'transfer(address,uint256)', or give the encoded call with --call-data",
         )
     };
     let parsed = Function::parse(&without_field_names(function.trim()))
@@ -36,9 +37,13 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
         .map_err(|e| bad(e.to_string()))?;
     let values = Reader(args).list(|i| types.get(i), None)?;
     if values.len() != types.len() {
-        let why = format!("{function} takes {}, not {}", types.len(), values.len());
+        let why = format!(
+            "wrong number of arguments: {function} takes {}, not {}",
+            types.len(),
+            values.len()
+        );
         return Err(Failure::named("BAD_ARGUMENT", why)
-            .hint("put commas between arguments, as in --args 0x…,25000000"));
+            .hint("separate the arguments with commas, as in --args 0x…,25000000"));
     }
     // The selector follows from the one canonical spelling: `uint256` for `uint`, and no spaces.
     let signature = parsed.name + &canonical(&DynSolType::Tuple(types));
@@ -77,10 +82,13 @@ fn canonical(of: &DynSolType) -> String {
 }
 
 fn bad_argument(arg: &str, why: &str) -> Failure {
-    Failure::named("BAD_ARGUMENT", format!("the argument {arg:?}: {why}"))
+    Failure::named(
+        "BAD_ARGUMENT",
+        format!("the argument {arg:?} is not valid: {why}"),
+    )
 }
 
-/// What is left to read of the arguments.
+/// The part of the argument list that has not been parsed yet.
 struct Reader<'a>(&'a str);
 
 impl<'a> Reader<'a> {
@@ -113,7 +121,7 @@ impl<'a> Reader<'a> {
             if !self.eat(',') {
                 let why = match (self.0.trim(), close) {
                     ("", Some(close)) => format!("a {close} is missing"),
-                    (rest, _) if rest.starts_with(']') => "it has a ] too many".into(),
+                    (rest, _) if rest.starts_with(']') => "it has too many ] brackets".into(),
                     (rest, _) => format!("a comma is missing before {rest:?}"),
                 };
                 return Err(bad_argument(whole, &why));
@@ -191,8 +199,8 @@ impl<'a> Reader<'a> {
         let (bare, rest) = self.0.split_at(end.unwrap_or(self.0.len()));
         self.0 = rest;
         if depth > 0 || bare.matches('"').count() % 2 == 1 {
-            let why = "a bracket or a quote is missing. Put a text that has one in double quotes, \
-                       and write \\\" for a quote within it";
+            let why = "a bracket or a quote is missing. If a string contains one, put the string \
+                 in double quotes, and write \\\" for a quote inside it";
             return Err(bad_argument(bare, why));
         }
         Ok(bare.trim())
@@ -205,7 +213,7 @@ fn scalar(of: &DynSolType, text: &str) -> Outcome<DynSolValue> {
         let bytes = text
             .strip_prefix("0x")
             .and_then(|digits| hex::decode(digits).ok());
-        bytes.ok_or_else(|| bad("bytes are 0x and pairs of hexadecimal digits"))
+        bytes.ok_or_else(|| bad("write bytes as 0x followed by pairs of hexadecimal digits"))
     };
     match of {
         DynSolType::Address => Ok(DynSolValue::Address(payee(text)?.0.into())),

@@ -1,4 +1,5 @@
-//! What a person is asked about before a call is voted for: it cannot be taken back.
+//! Finds reasons not to vote for a payment or a call, and asks the user to confirm. A vote cannot
+//! be taken back, so these checks run before anything is signed.
 
 use std::io::{IsTerminal as _, stdin};
 
@@ -14,13 +15,13 @@ use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, state_word};
 
-/// Ballots in which the same call is looked for, latest first.
+/// How many pages of recent ballots are searched for the same call.
 const PAGES: usize = 5;
 const PAGE: u32 = 200;
 
 const NOT_SIMULATED: &str = "NOT_SIMULATED";
 
-/// Something that looks wrong, with a name for machines.
+/// A warning about a call, with a machine-readable reason.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Doubt {
     reason: String,
@@ -34,10 +35,10 @@ impl Doubt {
     }
 }
 
-/// Asks whether to vote all the same.
+/// Shows the warnings and asks the user whether to vote anyway.
 ///
 /// # Errors
-/// A no; and a doubt where nobody can be asked.
+/// Fails if the user declines, or if there is a warning and no terminal to ask on.
 pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
     let Some(first) = doubts.first().filter(|_| !yes) else {
         for doubt in doubts {
@@ -55,22 +56,24 @@ pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
         };
         return Err(Failure::named(&first.reason, all.join("; "))
             .ending(exit)
-            .hint("nothing was signed; --yes votes for it all the same"));
+            .hint("check the call. Nothing was signed. To vote despite the warning, add --yes"));
     }
     for doubt in doubts {
         out.note(format!("  {}", doubt.text));
     }
-    out.note("Vote for it all the same? [y/N]");
+    out.note("Vote for it anyway? [y/N]");
     let mut answer = String::new();
-    // An end of the input is a no.
+    // The end of the input counts as a no.
     let _ = stdin().read_line(&mut answer);
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::failed("nothing was signed")),
+        _ => Err(Failure::failed(
+            "the vote was cancelled, and nothing was signed",
+        )),
     }
 }
 
-/// What other ballots say against it.
+/// Warns if another recent ballot is for the same call, because both could be paid.
 ///
 /// # Errors
 /// When the node does not answer.
@@ -99,8 +102,9 @@ pub(super) async fn in_ballots(client: &Client, tx_id: &TxId, call: &Call) -> Ou
             .map(|(tx_id, state)| format!("{tx_id} ({state})"))
             .collect();
         let text = format!(
-            "the same is voted for in {}. Is this another payment? To have one of the two paid \
-             only: quorate vote --again {first}",
+            "the same call already has votes in {}. If you vote here too, both can be paid. \
+             Unless you mean a separate payment, run `quorate vote --again {first}` instead, so \
+             that only one is paid",
             named.join(", ")
         );
         doubts.push(Doubt::new("SAME_CALL", text));
@@ -129,20 +133,21 @@ pub(super) fn dissent(ballot: &Ballot, call: &Call) -> Option<Doubt> {
         .as_ref()
         .is_none_or(|rules| rules.dissent() != DissentPolicy::Outvote);
     let consequence = match bans {
-        true => "Once t trustees agree, everyone who voted otherwise is banned",
+        true => "Once t trustees agree, every trustee that voted for another value is banned",
         false => "The value that t trustees agree on is paid",
     };
     let (tx_id, voters) = (&ballot.tx_id, voters.join(", "));
     let text = format!(
-        "in {tx_id}, {voters} voted for {other}, which is not this call, and nobody can change a \
-         vote. {consequence}. If that vote is the wrong one, do not vote in this ballot. Let all \
-         trustees run `quorate vote --again {tx_id}` with the right --call and --amount: only one \
-         of the two ballots can be paid"
+        "in {tx_id}, {voters} voted for {other}, which is not this call, and a vote cannot be \
+         changed. {consequence}. If that vote is the wrong one, do not vote in this ballot. \
+         Instead, have all trustees run `quorate vote --again {tx_id}` with the right --call and \
+         --amount. Only one of the two ballots can then be paid"
     );
     Some(Doubt::new("DISSENT", text))
 }
 
-/// A ballot that can still pay the same, or has, and does not share its mark.
+/// Returns the id and state of `ballot` if it has paid, or can still pay, the same call under a
+/// different payment marker.
 pub(super) fn same_call(
     ballot: &Ballot,
     tx_id: &TxId,
@@ -154,15 +159,16 @@ pub(super) fn same_call(
         theirs != mark
             && (other.to, other.amount, &other.data) == (call.to, call.amount, &call.data)
     };
-    // What FAILED may have an approval left that somebody sends.
+    // A FAILED ballot still counts, because somebody may have kept its approval and may send it.
     let is_aborted = is_lost(ballot) && ballot.state() != quorate_wire::v1::BallotState::Failed;
     let is_other = ballot.tx_id != tx_id.as_str() && !is_aborted;
     (is_other && calls(ballot).any(is_same))
         .then(|| (ballot.tx_id.clone(), state_word(ballot.state()).0))
 }
 
-/// What a simulation says against the call. It runs at `endpoint` if there is one, and else at
-/// the node's endpoints. A call that cannot be simulated is a doubt too.
+/// Simulates the call and returns a warning if it looks wrong. The simulation runs at `endpoint` if
+/// there is one, and otherwise at the node's endpoints. A call that cannot be simulated also gives
+/// a warning.
 pub(super) async fn on_chain(
     endpoint: Option<Endpoints>,
     client: &Client,
@@ -186,7 +192,8 @@ pub(super) async fn on_chain(
                 // A node from before this method existed.
                 Err(failure) if failure.code() == Some(Code::Unimplemented) => {
                     out.note(
-                        "warning: the call was not simulated. Upgrade the node, or give --rpc-url",
+                        "warning: the call was not simulated, because the node's version cannot \
+                         simulate. Upgrade the node, or give --rpc-url",
                     );
                     Ok(None)
                 }

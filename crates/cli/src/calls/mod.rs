@@ -1,8 +1,9 @@
-//! Payments and calls that people vote for: what they type, and what is looked at before
+//! Builds the value of a vote for an Ethereum payment or contract call, and checks it before
 //! anything is signed.
 //!
-//! [`typed`] reads the command line and [`abi`] the arguments of functions; [`doubts`] are
-//! what a person is asked about. [`sendable`] is what anybody may send once it is certified.
+//! [`typed`] reads the command line, and [`abi`] encodes function arguments. [`doubts`] finds the
+//! warnings that the user must confirm. [`sendable`] turns a decision certificate into a
+//! transaction that any wallet can send.
 
 mod abi;
 mod doubts;
@@ -38,18 +39,19 @@ pub(crate) struct Wanted {
     pub(crate) value: Vec<u8>,
 }
 
-/// Makes the value of a payment or a call, shows it, and asks about what looks wrong. Gives
-/// the nodes too.
+/// Builds the value for a payment or a call, prints it, and asks the user to confirm any warning.
+/// Also returns the nodes to vote at.
 ///
 /// # Errors
-/// What is typed wrongly, what the cluster's account cannot do, and a no.
+/// Fails if the arguments are not valid, if the cluster's account cannot make the call, or if the
+/// user declines.
 pub(crate) async fn wanted(
     args: &CallArgs,
     tx_id: Option<TxId>,
     remote: &RemoteArgs,
     out: Out,
 ) -> Outcome<(Wanted, Vec<Target>)> {
-    // Before anything else is looked for: the quickest answer to a typing error.
+    // Parse first, so that a typing error is reported without contacting a node.
     let typed = args.read()?;
     let named = args.rpc.open()?;
     let targets = remote.targets()?;
@@ -59,9 +61,12 @@ pub(crate) async fn wanted(
     };
     let (client, rules) = first_rules(&targets).await?;
     let safe = rules.safe().ok_or_else(|| {
-        let message = "this cluster pays on its embedded ledger, which takes no calls";
-        Failure::named("NO_CALLS_HERE", message)
-            .hint("vote with --value or --data; `quorate dev --chain anvil` starts one that does")
+        let message = "this cluster pays on the embedded ledger, which does not support Ethereum \
+             payments or calls";
+        Failure::named("NO_CALLS_HERE", message).hint(
+            "vote with --value or --data. To try payments and calls, start a cluster with \
+                 `quorate dev --chain anvil`",
+        )
     })?;
     let earlier = match &args.again {
         Some(tx_id) => Some(Earlier::find(&client, &rules, tx_id).await?),
@@ -70,7 +75,7 @@ pub(crate) async fn wanted(
     let tx_id = match (tx_id, &earlier) {
         (Some(tx_id), _) => tx_id,
         (None, Some(earlier)) => earlier.next(&client).await?,
-        (None, None) => return Err(Failure::usage("no transaction is named")),
+        (None, None) => return Err(Failure::usage("no transaction id was given")),
     };
     let call = call_of(typed, earlier.as_ref())?;
     let value = value_of(&call, safe)?;
@@ -96,7 +101,7 @@ pub(crate) async fn wanted(
     Ok((Wanted { tx_id, value }, targets))
 }
 
-/// The rules in force, by the first node that answers.
+/// The current rules, from the first node that answers.
 async fn first_rules(targets: &[Target]) -> Outcome<(Client, Arc<Rules>)> {
     let mut failed = Failure::usage("no node was named");
     for target in targets {
@@ -109,17 +114,17 @@ async fn first_rules(targets: &[Target]) -> Outcome<(Client, Arc<Rules>)> {
     Err(failed)
 }
 
-/// What was typed, in the place of what was voted for earlier.
+/// Builds the call from the arguments. With `--again`, missing parts come from the earlier call.
 fn call_of(typed: Typed, earlier: Option<&Earlier>) -> Outcome<Call> {
     let before = earlier.map(|earlier| &earlier.call);
     let to = typed.to.or(before.map(|call| call.to)).ok_or_else(|| {
-        Failure::named("NO_PAYEE", "nobody is named who is paid or called")
+        Failure::named("NO_PAYEE", "no payee or contract was given")
             .hint("name the payee or the contract with --call 0x…")
     })?;
     if before.is_none() && typed.amount.is_none() && typed.data.is_none() {
-        let message = "nothing is said that is paid or called";
+        let message = "no amount and no call data were given";
         return Err(Failure::named("NO_AMOUNT", message)
-            .hint("say it with --amount 0.1ether, --function or --call-data"));
+            .hint("give --amount 0.1ether, --function or --call-data"));
     }
     Ok(Call {
         to,
@@ -140,22 +145,24 @@ fn value_of(call: &Call, safe: &Safe) -> Outcome<Vec<u8>> {
     let bytes = call.to_value();
     let value = Value::data(&bytes).map_err(|_| {
         let message = format!(
-            "the call takes {} bytes, and a value has room for {MAX_DATA_LEN}",
+            "the call is {} bytes long, but a vote's value can have at most {MAX_DATA_LEN} bytes",
             bytes.len()
         );
-        Failure::named("CALL_TOO_LARGE", message)
-            .hint("call a contract that holds the long part already, or make several calls")
+        Failure::named("CALL_TOO_LARGE", message).hint(
+            "store the long data in a contract first and call that contract, or split the \
+                 call into several calls",
+        )
     })?;
     safe.call(&value)
         .map_err(|error| Failure::named("NO_PAYLOAD", error))?;
     Ok(bytes)
 }
 
-/// What was voted for before, and is to be paid in its place.
+/// The earlier ballot that `--again` repeats.
 struct Earlier {
     tx_id: TxId,
     call: Call,
-    /// Whose mark it leaves: that of the first of them all.
+    /// The transaction whose payment marker all repetitions share, which is the first of them.
     thing: TxId,
     is_paid: bool,
 }
@@ -163,7 +170,8 @@ struct Earlier {
 impl Earlier {
     async fn find(client: &Client, rules: &Rules, tx_id: &TxId) -> Outcome<Self> {
         let ballot = client.status(tx_id.as_str()).await?;
-        // After a day the state has only how a ballot ended; its certificate says what it was for.
+        // After a day the state keeps only how a ballot ended, so the value must be read from its
+        // decision certificate.
         let value = match leading(&ballot) {
             Ok(value) => value,
             Err(failure) => decided(client, rules, tx_id).await?.ok_or(failure)?,
@@ -177,12 +185,14 @@ impl Earlier {
         })
     }
 
-    /// The first name after it whose ballot is free, or under way for the same mark: all
-    /// trustees must meet in one.
+    /// Finds the first id `TX.2`, `TX.3`, … that is unused, or whose ballot has the same payment
+    /// marker and has not failed. This makes all trustees vote in the same ballot.
     async fn next(&self, client: &Client) -> Outcome<TxId> {
         for number in 2_u32.. {
             let name = TxId::new(&format!("{}.{number}", self.thing)).map_err(|error| {
-                Failure::usage(error).hint("name the new transaction before --again")
+                Failure::usage(error).hint(
+                    "give an id for the new transaction, as in `quorate vote NEW_TX --again TX`",
+                )
             })?;
             match client.status(name.as_str()).await {
                 Err(failure) if failure.exit() == Exit::NotFound => return Ok(name),
@@ -196,12 +206,14 @@ impl Earlier {
                 }
             }
         }
-        Err(Failure::failed("there are no more names"))
+        Err(Failure::failed(
+            "no unused transaction id is left for --again",
+        ))
     }
 
     fn doubt(&self) -> Option<doubts::Doubt> {
         let text = format!(
-            "{} is CONFIRMED: its mark is taken, so this one would fail",
+            "{} is already CONFIRMED, so its payment marker is used and this payment would fail",
             self.tx_id
         );
         self.is_paid
@@ -209,7 +221,8 @@ impl Earlier {
     }
 }
 
-/// It will pay nothing any more, unless somebody kept an approval: the mark sees to that.
+/// Whether the ballot has failed or was aborted. It will not pay unless somebody kept an approval,
+/// and the payment marker prevents a second payment in that case.
 fn is_lost(ballot: &Ballot) -> bool {
     matches!(
         ballot.state(),
@@ -230,20 +243,27 @@ fn leading(ballot: &Ballot) -> Outcome<Value> {
     value
         .and_then(|value| Value::try_from(value).ok())
         .ok_or_else(|| {
-            Failure::failed(format!("{} has no votes for one value alone", ballot.tx_id)).hint(
-                "vote for the call that is meant, under a new tx_id: an aborted ballot pays nothing",
+            Failure::failed(format!(
+                "cannot tell which call to repeat, because {} does not have votes for exactly \
+                 one value",
+                ballot.tx_id
+            ))
+            .hint(
+                "check the ballot with `quorate status`. Once `quorate certificate` finds its \
+                 abort proof, you can vote for the intended call under a new tx_id. Do not do \
+                 that earlier, because both could be paid",
             )
         })
 }
 
-/// Checks a proof that a node gave, under the rules that it gave.
+/// Verifies a proof from a node against the cluster id of `rules`.
 pub(crate) fn verified(proof: &Proof, rules: &Rules) -> Outcome<Verified> {
     let bytes = proof.encode_to_vec();
     proof::verify(&bytes, &rules.cluster_id(), None, &Ed25519Verifier)
-        .map_err(|error| Failure::failed(format!("the node's proof does not hold: {error}")))
+        .map_err(|error| Failure::failed(format!("the proof from the node is not valid: {error}")))
 }
 
-/// What a certificate was made for, if there is one.
+/// The value in the transaction's decision certificate, if it has one.
 async fn decided(client: &Client, rules: &Rules, tx_id: &TxId) -> Outcome<Option<Value>> {
     let answer = client.certificate(tx_id.as_str()).await?;
     let Some(proof) = answer.proof else {

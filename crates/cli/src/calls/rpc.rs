@@ -1,4 +1,4 @@
-//! The flags with which a command names an Ethereum endpoint of its own.
+//! The flags that make a command use its own Ethereum endpoint instead of a node's endpoints.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use quorate_protocol::evm::Safe;
 
 use crate::failure::{Failure, Outcome};
 
-/// An endpoint that simulates instead of the node's.
+/// An Ethereum endpoint to simulate at, instead of the node's endpoints.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct RpcArgs {
     /// Simulate at this Ethereum endpoint, instead of through a node
@@ -20,7 +20,7 @@ pub(crate) struct RpcArgs {
     )]
     rpc_url: Option<String>,
 
-    /// The CA certificates of that endpoint, if the system does not know them
+    /// CA certificates for that endpoint, if the system does not already trust its CA
     #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
     rpc_ca_path: Option<PathBuf>,
 }

@@ -1,4 +1,5 @@
-//! A certified payment as a transaction that anybody can send: the approvals are in it.
+//! Turns a decision certificate into an Ethereum transaction that any wallet can send. The
+//! transaction contains the trustees' approvals, so the sender only pays for gas.
 
 use quorate_chain::ethereum::{Endpoints, gas_to_send, unmeasured_gas};
 use quorate_engine::Delivery;
@@ -22,10 +23,11 @@ pub(crate) struct Sendable {
 }
 
 impl Sendable {
-    /// Makes it from a proof that was verified.
+    /// Builds the transaction from a verified proof.
     ///
     /// # Errors
-    /// When it is no certificate, or one of a cluster that pays otherwise.
+    /// Fails if the proof is not a decision certificate, or if the cluster does not pay on
+    /// Ethereum.
     pub(crate) fn of(proof: &Proof, verified: &Verified) -> Outcome<Self> {
         let rules = &verified.rules;
         let no = |why: &str| Failure::failed(format!("there is nothing to send: {why}"));
@@ -36,11 +38,14 @@ impl Sendable {
             (&proof.kind, &verified.fact)
         else {
             return Err(no(
-                "only a certificate pays, and this proves something else",
+                "this proof is not a decision certificate, and only a decision certificate \
+                 approves a payment",
             ));
         };
         let (Some(decided), Some(reservation)) = (&certificate.proof, reservation) else {
-            return Err(no("the certificate reserves no place on the chain"));
+            return Err(no(
+                "the decision certificate does not reserve a nonce on the chain",
+            ));
         };
         let payment = safe.payment(reservation);
         let signed = approvals::<DecisionBody>(&decided.decisions, rules);
@@ -51,8 +56,8 @@ impl Sendable {
         })
     }
 
-    /// Measures the gas at `endpoint` if there is one, and else through a node. Says so if
-    /// neither works.
+    /// Measures the gas at `endpoint` if there is one, and otherwise through a node. Prints a
+    /// warning if the gas cannot be measured.
     pub(crate) async fn measure(
         &mut self,
         endpoint: Option<Endpoints>,
@@ -81,8 +86,8 @@ impl Sendable {
         match measured {
             Ok(gas) => self.measured = Some(gas),
             Err(why) => out.note(format!(
-                "warning: the gas was not measured ({why}), so it is a generous upper bound. Gas \
-                 that is not used costs nothing. --rpc-url names an endpoint that measures it"
+                "warning: the gas was not measured ({why}), so the gas limit is a generous upper \
+                 bound. Unused gas costs nothing. To measure the gas, give --rpc-url"
             )),
         }
     }
@@ -92,8 +97,8 @@ impl Sendable {
             .unwrap_or_else(|| unmeasured_gas(&self.approval))
     }
 
-    /// Whether a ballot has a place on the chain before this one, and is not known to have
-    /// used it.
+    /// Whether `ballot` has an earlier nonce than this transaction and is not known to have used
+    /// it.
     pub(crate) fn is_behind(&self, ballot: &Ballot) -> bool {
         let place = ballot
             .submission
@@ -103,7 +108,7 @@ impl Sendable {
             && place.is_some_and(|place| place.nonce < self.approval.nonce)
     }
 
-    /// For machines; `before` are the transactions that must go first.
+    /// The transaction as JSON. `before` lists the transactions that must be sent first.
     pub(crate) fn json(&self, before: &[String]) -> Value {
         json!({
             "chain_id": self.safe.chain_id,
@@ -117,7 +122,7 @@ impl Sendable {
         })
     }
 
-    /// For people.
+    /// Prints the transaction in human-readable form.
     pub(crate) fn print(&self, out: Out, before: &[String]) {
         out.line(format!("chain  {}", self.safe.chain_id));
         out.line(format!("to     {}", self.safe.account));
@@ -125,15 +130,18 @@ impl Sendable {
         out.line(format!("gas    {}", self.gas()));
         out.line(format!("data   0x{}", hex::encode(&self.approval.call)));
         out.line(format!(
-            "\nAny wallet can send it, and pays for gas only. It pays when the account's own nonce \
-             is {}: before that it fails and costs gas, after that it is too late. Keep this gas limit: a wallet's \
-             own estimate may be just enough to use the nonce up, and too little to pay.",
+            "\n\
+             Any wallet can send this transaction, and that wallet pays only for gas. The \
+             payment succeeds only while the account's own nonce is {}. At any other nonce the \
+             transaction fails and still costs gas. Keep this gas limit, because a wallet's own \
+             estimate may be enough to use up the nonce but too little to make the payment.",
             self.approval.nonce
         ));
         match before {
             [] => {}
             before => out.line(format!(
-                "These have earlier nonces, and go first unless the chain has them: {}",
+                "These payments have earlier nonces. Send them first, unless they are already on \
+                 the chain: {}",
                 before.join(", ")
             )),
         }

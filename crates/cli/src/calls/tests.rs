@@ -1,3 +1,5 @@
+//! Tests the parsing of payments and calls, and the warnings that are given before a vote.
+
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_wire::v1::{Ballot, BallotState, Choice, Tally, choice::Kind};
 

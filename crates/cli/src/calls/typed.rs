@@ -1,4 +1,4 @@
-//! What people type to pay somebody or to call a contract.
+//! The command-line flags that describe an Ethereum payment or contract call, and their parsing.
 
 use clap::Args;
 use quorate_protocol::TxId;
@@ -13,21 +13,21 @@ use crate::failure::{Failure, Outcome};
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Payments and calls, on Ethereum")]
 pub(crate) struct CallArgs {
-    /// Pay this address, or call the contract there: as a wallet shows it, in upper and
-    /// lower case
+    /// The address to pay, or the contract to call. Give it with its checksum, in upper and lower
+    /// case, as a wallet shows it
     #[arg(long, value_name = "0xPAYEE", conflicts_with_all = ["value", "data", "abstain"])]
     pub(crate) call: Option<String>,
 
-    /// What it is paid, with its unit: 0.1ether, '1.5 ETH', 25gwei or 17wei
+    /// The amount to pay, with its unit: 0.1ether, '1.5 ETH', 25gwei or 17wei
     #[arg(long, value_name = "AMOUNT", conflicts_with_all = ["value", "data", "abstain"])]
     pub(crate) amount: Option<String>,
 
-    /// The function that is called: its name and types, such as 'transfer(address,uint256)'
+    /// The function to call, with its parameter types, such as 'transfer(address,uint256)'
     #[arg(long, value_name = "NAME(TYPES)", conflicts_with_all = ["value", "data", "abstain"])]
     pub(crate) function: Option<String>,
 
-    /// Its arguments, separated by commas: an array as [a,b], a tuple as (a,b), a number as
-    /// 25000000 or 25e6, and a text that has a comma in quotes
+    /// The function's arguments, separated by commas. Write an array as [a,b], a tuple as (a,b) and
+    /// a number as 25000000 or 25e6. Put a string in quotes if it contains a comma
     #[arg(
         long,
         value_name = "A,B",
@@ -36,16 +36,16 @@ pub(crate) struct CallArgs {
     )]
     pub(crate) args: Option<String>,
 
-    /// What the contract is called with, as hexadecimal digits
+    /// The encoded call data, in hexadecimal, instead of --function and --args
     #[arg(long, value_name = "HEX", conflicts_with_all = ["function", "value", "data", "abstain"])]
     pub(crate) call_data: Option<String>,
 
-    /// The same once more as TX.2, for the same mark on the chain, so that only one of
-    /// the two can be paid; the options above change it
+    /// Vote again for the payment in TX, under the id TX.2. Both ballots share one payment marker
+    /// on the chain, so only one of them can be paid. The options above change the call
     #[arg(long, value_name = "TX", conflicts_with_all = ["value", "data", "abstain"], value_parser = parse_tx_id, allow_hyphen_values = true)]
     pub(crate) again: Option<TxId>,
 
-    /// Print warnings and vote all the same, without asking
+    /// Print any warnings and vote anyway, without asking
     #[arg(long, short)]
     pub(crate) yes: bool,
 
@@ -53,7 +53,7 @@ pub(crate) struct CallArgs {
     pub(crate) rpc: RpcArgs,
 }
 
-/// What was typed: nothing of it has asked any node.
+/// The parsed flags. Nothing in them has been checked against a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Typed {
     pub(super) to: Option<ChainAddress>,
@@ -68,10 +68,10 @@ impl CallArgs {
         self.again.is_some() || parts.iter().any(|part| part.is_some())
     }
 
-    /// Reads all of it.
+    /// Parses the flags.
     ///
     /// # Errors
-    /// A failure with a name for each thing that can be typed wrongly.
+    /// Fails with a distinct reason for each flag whose value is not valid.
     pub(super) fn read(&self) -> Outcome<Typed> {
         let data = match (&self.function, &self.call_data) {
             (Some(function), _) => {
@@ -89,8 +89,14 @@ impl CallArgs {
         };
         let amount = self.amount.as_ref().map(|text| {
             text.parse::<Amount>().map_err(|error| {
-                Failure::named("BAD_AMOUNT", format!("the amount {text:?}: {error}"))
-                    .hint("quorate vote invoice-17 --call 0xPAYEE --amount 0.1ether")
+                Failure::named(
+                    "BAD_AMOUNT",
+                    format!("the amount {text:?} is not valid: {error}"),
+                )
+                .hint(
+                    "give a number and a unit, as in `quorate vote invoice-17 --call 0xPAYEE \
+                         --amount 0.1ether`",
+                )
             })
         });
         Ok(Typed {
@@ -101,22 +107,26 @@ impl CallArgs {
     }
 }
 
-/// Whom money goes to: only an address that guards itself against typing errors.
+/// Parses an address that money is sent to. It must have its checksum, which reveals typing errors.
 ///
 /// # Errors
 /// `BAD_ADDRESS`, `ADDRESS_CHECKSUM`.
 pub(crate) fn payee(text: &str) -> Outcome<ChainAddress> {
-    let copy = "copy it from the payee's wallet or from a block explorer";
+    let copy = "copy the address from the payee's wallet or from a block explorer";
     let bad = |reason, why: &str| {
-        Failure::named(reason, format!("the address {text:?}: {why}")).hint(copy)
+        Failure::named(
+            reason,
+            format!("the address {text:?} is not accepted: {why}"),
+        )
+        .hint(copy)
     };
     match text.parse::<ChainAddress>() {
-        // One of digits alone is its own checksum.
+        // An address without letters has no case, so it passes this check.
         Ok(address) if address.to_string() == text => Ok(address),
         Ok(_) => Err(bad(
             "ADDRESS_CHECKSUM",
-            "it is all in one case, so nothing shows a typing error; give it in upper and lower \
-             case",
+            "it is all in one case, so it has no checksum that would reveal a typing error. Give \
+             it in upper and lower case",
         )),
         Err(error @ ChainAddressError::Checksum) => {
             Err(bad("ADDRESS_CHECKSUM", &error.to_string()))

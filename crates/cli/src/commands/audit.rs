@@ -1,4 +1,5 @@
-//! `quorate audit`: looks after the audit record.
+//! `quorate audit` verifies the audit record against the replicated log and the chain, and creates
+//! or upgrades its tables on PostgreSQL.
 
 use std::path::{Path, PathBuf};
 
@@ -25,13 +26,19 @@ Examples:
   quorate audit verify --config /etc/quorate/config.toml
   quorate audit verify --config config.toml --json
 
-The log is repeated from the genesis on, and every violation, decision, certificate and
-submission in the audit store is compared with what it gives. The violations are sealed one by the
-other, too. Everything that the log has reserved is looked for on the chain. Nothing is changed, and
-nodes may be running meanwhile. The exit code is 1 when a row was edited, removed or put in, or when
-the chain shows something else. What was quarantined because the log has lost it (quorate reconcile
---accept-loss), or because it contradicted the log, is named as lost, and is no reason for that. The
-exit code is 1, too, when the record ends before what this node has seen of it.";
+This command replays the replicated log from the genesis, and compares every violation,
+decision, decision certificate and submission in the audit store with the result. It checks the
+hash chain that links the violations, and it looks up every reservation on the chain. It changes
+nothing, and the nodes may keep running.
+
+The exit code is 1 in these cases:
+  - a row was edited, removed or inserted
+  - the chain does not match the replicated log
+  - the audit record ends at an earlier revision than this node has already seen
+
+Rows that were quarantined are listed as lost, and do not cause exit code 1. A row is
+quarantined when it contradicted the replicated log, or when its branch of the log was given up
+with `quorate reconcile --accept-loss`.";
 
 const MIGRATE_EXAMPLES: &str = "\
 Examples:
@@ -39,11 +46,12 @@ Examples:
   POSTGRES_URL=postgresql://owner:password@db/quorate quorate audit migrate --ca db-ca.crt
   quorate audit migrate --postgres-url-file owner-url --ca db-ca.crt
 
-Whoever owns the tables can do anything with them. So let a role of its own make them, and the
-nodes work as another one (CREATE ROLE quorate_node LOGIN), which can neither change nor delete a
-violation. Without --node-role only the tables are made.";
+The role that owns the tables can do anything with them. Create the tables with a separate owner
+role, and let the nodes use another role (CREATE ROLE quorate_node LOGIN). The nodes then cannot
+change or delete a violation. Without --node-role, the command creates the tables and grants
+nothing.";
 
-/// Check the audit record, or make its tables
+/// Verify the audit record, or create its tables
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct AuditArgs {
@@ -57,34 +65,37 @@ enum Command {
     Migrate(MigrateArgs),
 }
 
-/// Compare the audit store with the log and the chain: was a row edited, removed or
-/// put in?
+/// Compare the audit store with the replicated log and the chain, to find rows that were edited,
+/// removed or inserted
 #[derive(Debug, Args)]
 #[command(after_help = VERIFY_EXAMPLES)]
 struct VerifyArgs {
-    /// The configuration of a node
+    /// A node's configuration file
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 }
 
-/// Make or upgrade the tables on PostgreSQL as their owner, for nodes that may not
+/// Create or upgrade the tables on PostgreSQL as their owner, when the nodes' role is not allowed
+/// to
 #[derive(Debug, Args)]
 #[command(after_help = MIGRATE_EXAMPLES)]
 struct MigrateArgs {
-    /// The database, as the role that shall own the tables; with a password only in the
-    /// environment, for everybody on the machine can read a command line
+    /// The database URL, with the role that will own the tables. A URL with a password is refused
+    /// on the command line, where every user of the machine can read it. Use the environment
+    /// variable or --postgres-url-file
     #[arg(long, value_name = "URL", env = "POSTGRES_URL", hide_env_values = true)]
     postgres_url: Option<String>,
 
-    /// A file of mode 0600 with that URL in it
+    /// A file with mode 0600 that contains the database URL
     #[arg(long, value_name = "FILE", conflicts_with = "postgres_url")]
     postgres_url_file: Option<PathBuf>,
 
-    /// The CA that signed PostgreSQL's certificate: then TLS is used, and nothing else
+    /// The CA that signed PostgreSQL's TLS certificate. With this option, the connection must use
+    /// TLS
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
 
-    /// The role of the nodes' URL, which gets what a node needs and no more
+    /// The role that the nodes connect as. It is granted only the privileges that a node needs
     #[arg(long, value_name = "ROLE")]
     node_role: Option<String>,
 }
@@ -98,9 +109,11 @@ pub(crate) async fn run(args: AuditArgs, out: Out) -> Outcome {
 
 async fn verify(args: VerifyArgs, out: Out) -> Outcome {
     let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
-    // Before the record is read: a node that runs sees it grow meanwhile.
+    // Read this before the record, because a running node sees the record grow in the meantime.
     let seen = last_seen(&config).await.map_err(Failure::failed)?;
     let Checked { report, chain } = check_record(config)
         .await
@@ -126,38 +139,48 @@ async fn verify(args: VerifyArgs, out: Out) -> Outcome {
         let skipped = out.paint(Tone::Warn, "not compared");
         let numbers: Vec<_> = report.exempt.iter().map(u64::to_string).collect();
         out.line(format!(
-            "{skipped}  {exempt} violations of lost forks, by number: {}",
+            "{skipped}  {exempt} violations from lost forks, with these numbers: {}",
             numbers.join(", ")
         ));
     }
     match &chain {
         Some(chain) => reconcile::tell_chain(&chain.reserved, chain.unexplained.as_ref(), out),
         None => out.line(format!(
-            "{}  the chain: there is none to look at from here; ask on the machine that has it",
+            "{}  the chain: it is not accessible from here. Run this command on the machine that \
+             has it",
             out.paint(Tone::Warn, "not compared")
         )),
     }
     if let Some(seen) = before {
         return Err(Failure::failed(format!(
-            "the audit record ends at revision {}, and this node has seen it at {}: it was emptied, put back or exchanged",
+            "the audit record ends at revision {}, but this node has already seen it at revision \
+             {}, so it was emptied, restored from a backup or replaced",
             report.revision, seen.revision
         ))
-        .hint("running nodes project what is missing anew: start them, and verify again; find out who put it back"));
+        .hint(
+            "start the nodes, which write the missing rows again, and then verify again. Find \
+             out who changed the database",
+        ));
     }
     if report.findings.is_empty() && !fits {
-        return Err(
-            Failure::failed("the chain does not show what the log says: see above").hint(
-                "the audit record is as the log says; find out who else has the account's key",
-            ),
-        );
+        return Err(Failure::failed(
+            "the chain does not match the replicated log (see the lines above)",
+        )
+        .hint(
+            "find out who else has the account's key. The audit record itself matches the \
+                 replicated log",
+        ));
     }
     if report.findings.is_empty() {
         let holds = out.paint(Tone::Good, "holds");
-        out.line(format!("{holds}: the audit record is as the log says"));
+        out.line(format!(
+            "{holds}: the audit record matches the replicated log"
+        ));
         out.line(format!("  compared: {compared}"));
         if report.head > report.revision {
             out.line(format!(
-                "  the log goes on to revision {}: the rest is not projected yet",
+                "  the replicated log continues to revision {}, and those entries are not in the \
+                 audit record yet",
                 report.head
             ));
         }
@@ -167,10 +190,10 @@ async fn verify(args: VerifyArgs, out: Out) -> Outcome {
         out.line(told(finding, out));
     }
     Err(Failure::failed(format!(
-        "{} rows of the audit record are not as the log says (compared: {compared})",
+        "{} rows of the audit record do not match the replicated log (compared: {compared})",
         report.findings.len()
     ))
-    .hint("find out who may write to the database; the log still has what is true"))
+    .hint("find out who can write to the database. The replicated log still has the correct data"))
 }
 
 fn as_json(report: &Report) -> serde_json::Value {
@@ -185,8 +208,7 @@ fn as_json(report: &Report) -> serde_json::Value {
     })
 }
 
-/// What the log has lost and the record has quarantined: fork by fork, and what people
-/// have to know of each.
+/// Describes, fork by fork, the rows that the audit record has quarantined.
 fn lost(losses: &Losses) -> Vec<String> {
     let mut lines = Vec::new();
     for fork in &losses.forks {
@@ -194,11 +216,13 @@ fn lost(losses: &Losses) -> Vec<String> {
         let (id, rows) = (fork.id, rows.count());
         lines.push(match fork.is_whole() {
             true => format!(
-                "past {id}: {rows} rows contradicted the log at revision {}, and are quarantined",
+                "past {id}: {rows} rows contradicted the replicated log at revision {}, and are \
+                 quarantined",
                 fork.reached
             ),
             false => format!(
-                "past {id}: the log went on without revisions {} to {}; {rows} rows are quarantined",
+                "past {id}: the replicated log continued without revisions {} to {}, and {rows} \
+                 rows are quarantined",
                 fork.parted_at + 1,
                 fork.reached
             ),
@@ -242,7 +266,7 @@ fn lost_forks_json(losses: &Losses) -> serde_json::Value {
     forks.collect()
 }
 
-/// A row that is not as it must be, in one line.
+/// Describes a wrong row in one line.
 pub(crate) fn told(finding: &Finding, out: Out) -> String {
     let kind = out.paint(Tone::Bad, finding.kind.as_str());
     let (table, row, why) = (finding.table, &finding.row, &finding.why);
@@ -289,26 +313,29 @@ async fn migrate(args: MigrateArgs, out: Out) -> Outcome {
         .map_err(|error| of_store(&error))?;
     out.json_pretty(&json!({ "schema_version": version, "node_role": role }));
     let may = match role {
-        Some(role) => format!("; {role} may use them as a node does"),
+        Some(role) => format!(", and the role {role} has the privileges that a node needs"),
         None => String::new(),
     };
-    out.line(format!("the tables have version {version}{may}"));
+    out.line(format!(
+        "the audit tables are at schema version {version}{may}"
+    ));
     Ok(())
 }
 
-/// The URL, from wherever it may come.
+/// Reads the database URL from a file, the environment or the command line.
 fn database(given: Option<String>, file: Option<&Path>) -> Outcome<String> {
-    let how = "set POSTGRES_URL, or put the URL into a file of mode 0600 and name it with \
-               --postgres-url-file";
+    let how = "set POSTGRES_URL, or put the URL into a file with mode 0600 and give that file \
+         with --postgres-url-file";
     if let Some(file) = file {
         let text = quorate_crypto::file::read_secret_text(file).map_err(Failure::usage)?;
         return Ok(text.trim().to_owned());
     }
-    let given = given.ok_or_else(|| Failure::usage("no database was named").hint(how))?;
+    let given = given.ok_or_else(|| Failure::usage("no database URL was given").hint(how))?;
     let from_environment = std::env::var("POSTGRES_URL").is_ok_and(|url| url == given);
     match has_password(&given) && !from_environment {
         true => Err(Failure::usage(
-            "--postgres-url holds a password, and everybody on this machine can read a command line",
+            "--postgres-url contains a password, but every user of this machine can read a \
+             command line",
         )
         .hint(how)),
         false => Ok(given),
@@ -325,10 +352,13 @@ fn has_password(url: &str) -> bool {
 pub(crate) fn of_store(error: &AuditError) -> Failure {
     match error {
         AuditError::Settings(_) => Failure::usage(error),
-        AuditError::Unavailable(_) => Failure::new(Exit::Unavailable, error)
-            .hint("is PostgreSQL running, and reached from here? Repeating is safe"),
+        AuditError::Unavailable(_) => Failure::new(Exit::Unavailable, error).hint(
+            "check that PostgreSQL is running and reachable from this machine. It is safe to \
+                 repeat the command",
+        ),
         AuditError::Refused(_) => Failure::failed(error).hint(
-            "check the role, the password and the database of the URL, and what the role may do",
+            "check the role, the password and the database name in the URL, and the role's \
+             privileges",
         ),
         other => Failure::failed(other),
     }

@@ -1,4 +1,4 @@
-//! `quorate backup`: a copy of a node's data directory that is safe to start from.
+//! `quorate backup` copies a node's data directory in a form that is safe to restore.
 
 use std::path::PathBuf;
 
@@ -14,36 +14,47 @@ const EXAMPLES: &str = "\
 Examples:
   quorate backup --config /etc/quorate/config.toml /backups/node1-monday
 
-The node may run. To restore: stop it, put the directory in the place of node.data_dir, start it. It
-reads what has happened since, and signs nothing until its quarantine is over (7 minutes under the
-default rules). Keys, configuration, the audit store and the embedded ledger are not in the copy.";
+The node may keep running during the backup. The backup does not contain the keys, the
+configuration, the audit store or the embedded ledger, so back those up separately.
 
-/// Copy a node's sign guard, log and snapshot
+To restore a backup:
+  1. Stop the node.
+  2. Replace the directory node.data_dir with the backup directory.
+  3. Start the node. It catches up with the replicated log, and signs nothing until its
+     quarantine ends (7 minutes under the default rules).
+
+Restore only backups made by this command. A plain file copy does not know about votes cast
+since, so the node could vote twice and be banned.";
+
+/// Back up a node's sign guard, its copy of the replicated log and its snapshot
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct BackupArgs {
-    /// Where to: a directory that is not there yet
+    /// The directory to create for the backup. It must not exist yet
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
-    /// The configuration of a node
+    /// The node's configuration file
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 }
 
 pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
     let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
     let (from, to) = (&config.node.data_dir, args.dir.display());
     out.line(format!("copying {} …", from.display()));
     let Backup { segments, bytes } = back_up(from, &args.dir).map_err(|error| {
-        let hint = "name a new directory, in one that exists and has room, for a node that has run";
+        let hint = "give a directory that does not exist yet, inside one that exists and has \
+             free space. The node must have run at least once";
         Failure::failed(error).hint(hint)
     })?;
     out.json_pretty(&json!({ "dir": to.to_string(), "segments": segments, "bytes": bytes }));
     out.line(format!(
-        "{to}: the log up to segment {segments}, {:.1} MB",
+        "{to}: backed up the replicated log up to segment {segments}, {:.1} MB",
         bytes as f64 / 1e6
     ));
     Ok(())

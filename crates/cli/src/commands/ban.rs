@@ -1,4 +1,5 @@
-//! `quorate ban`: a node's refusal and accusation of a trustee; t of them ban.
+//! `quorate ban` makes a node refuse and accuse a trustee. The cluster bans the trustee once t
+//! trustees have accused it.
 
 use clap::Args;
 use quorate_protocol::NodeId;
@@ -14,20 +15,22 @@ use crate::rounds::each;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate ban node3                refused and accused by the node of the current context
-  quorate ban node3 --all          by every node whose operator certificate the contexts hold
+  quorate ban node3                accuse node3 at the node of the current context
+  quorate ban node3 --all          accuse it at every node that you have an operator certificate for
   quorate ban node3 --node node1,node2
 
-An operator acts on its own node: that refuses the trustee at once, and puts its signed accusation
-in the log. The cluster bans when t trustees accuse. Agree with the other operators first: you
-cannot take it back alone. Your node refuses the trustee until t have banned it and t have lifted
-the ban. Repeating it is safe.";
+The command acts on your own node. The node refuses the trustee at once, and writes a signed
+accusation to the replicated log. The cluster bans the trustee when t trustees have accused it.
 
-/// Refuse and accuse a trustee; t accusations ban it
+Agree with the other operators first, because you cannot take an accusation back alone. Your
+node keeps refusing the trustee until t trustees have banned it and t trustees have then lifted
+the ban. It is safe to repeat the command.";
+
+/// Refuse and accuse a trustee. The cluster bans it after t accusations
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct BanArgs {
-    /// The trustee
+    /// The trustee to accuse
     #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
     trustee: NodeId,
 
@@ -57,7 +60,7 @@ pub(crate) async fn run(args: BanArgs, out: Out) -> Outcome {
 
 fn told(answer: &BanResponse) -> String {
     let count = format!(
-        "{} of {} accuse it",
+        "{} of the {} accusations needed for a ban",
         answer.accused_by.len(),
         answer.threshold
     );
@@ -65,7 +68,9 @@ fn told(answer: &BanResponse) -> String {
         (true, _) => format!("{} is banned by the cluster", answer.node_id),
         (false, true) => format!("refused and accused; {count}"),
         (false, false) => {
-            format!("refused; the accusation is not in the log yet, and follows; {count}")
+            format!(
+                "refused, and the accusation will be written to the replicated log later; {count}"
+            )
         }
     }
 }

@@ -1,5 +1,5 @@
-//! `quorate benchmark`: ballots a second through a running cluster, or what it costs to
-//! serialise a vote.
+//! `quorate benchmark` measures the throughput and latency of a running cluster, or the cost of
+//! serialising a vote.
 
 mod load;
 mod serialisation;
@@ -15,36 +15,37 @@ const EXAMPLES: &str = "\
 Examples:
   quorate benchmark                                1,000 ballots, 64 at a time, until CONFIRMED
   quorate benchmark --ballots 20000 --in-flight 256
-  quorate benchmark --rate 200                     200 a second, whether answered or not
-  quorate benchmark --node node1,node2,node3,node4 the fifth trustee stays silent
-  quorate benchmark --iterations 1000000           serialises a vote; needs no cluster
+  quorate benchmark --rate 200                     start 200 ballots per second (open loop)
+  quorate benchmark --node node1,node2,node3,node4 leave the fifth trustee out
+  quorate benchmark --iterations 1000000           measure serialisation, without a cluster
 
-It votes at every node whose context is of the current one's cluster. The ballots are real: they
-are named bench-…, take nonces, and stay in the audit record. So give it a cluster of its own, such
-as that of `quorate dev`; one that pays on Ethereum is refused. The exit code is 1 when a ballot
-has failed.";
+The benchmark votes at every node whose context belongs to the same cluster as the current
+context. The ballots are real: they are named bench-…, use nonces, and stay in the audit record.
+Use a separate cluster, such as one from `quorate dev`. A cluster that pays on Ethereum is
+refused. The exit code is 1 if any ballot fails.";
 
-/// Measure ballots a second and their latency
+/// Measure a cluster's ballots per second and their latency
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct BenchmarkArgs {
-    /// How many ballots
+    /// The number of ballots to run
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u32).range(1..=10_000_000))]
     ballots: u32,
 
-    /// So many ballots at a time: the next begins when one has ended
+    /// The number of ballots that run at the same time. A new one starts when one ends
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=i64::from(load::MOST_IN_FLIGHT)))]
     in_flight: u32,
 
-    /// Begin so many ballots a second instead (open loop); latency counts from when each was due
+    /// Start this many ballots per second instead (open loop). Latency is measured from the time at
+    /// which each ballot was due
     #[arg(long, value_name = "N", conflicts_with = "in_flight", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
 
-    /// How far each ballot is waited for, at every node
+    /// The stage that each ballot must reach at every node
     #[arg(long, value_enum, default_value_t = Wait::Confirmed)]
     wait: Wait,
 
-    /// Serialise a vote so often instead, as protobuf and as JSON
+    /// Instead of running ballots, serialise a vote this many times, as protobuf and as JSON
     #[arg(long, value_name = "N", conflicts_with_all = ["ballots", "in_flight", "rate", "wait"], value_parser = value_parser!(u32).range(1..=100_000_000))]
     iterations: Option<u32>,
 

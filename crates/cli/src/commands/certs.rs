@@ -1,5 +1,5 @@
-//! `quorate certs`: the cluster CA, a trustee's keys and request, certificates for
-//! nodes, clients and operators, and what becomes of them.
+//! `quorate certs` manages TLS certificates. It creates the cluster CA and a trustee's keys, and it
+//! issues, renews, revokes and inspects the certificates of nodes, clients and operators.
 
 mod renew;
 mod request;
@@ -23,12 +23,12 @@ use crate::files;
 use crate::output::{Out, ago, clock, clock_ms};
 
 const EXAMPLES: &str = "\
-Examples, in the order in which a cluster comes to be:
-  quorate certs init --cluster bridge                    once: the cluster CA, certifies nodes
+Examples, in the order in which you set up a cluster:
+  quorate certs init --cluster bridge                    once: create the cluster CA
   quorate certs request --cluster bridge --node-id node1       each trustee, on its own machine
-  quorate certs sign --node-id node1                     at the cluster CA
+  quorate certs sign --node-id node1                     at the cluster CA, for each trustee
   quorate rules init --cluster bridge -t 4 --members certs/ -o genesis.rules
-  quorate certs issue --node-id node1 --name app         each trustee: a client of its node
+  quorate certs issue --node-id node1 --name app         each trustee, for a client of its node
   quorate certs show certs/node1.crt
   quorate certs verify certs/node1.crt --ca certs/ca.crt
 and later:
@@ -36,9 +36,10 @@ and later:
   quorate certs revoke certs/node5.crt
   quorate certs crl --renew
 
-Certificates are for connections only: votes and decisions are signed by the keys in the rules.";
+TLS certificates only secure connections. Votes and decisions are signed with the keys that are
+listed in the rules.";
 
-/// Make, show and verify certificates
+/// Create, renew, revoke, show and verify TLS certificates
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CertsArgs {
@@ -59,117 +60,118 @@ enum CertsCommand {
     Verify(VerifyArgs),
 }
 
-/// Make the cluster CA, which certifies nodes
+/// Create the cluster CA, which issues the nodes' TLS certificates
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  quorate certs init --cluster bridge --dir certs")]
 struct InitArgs {
-    /// The cluster's name: a-z 0-9 -, 1 to 63 characters
+    /// The cluster's name: 1 to 63 characters from a-z 0-9 -
     #[arg(long, value_name = "NAME")]
     cluster: String,
 
-    /// Where ca.crt and ca.key go
+    /// The directory to write ca.crt and ca.key to
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// Days that it is valid
+    /// How many days the CA is valid
     #[arg(long, default_value_t = AUTHORITY_DAYS, value_parser = clap::value_parser!(u64).range(1..=36_500))]
     days: u64,
 }
 
-/// Certify a trustee's node, at the cluster CA
+/// Sign a node's certificate request with the cluster CA
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  quorate certs sign --node-id node1 --csr node1.csr --dir certs"
 )]
 struct SignArgs {
-    /// The trustee that the request must be for
+    /// The trustee that the request must belong to
     #[arg(long, value_name = "ID")]
     node_id: NodeId,
 
-    /// The request [default: <dir>/<node-id>.csr]
+    /// The certificate request [default: <dir>/<node-id>.csr]
     #[arg(long, value_name = "FILE")]
     csr: Option<PathBuf>,
 
-    /// A host name or address that the request may ask for
+    /// A host name or IP address that the request is allowed to contain
     #[arg(long, value_name = "HOST|IP")]
     san: Vec<String>,
 
-    /// Where the cluster CA is
+    /// The directory that contains the cluster CA
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// Where the certificate goes [default: <dir>/<node-id>.crt]
+    /// The file to write the certificate to [default: <dir>/<node-id>.crt]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 
-    /// Days that it is valid
+    /// How many days the certificate is valid
     #[arg(long, default_value_t = LEAF_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
 
-/// Make a key and a certificate for a client or an operator, by the trustee's own CA
+/// Create a key and a TLS certificate for a client or an operator, signed by the trustee's own CA
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate certs issue --node-id node1 --name app
   quorate certs issue --node-id node1 --name alice --role operator --output-dir alice/")]
 struct IssueArgs {
-    /// The trustee whose node it talks to
+    /// The trustee whose node the certificate gives access to
     #[arg(long, value_name = "ID")]
     node_id: NodeId,
 
-    /// Its name: A-Z a-z 0-9 . _ -, 1 to 63 characters
+    /// The name of the client or operator: 1 to 63 characters from A-Z a-z 0-9 . _ -
     #[arg(long, value_name = "NAME")]
     name: String,
 
-    /// What it may do
+    /// The role, which decides what the holder may do
     #[arg(long, value_enum, default_value_t = RoleArg::Client)]
     role: RoleArg,
 
-    /// Where the trustee's own CA is
+    /// The directory that contains the trustee's own CA
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// Where <name>.crt and <name>.key go [default: <dir>]
+    /// The directory to write <name>.crt and <name>.key to [default: <dir>]
     #[arg(short, long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
 
-    /// Days that it is valid
+    /// How many days the certificate is valid
     #[arg(long, default_value_t = LEAF_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum RoleArg {
-    /// Hands in votes and asks
+    /// May submit votes and query ballots
     Client,
-    /// Runs the node
+    /// May administer the node
     Operator,
 }
 
-/// Show what a certificate says; nothing of it is verified
+/// Show the contents of a TLS certificate, without verifying it
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  quorate certs show certs/node1.crt")]
 struct ShowArgs {
-    /// The certificate
+    /// The certificate file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
 
-/// Verify a certificate as a node would
+/// Verify a TLS certificate in the same way as a node does
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate certs verify certs/node1.crt --ca certs/ca.crt
   quorate certs verify certs/app.crt --ca certs/node1-clients-ca.crt")]
 struct VerifyArgs {
-    /// The certificate
+    /// The certificate file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// The CA: the cluster's for a node, the trustee's own for a client or operator
+    /// The CA certificate: the cluster CA for a node, or the trustee's own CA for a client or an
+    /// operator
     #[arg(long, value_name = "FILE")]
     ca: PathBuf,
 
-    /// A revocation list of that CA
+    /// A certificate revocation list from that CA
     #[arg(long, value_name = "FILE")]
     crl: Option<PathBuf>,
 }
@@ -186,7 +188,7 @@ pub(crate) async fn run(args: CertsArgs, out: Out) -> Outcome {
         CertsCommand::Show(args) => {
             let facts = pki::show(&files::read(&args.file)?).map_err(|e| {
                 Failure::usage(format!("{}: {e}", args.file.display()))
-                    .hint("give a certificate in PEM, as `quorate certs` writes it")
+                    .hint("give a certificate in PEM format, as `quorate certs` writes it")
             })?;
             print_facts(out, &facts);
             Ok(())
@@ -206,8 +208,8 @@ fn init(args: InitArgs, out: Out) -> Outcome {
     out.json_pretty(&json!({ "cert": cert, "key": key }));
     print_files(out, &[("cluster CA", &cert), ("its key", &key)]);
     out.line(format!(
-        "Next: give {} to every trustee; each runs\n  quorate certs request --cluster {} --node-id \
-         <its id>",
+        "Next: give {} to every trustee. Each trustee then runs\n  \
+         quorate certs request --cluster {} --node-id <its id>",
         cert.display(),
         args.cluster
     ));
@@ -229,7 +231,8 @@ fn sign(args: SignArgs, out: Out) -> Outcome {
     out.json_pretty(&json!({ "node_id": args.node_id.to_string(), "cert": output }));
     print_files(out, &[("node certificate", &output)]);
     out.line(format!(
-        "Next: send it back to {}, whose configuration names it as [mtls] node_cert_path",
+        "Next: send the certificate to {}, who sets [mtls] node_cert_path to it in the node's \
+         configuration",
         args.node_id
     ));
     Ok(())
@@ -274,13 +277,13 @@ fn verify(args: &VerifyArgs, out: Out) -> Outcome {
         crl: args.crl.clone(),
         now: SystemTime::now(),
     })
-    .map_err(|e| Failure::failed(format!("{} does not verify: {e}", args.file.display())))?;
-    out.line("verified: a node would accept it");
+    .map_err(|e| Failure::failed(format!("{} failed verification: {e}", args.file.display())))?;
+    out.line("verified: a node would accept this certificate");
     print_facts(out, &facts);
     Ok(())
 }
 
-/// Role and trustee of a certificate in a file.
+/// Reads the role and the trustee from a certificate file.
 fn whose(file: &Path) -> Outcome<(Role, NodeId)> {
     let named = pki::show(&files::read(file)?).and_then(|facts| facts.identity);
     let identity = named.map_err(|e| {
@@ -307,7 +310,7 @@ impl Issuer {
         }
     }
 
-    /// The CA of whoever has this role at this trustee.
+    /// The CA that issues certificates for this role at this trustee.
     fn of(role: Role, node_id: &NodeId, dir: &Path) -> Self {
         if role == Role::Node {
             return Self::cluster(dir);
@@ -359,7 +362,7 @@ fn print_facts(out: Out, facts: &CertFacts) {
     out.line(format!(
         "use       {}",
         if facts.is_ca {
-            "certifies others"
+            "issues other certificates"
         } else {
             uses
         }

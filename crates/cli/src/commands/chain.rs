@@ -1,4 +1,5 @@
-//! `quorate chain check`: whether a chain, and the account on it, are as a node needs them.
+//! `quorate chain check` tests whether a node's Ethereum endpoints, the network and the paying
+//! account can process a payment.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,17 +17,17 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate chain check --config alice.toml
-  quorate chain check --config alice.toml && echo fit for money
+  quorate chain check --config alice.toml && echo ready for payments
 
-Tries everything that a payment needs:
+The command tests everything that a payment needs:
   - each endpoint, the kind of network, and the age of the latest block
   - the last final block, its state, and how many blocks one log query may cover
-  - the account's owners, threshold, guard, modules and fallback handler, and the contracts under it
+  - the account's owners, threshold, guard, modules and fallback handler, and its contracts
   - a simulated first payment to a new address, and whether the signed gas is enough for it
-  - the fee, this node's gas wallet, and whether the endpoint takes such a transaction
+  - the fee, this node's gas wallet, and whether the endpoint accepts such a transaction
 It costs no gas and needs no running node. The exit code is 1 if a payment would not go through.";
 
-/// Look at the chain that a cluster pays on
+/// Check the chain that a cluster pays on
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ChainArgs {
@@ -36,10 +37,10 @@ pub(crate) struct ChainArgs {
 
 #[derive(Debug, Subcommand)]
 enum ChainCommand {
-    /// Check endpoints, chain and account, a line for each thing
+    /// Check the endpoints, the chain and the account, and print one line for each check
     #[command(after_help = EXAMPLES)]
     Check {
-        /// The node's configuration: its rules and endpoints are used
+        /// The node's configuration file, which gives the rules and the endpoints
         #[arg(short, long, value_name = "FILE")]
         config: PathBuf,
     },
@@ -53,7 +54,7 @@ pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     findings(found).report(out, true)
 }
 
-/// What a check of the chain found, in the form in which `doctor` prints.
+/// Converts the results of a chain check to the form that `doctor` prints.
 pub(super) fn findings(found: Vec<Finding>) -> Findings {
     let mut findings = Findings::default();
     for finding in found {
@@ -66,13 +67,15 @@ pub(super) fn findings(found: Vec<Finding>) -> Findings {
     findings
 }
 
-/// A node's configuration, and its rules, where they pay on Ethereum.
+/// Loads the configuration and the rules of a node whose cluster pays on Ethereum.
 ///
 /// # Errors
-/// When one of them cannot be read, or the cluster pays otherwise.
+/// Fails if either cannot be read, or if the cluster pays on the embedded ledger.
 pub(super) fn paying(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
     let config = Config::load(Some(path), &[]).map_err(|error| {
-        Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
     let rules = configured_rules(&config).map_err(Failure::usage)?;
     if rules.safe().is_none() {

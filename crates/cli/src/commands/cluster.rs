@@ -1,4 +1,5 @@
-//! `quorate cluster move`: a trustee's part of moving the log to another store.
+//! `quorate cluster move` records that a trustee wants to move the replicated log to another store.
+//! The log moves once t trustees have asked for the same store.
 
 use clap::{Args, Subcommand};
 use quorate_protocol::state::StoreKind;
@@ -13,14 +14,15 @@ use crate::rounds::each;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate cluster move --to pbft             the part of the current context's trustee
-  quorate cluster move --to etcd --all       of every trustee whose operator certificate is held here
+  quorate cluster move --to pbft          ask as the trustee of the current context
+  quorate cluster move --to etcd --all    ask at every node you have an operator certificate for
 
-When t trustees have named the same store, all nodes change to it at one segment, without a restart.
-For etcd every node must have been started with the same storage.etcd_endpoints and etcd_prefix. To
-take a wish back, name the store in use.";
+When t trustees have asked for the same store, all nodes switch to it at the same segment,
+without a restart. To move to etcd, every node must have been started with the same
+storage.etcd_endpoints and storage.etcd_prefix. To withdraw your request, ask for the store that
+is in use now.";
 
-/// Change what keeps the cluster's log
+/// Change the store that holds the cluster's replicated log
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ClusterArgs {
@@ -30,10 +32,10 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Say that the log move to another store; t who say so move it
+    /// Ask to move the replicated log to another store. It moves when t trustees have asked
     #[command(after_help = EXAMPLES)]
     Move {
-        /// embedded, etcd or pbft
+        /// The store to move to: embedded, etcd or pbft
         #[arg(long, value_name = "STORE")]
         to: StoreKind,
 
@@ -57,7 +59,7 @@ pub(crate) async fn run(args: ClusterArgs, out: Out) -> Outcome {
     let shown = round.shown_until(|answer| answer.coordinator == to.name(), out, told);
     if moved {
         out.line(format!(
-            "set storage.coordinator = \"{to}\" on every node before the old store goes"
+            "set storage.coordinator = \"{to}\" on every node before you shut down the old store"
         ));
     }
     shown
@@ -71,15 +73,16 @@ fn told(answer: &MoveLogResponse) -> String {
         last_segment,
         pause_ms,
     } = answer;
-    let moved = format!("the log has moved to {coordinator} after segment {last_segment}");
+    let moved =
+        format!("the replicated log has moved to {coordinator} after segment {last_segment}");
     match pause_ms {
         _ if !agreed.is_empty() => format!(
-            "said so; {} of {threshold} agree: {}",
+            "request recorded; {} of {threshold} agree: {}",
             agreed.len(),
             agreed.join(", ")
         ),
-        _ if *last_segment == 0 => format!("{coordinator} keeps the log"),
+        _ if *last_segment == 0 => format!("the replicated log is stored in {coordinator}"),
         Some(ms) => format!("{moved}; it paused for {ms} ms"),
-        None => format!("{moved}, and has not gone on there yet: `quorate info` says why"),
+        None => format!("{moved}, but has not resumed there yet. `quorate info` shows why"),
     }
 }

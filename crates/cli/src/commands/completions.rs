@@ -1,4 +1,4 @@
-//! `quorate completions`: completion scripts for shells.
+//! `quorate completions` prints a completion script for a shell.
 
 use clap::Args;
 use clap_complete::{Shell, generate};
@@ -17,7 +17,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CompletionsArgs {
-    /// The shell
+    /// The shell to print the script for
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -1,4 +1,5 @@
-//! `quorate config`: a node's configuration, and the named contexts of this user.
+//! `quorate config` checks a node's configuration, and manages the user's contexts. A context is a
+//! named node address together with the TLS certificates to use for it.
 
 use std::path::PathBuf;
 
@@ -21,9 +22,10 @@ Examples:
   quorate config current-context
   quorate config delete-context prod
 
-The contexts lie in ~/.config/quorate/contexts.toml; QUORATE_CONFIG names another file.";
+A context is a name for a node's address and the TLS certificates to use for it. Contexts are
+stored in ~/.config/quorate/contexts.toml. Set QUORATE_CONFIG to use another file.";
 
-/// Explain a node's configuration; show, make and choose the named contexts
+/// Check a node's configuration, or manage the contexts that name nodes
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ConfigArgs {
@@ -34,23 +36,23 @@ pub(crate) struct ConfigArgs {
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
     Check(CheckArgs),
-    /// List the contexts; the current one has a star
+    /// List the contexts. A star marks the current one
     #[command(after_help = "Example:\n  quorate config get-contexts")]
     GetContexts,
-    /// Print the name of the context that is used when nothing else is said
+    /// Print the name of the current context, which commands use by default
     #[command(after_help = "Example:\n  quorate config current-context")]
     CurrentContext,
     SetContext(SetContextArgs),
-    /// Choose the context that is used when nothing else is said
+    /// Set the current context, which commands use by default
     #[command(after_help = "Example:\n  quorate config use-context node2")]
     UseContext {
-        /// Its name
+        /// The context's name
         name: String,
     },
-    /// Forget a context; its files stay
+    /// Delete a context, but not its certificate and key files
     #[command(after_help = "Example:\n  quorate config delete-context node2")]
     DeleteContext {
-        /// Its name
+        /// The context's name
         name: String,
     },
 }
@@ -61,22 +63,22 @@ Examples:
     --cacert ca.crt --cert app.crt --key app.key --use
   quorate config set-context prod --endpoint a.example.org:9000,b.example.org:9000";
 
-/// Make a context, or change what is given of one
+/// Create a context, or change the given settings of an existing one
 #[derive(Debug, Args)]
 #[command(after_help = SET_EXAMPLES)]
 struct SetContextArgs {
-    /// Its name
+    /// The context's name
     name: String,
 
-    /// The node's address; several with commas are tried one after the other
+    /// The node's address. Several addresses, separated by commas, are tried in order
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Option<String>,
 
-    /// The cluster CA, which certified the node
+    /// The certificate of the cluster CA, which issued the node's TLS certificate
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
 
-    /// The client certificate, by the CA of the node's own trustee
+    /// The client certificate, issued by the CA of the node's own trustee
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
 
@@ -84,19 +86,19 @@ struct SetContextArgs {
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
 
-    /// An operator's certificate, by the same CA: for what operators do
+    /// An operator certificate from the same CA, which operator commands need
     #[arg(long, value_name = "FILE")]
     operator_cert: Option<PathBuf>,
 
-    /// The private key of the operator's certificate
+    /// The private key of the operator certificate
     #[arg(long, value_name = "FILE")]
     operator_key: Option<PathBuf>,
 
-    /// The cluster's id, 64 hexadecimal digits: for people, who compare it
+    /// The cluster id, as 64 hexadecimal digits. `quorate doctor` compares it with the node's
     #[arg(long, value_name = "HEX")]
     cluster_id: Option<String>,
 
-    /// Choose it, too
+    /// Also make this the current context
     #[arg(long = "use")]
     chosen: bool,
 }
@@ -132,13 +134,13 @@ pub(crate) fn run(args: ConfigArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// Makes a context, or changes what is given of one.
+/// Creates a context, or changes the given settings of an existing one.
 fn set(contexts: &mut Contexts, args: SetContextArgs) -> Outcome {
     let old = contexts.contexts.get(&args.name).cloned();
     let missing = |flag: &str| {
         Failure::usage(format!("a new context needs --{flag}")).hint(
-            "give --endpoint, --cacert, --cert and --key; a context that is there keeps what is \
-             not given",
+            "give --endpoint, --cacert, --cert and --key. You can leave them out only when you \
+             change an existing context",
         )
     };
     let file = |flag: &str, given: Option<PathBuf>, old: Option<PathBuf>| {
@@ -166,7 +168,7 @@ fn set(contexts: &mut Contexts, args: SetContextArgs) -> Outcome {
     };
     if context.operator_cert.is_some() != context.operator_key.is_some() {
         return Err(Failure::usage(
-            "--operator-cert and --operator-key go together",
+            "--operator-cert and --operator-key must be given together",
         ));
     }
     if args.chosen {
@@ -178,7 +180,7 @@ fn set(contexts: &mut Contexts, args: SetContextArgs) -> Outcome {
 
 fn print_current(out: Out, path: &std::path::Path, contexts: &Contexts) -> Outcome {
     let Some(current) = &contexts.current else {
-        return Err(Failure::usage("no context is chosen")
+        return Err(Failure::usage("there is no current context")
             .hint("choose one with `quorate config use-context NAME`"));
     };
     out.json_pretty(&json!({ "file": path, "current": current }));
@@ -200,7 +202,8 @@ fn print(out: Out, path: &std::path::Path, contexts: &Contexts) {
     out.json_pretty(&json!({ "file": path, "current": contexts.current, "contexts": all }));
     if contexts.contexts.is_empty() {
         out.line(format!(
-            "no contexts in {}: `quorate dev` writes some",
+            "there are no contexts in {}. Create one with `quorate config set-context`, or start \
+             a local cluster with `quorate dev`",
             path.display()
         ));
         return;

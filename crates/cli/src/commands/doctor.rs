@@ -1,4 +1,4 @@
-//! `quorate doctor`: what is wrong with nodes and their surroundings, and what to do.
+//! `quorate doctor` finds problems with nodes and their environment, and says how to fix them.
 
 use std::path::PathBuf;
 
@@ -11,26 +11,29 @@ use crate::output::Out;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate doctor                              every node whose operator certificate is held
-  quorate doctor --config config.toml         one node, on its own machine
-  quorate doctor --config config.toml --all   both
+  quorate doctor                              check every node you have an operator certificate for
+  quorate doctor --config config.toml         check one node, on its own machine
+  quorate doctor --config config.toml --all   do both
   quorate doctor --json | jq '.findings[] | select(.level != \"good\")'
 
-Asked by their operators, nodes tell whether they are ready, and are held against each other:
-clocks, versions, rules. From its configuration a node's keys, certificate and names, ports,
-directories, stores and peers are looked at, whether it runs or not. Nothing is changed. Ends with
-1 if something is bad.";
+Without --config, the command asks each running node whether it is ready, and compares the
+nodes' clocks, versions and rules. This needs operator certificates.
 
-/// Look for what is wrong with nodes, and say what to do
+With --config, it checks one node's keys, TLS certificate and host names, ports, directories,
+stores and peers. The node does not have to be running.
+
+The command changes nothing. The exit code is 1 if any finding is `bad`.";
+
+/// Find problems with nodes, and say how to fix them
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DoctorArgs {
-    /// Look at the node of this configuration, from its own machine; nodes are asked
-    /// besides only if some are named
+    /// Check the node of this configuration file, on its own machine. Running nodes are then asked
+    /// only if you also give --all, --node or --endpoint
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Show what is as it should be, too
+    /// Also show the checks that passed
     #[arg(short, long)]
     verbose: bool,
 

@@ -1,4 +1,4 @@
-//! `quorate drain`: a node drains and ends, as with SIGTERM.
+//! `quorate drain` shuts a node down gracefully, in the same way as SIGTERM.
 
 use clap::Args;
 use quorate_wire::v1::DrainRequest;
@@ -13,12 +13,12 @@ use crate::rounds::each;
 const EXAMPLES: &str = "\
 Examples:
   quorate drain --node node2
-  quorate drain --all              ends every node whose operator certificate the contexts hold
+  quorate drain --all              stop every node that you have an operator certificate for
 
-The node takes nothing new, answers those who wait, and ends within 30 s. Whether it is started
-again is its service manager's to say.";
+The node stops accepting new requests, answers the requests that are waiting, and exits within
+30 s. This command does not restart the node, but its service manager may.";
 
-/// Have a node drain and end
+/// Shut a node down gracefully
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DrainArgs {
@@ -31,6 +31,9 @@ pub(crate) async fn run(args: DrainArgs, out: Out) -> Outcome {
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("DrainResponse") }));
     round.shown(out, |answer| {
-        format!("drains, and has ended within {} s", answer.within_ms / 1000)
+        format!(
+            "is draining, and will exit within {} s",
+            answer.within_ms / 1000
+        )
     })
 }

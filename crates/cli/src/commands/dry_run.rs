@@ -34,7 +34,7 @@ and the next run continues with the same account. The exit code is 0 if the paym
 
 const TRUSTEES: [&str; 3] = ["alice", "bob", "carol"];
 
-/// The pause between two questions to a node on this machine.
+/// The interval at which the local nodes are polled.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Make one test payment on a real Ethereum network
@@ -57,11 +57,11 @@ pub(crate) struct DryRunArgs {
     #[arg(long, value_name = "N", default_value_t = 11_155_111)]
     chain_id: u64,
 
-    /// The CA certificates of the endpoint, if the system does not know them
+    /// CA certificates for the endpoint, if the system does not already trust its CA
     #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
     rpc_ca_path: Option<PathBuf>,
 
-    /// How long to wait for the account to be final, and again for the payment
+    /// How many minutes to wait for the account to become final, and again for the payment
     #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_080))]
     minutes: u64,
 
@@ -215,7 +215,7 @@ impl Run {
             .map(|socket| Some(socket.as_ref().ok()?.local_addr().ok()?.port()));
         let ports: Vec<_> = ports
             .collect::<Option<_>>()
-            .ok_or_else(|| Failure::failed("there is no free port"))?;
+            .ok_or_else(|| Failure::failed("cannot find a free port on 127.0.0.1"))?;
         let quoted = |path: &Path| toml::Value::from(absolute(path).display().to_string());
         for (name, port) in TRUSTEES.iter().zip(&ports) {
             let own = |file: &str| quoted(&self.dir.join(format!("{name}{file}")));

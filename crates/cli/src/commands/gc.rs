@@ -1,4 +1,4 @@
-//! `quorate gc`: archives old rows of the audit record, and says what is old.
+//! `quorate gc` moves old rows of the audit record to the archive tables, or counts them.
 
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,27 +19,34 @@ Examples:
   quorate gc --config /etc/quorate/config.toml --dry-run
   quorate gc --config config.toml
 
-Submissions that were confirmed 30 days ago and votes of 90 days ago, of transactions that ended as
-long ago, are moved to the tables blockchain_submissions_archive and vote_history_archive. How a
-transaction ended stays in submission_keys for good. One node does this every hour by itself.
-Ballots that ended a day ago leave the state as time passes: --dry-run counts them, too.";
+The command moves submissions that were confirmed more than 30 days ago to the table
+blockchain_submissions_archive. It moves votes to vote_history_archive when both the vote and
+the end of its transaction are more than 90 days old. The table submission_keys keeps the
+outcome of every transaction permanently. One node of the cluster does the same automatically
+every hour.
+
+Nodes also remove a ballot from their state a day after it ends. --dry-run counts these ballots
+too.";
 
 /// Archive old submissions and votes of the audit record
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct GcArgs {
-    /// The configuration of a node
+    /// A node's configuration file
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 
-    /// Only say what would be archived, and how many ballots would leave the state
+    /// Change nothing. Count the rows to archive, and the ballots that are due to be removed from
+    /// the state
     #[arg(long)]
     dry_run: bool,
 }
 
 pub(crate) async fn run(args: GcArgs, out: Out) -> Outcome {
     let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = since.map_or(0, |since| since.as_millis() as u64);
@@ -70,7 +77,7 @@ pub(crate) async fn run(args: GcArgs, out: Out) -> Outcome {
     };
     out.line(format!("{word}: {submissions} submissions, {votes} votes"));
     if let Some(ballots) = ballots {
-        out.line(format!("to leave the state: {ballots} ballots"));
+        out.line(format!("to be removed from the state: {ballots} ballots"));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `quorate give-up`: a trustee's part of cancelling a payment; t of them cancel it.
+//! `quorate give-up` records that a trustee wants to cancel a submitted payment. A cancellation is
+//! sent to the chain once t trustees have asked for it.
 
 use clap::Args;
 use quorate_wire::v1::{GiveUpRequest, GiveUpResponse};
@@ -13,16 +14,18 @@ use crate::rounds::each;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate give-up invoice-17                 the part of the current context's trustee
-  quorate give-up invoice-17 --all           of every trustee whose operator certificate is held here
+  quorate give-up invoice-17          ask as the trustee of the current context
+  quorate give-up invoice-17 --all    ask at every node that you have an operator certificate for
   quorate give-up invoice-17 --node node1,node2
 
-For a payment on Ethereum that is SUBMITTED and that nobody wants any more, or that holds up those
-behind it. When t trustees say so, an empty transaction takes its place, and whichever of the two is
-first on the chain counts: until the ballot is FAILED the payment may still come. Repeating it is
-safe; taking it back is not possible.";
+Use this command for an Ethereum payment that is SUBMITTED but is no longer wanted, or that
+blocks the payments after it. When t trustees have asked, the cluster sends an empty transaction
+with the same nonce. Whichever of the two reaches the chain first takes effect, so the payment
+may still be made until the ballot is FAILED.
 
-/// Say that a payment be cancelled; t who say so cancel it, unless it comes first
+It is safe to repeat the command. You cannot withdraw the request.";
+
+/// Ask to cancel a submitted payment. It takes t trustees, and the payment may still be made first
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct GiveUpArgs {
@@ -50,7 +53,8 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     let shown = round.shown_until(|answer| answer.given_up, out, told);
     if is_said {
         out.line(format!(
-            "until {tx_id} is FAILED, the payment may still come: quorate watch {tx_id} --until-final"
+            "the payment may still be made until {tx_id} is FAILED. Follow it with `quorate \
+             watch {tx_id} --until-final`"
         ));
     }
     shown
@@ -58,13 +62,13 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
 
 fn told(answer: &GiveUpResponse) -> String {
     let count = format!(
-        "{} of {} give it up: {}",
+        "{} of {} trustees have asked to cancel: {}",
         answer.acts_by.len(),
         answer.threshold,
         answer.acts_by.join(", ")
     );
     match answer.given_up {
-        true => format!("{count}; its cancellation goes to the chain"),
-        false => format!("said so; {count}"),
+        true => format!("{count}; the cancellation is being sent to the chain"),
+        false => format!("request recorded; {count}"),
     }
 }

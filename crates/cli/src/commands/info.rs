@@ -1,4 +1,4 @@
-//! `quorate info`: what a node is, how it is, and what waits in it.
+//! `quorate info` shows a node's identity, health and queues.
 
 use clap::Args;
 use quorate_protocol::evm::Amount;
@@ -14,10 +14,10 @@ use crate::rounds::{Round, each};
 const EXAMPLES: &str = "\
 Examples:
   quorate info                     the node of the current context
-  quorate info --all               every node whose operator certificate the contexts hold
+  quorate info --all               every node that you have an operator certificate for
   quorate info --json | jq '.nodes[0].answer.queues'";
 
-/// Show what a node is, how it is, and what waits in it
+/// Show a node's version, rules, health and queues
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct InfoArgs {
@@ -132,7 +132,7 @@ fn print(info: &InfoResponse, out: Out) {
     out.line(out.pairs(rows));
 }
 
-/// A replica, in four lines.
+/// Describes a PBFT replica in four lines.
 pub(crate) fn pbft_text(status: &PbftStatus) -> String {
     let PbftStatus {
         summary,
@@ -147,9 +147,9 @@ pub(crate) fn pbft_text(status: &PbftStatus) -> String {
     } = status;
     let total = status.peers.len() as u32 + 1;
     let liars = match status.tolerated {
-        0 => "no liar".to_owned(),
-        1 => "1 liar".to_owned(),
-        liars => format!("{liars} liars"),
+        0 => "no faulty node".to_owned(),
+        1 => "1 faulty node".to_owned(),
+        liars => format!("{liars} faulty nodes"),
     };
     let keys = match status.hybrid {
         0 => "ed25519".to_owned(),
@@ -163,14 +163,14 @@ pub(crate) fn pbft_text(status: &PbftStatus) -> String {
     )
 }
 
-/// A chain that is reached over a network.
+/// The rows that describe an Ethereum chain.
 fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
     let plain = |name, text| (name, Tone::Plain, text);
     let mut rows = vec![
         plain(
             "blocks",
             format!(
-                "{} on chain {}, final up to {}; one in {} ms, final after {} s",
+                "{} on chain {}, final up to {}; one block every {} ms, final after {} s",
                 chain.latest_block,
                 chain.chain_id,
                 chain.final_block,
@@ -187,7 +187,7 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
     if let Some(wallet) = &chain.wallet {
         let has = Amount(u128::from(wallet.balance_gwei) * 1_000_000_000);
         let text = format!(
-            "{}, {has}: gas for {} payments",
+            "{}, {has}: enough gas for {} payments",
             wallet.address, wallet.payments
         );
         rows.push(plain("gas wallet", text));
@@ -230,13 +230,13 @@ fn print_all(round: &Round<InfoResponse>, out: Out) {
     out.line(table);
 }
 
-/// In a few words, and their colour.
+/// A short description of the node's health, and its colour.
 pub(crate) fn how_it_is(info: &InfoResponse) -> (String, Tone) {
     match (&*info.signing_stopped, info.in_service, info.ready) {
         ("", true, true) => ("in service and ready".into(), Tone::Good),
-        ("", true, false) => ("in service, and not ready".into(), Tone::Warn),
+        ("", true, false) => ("in service, but not ready".into(), Tone::Warn),
         ("", false, _) => ("not in service".into(), Tone::Bad),
-        (why, ..) => (format!("signing nothing: {why}"), Tone::Bad),
+        (why, ..) => (format!("not signing: {why}"), Tone::Bad),
     }
 }
 

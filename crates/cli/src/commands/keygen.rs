@@ -1,4 +1,5 @@
-//! `quorate keygen`: makes a signing key.
+//! `quorate keygen` creates a single key: a signing key, a key for the embedded ledger, or an
+//! Ethereum key.
 
 use std::path::PathBuf;
 
@@ -14,26 +15,27 @@ const EXAMPLES: &str = "\
 Examples:
   quorate keygen -o vote.key
   quorate keygen -o node.key --json
-  quorate keygen --kind chain -o chain.key       what [chain] key_path wants, for the ledger
+  quorate keygen --kind chain -o chain.key       the ledger key for [chain] key_path
   quorate keygen --kind ethereum -o gas.json --password-file gas.pass    a wallet that pays for gas
 
-`quorate certs request` makes both keys of a trustee, its certificate request and its member
-record in one go; this command is for keys that live elsewhere, such as on a client that signs
-its votes itself.";
+To set up a trustee, use `quorate certs request` instead. It creates both signing keys, the
+certificate request and the member record in one step. Use this command for keys that are kept
+elsewhere, for example on a client that signs its own votes.";
 
-/// Make a key, in a file that only its owner may read
+/// Create a key, in a file that only its owner can read
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct KeygenArgs {
-    /// Where to write it; an existing file is never overwritten
+    /// The file to write the key to. An existing file is never overwritten
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
-    /// What it is for
+    /// The kind of key
     #[arg(long, value_enum, default_value_t = Kind::Signing)]
     kind: Kind,
 
-    /// The file with a password, in its first line: a key for Ethereum is a keystore then
+    /// A file whose first line is a password. The Ethereum key is then written as an encrypted
+    /// keystore
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
@@ -42,21 +44,20 @@ pub(crate) struct KeygenArgs {
 enum Kind {
     /// A vote key or a node key: Ed25519, PKCS#8 PEM
     Signing,
-    /// The key of the account on the embedded ledger; all nodes that submit share it
+    /// The key of the account on the embedded ledger. All nodes that submit share this key
     Chain,
-    /// A key on Ethereum: a node's wallet, or a trustee's chain key
+    /// An Ethereum key, for a node's gas wallet or as a trustee's chain key
     Ethereum,
 }
 
 pub(crate) fn run(args: KeygenArgs, out: Out) -> Outcome {
     if args.password_file.is_some() && args.kind != Kind::Ethereum {
-        return Err(
-            Failure::usage("only a key for Ethereum can have a password")
-                .hint("add --kind ethereum, or leave --password-file out"),
-        );
+        return Err(Failure::usage("only an Ethereum key can have a password")
+            .hint("add --kind ethereum, or remove --password-file"));
     }
     let kept = format!(
-        "private key  {} (mode 0600: whoever has it can use it)",
+        "private key  {} (mode 0600; keep it secret, because anyone who has the file can use the \
+         key)",
         args.output.display()
     );
     if args.kind == Kind::Chain {

@@ -1,4 +1,4 @@
-//! `quorate log-level`: what a node's process logs, while it runs.
+//! `quorate log-level` changes the level of a running node's log output.
 
 use clap::Args;
 use quorate_wire::v1::SetLogLevelRequest;
@@ -15,13 +15,14 @@ Examples:
   quorate log-level debug
   quorate log-level info,quorate_node=debug --all
 
-It holds until the process is started again, or told by SIGHUP to read its configuration.";
+The new level applies until the node restarts, or until SIGHUP makes it read its configuration
+again.";
 
-/// Change what a node logs, while it runs
+/// Change the log level of a running node
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct LogLevelArgs {
-    /// error, warn, info, debug, trace, off, or directives
+    /// error, warn, info, debug, trace or off, or filter directives such as info,quorate_node=debug
     #[arg(value_name = "LEVEL")]
     level: String,
 
@@ -38,6 +39,9 @@ pub(crate) async fn run(args: LogLevelArgs, out: Out) -> Outcome {
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("SetLogLevelResponse") }));
     round.shown(out, |answer| {
-        format!("logs {}, before {}", answer.level, answer.previous)
+        format!(
+            "the log level is now {} (it was {})",
+            answer.level, answer.previous
+        )
     })
 }

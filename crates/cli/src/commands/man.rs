@@ -1,4 +1,4 @@
-//! `quorate man`: manual pages.
+//! `quorate man` writes a manual page for each command.
 
 use std::path::{Path, PathBuf};
 
@@ -19,22 +19,26 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ManArgs {
-    /// Where they go: a directory, which is made
+    /// The directory to write the pages to. It is created if necessary
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }
 
 pub(crate) fn run(args: ManArgs, mut root: clap::Command, out: Out) -> Outcome {
     let mut files = Vec::new();
-    // Flags of the whole program stand on each page.
+    // Building the command adds the global flags to every page.
     root.build();
     write(&root, &args.dir, &mut files)?;
     out.json_pretty(&json!({ "files": files }));
-    out.line(format!("{} pages in {}", files.len(), args.dir.display()));
+    out.line(format!(
+        "wrote {} pages to {}",
+        files.len(),
+        args.dir.display()
+    ));
     Ok(())
 }
 
-/// The pages of a command and of all below it.
+/// Writes the pages of a command and of all its subcommands.
 fn write(command: &clap::Command, dir: &Path, files: &mut Vec<PathBuf>) -> Outcome {
     let name = page_of(command);
     let mut page = Vec::new();

@@ -1,5 +1,5 @@
-//! One file per command: its arguments, its help with an example, what it does and
-//! what it prints.
+//! The commands of `quorate`. Each file defines one command: its arguments, its help text with an
+//! example, its behaviour and its output.
 
 pub(crate) mod audit;
 pub(crate) mod backup;

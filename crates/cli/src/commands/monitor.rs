@@ -1,4 +1,5 @@
-//! `quorate monitor`: a live view of one node: ballots, trustees, bans, queues.
+//! `quorate monitor` polls one node and shows a live view of its ballots, trustees, bans and
+//! queues.
 
 use std::io::Read as _;
 use std::time::Duration;
@@ -31,21 +32,21 @@ Examples:
   quorate monitor --count 1 --json | jq .info.queues
   quorate monitor --interval 60 >> node1.log     one line a minute
 
-On a terminal the view is drawn anew every time; q or Ctrl-C ends it. Anywhere else each look is one
-line, with --json one object.";
+On a terminal, the view is redrawn at every update. Press q or Ctrl-C to quit. When the output
+is not a terminal, each update is one line, or one JSON object with --json.";
 
 /// Ballots in the view.
 const BALLOTS: u32 = 12;
 
-/// Watch a node: its ballots, trustees, bans and queues
+/// Show a live view of a node's ballots, trustees, bans and queues
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct MonitorArgs {
-    /// Seconds between two looks
+    /// Seconds between updates
     #[arg(long, value_name = "SECS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     interval: u64,
 
-    /// End after so many looks
+    /// Exit after this many updates
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 
@@ -53,7 +54,7 @@ pub(crate) struct MonitorArgs {
     remote: RemoteArgs,
 }
 
-/// What one look found.
+/// The result of polling the node once.
 struct Look {
     info: InfoResponse,
     peers: Vec<PeerNode>,
@@ -64,7 +65,7 @@ struct Look {
 pub(crate) async fn run(args: MonitorArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
     let (operator, client) = (Operator::connect(&target)?, Client::connect(&target)?);
-    // The first look may fail as every command does; later ones are shown.
+    // If the first poll fails, the command fails. Later failures are only displayed.
     let mut look = Ok(look(&operator, &client).await?);
     let screen = match out.is_live() {
         true => Some(Screen::enter()?),
@@ -114,12 +115,12 @@ async fn look(operator: &Operator, client: &Client) -> Outcome<Look> {
     })
 }
 
-/// The key that ends the view, where a terminal gives keys one by one.
+/// Waits for the key that closes the view, if the output is a terminal.
 struct Keys(Option<oneshot::Receiver<()>>);
 
 impl Keys {
-    /// Reads keys in a thread of its own: a read cannot be taken back, and ends with the
-    /// process.
+    /// Reads keys in a separate thread, because a blocking read cannot be cancelled. The thread
+    /// ends with the process.
     fn read() -> Self {
         let (end, ended) = oneshot::channel();
         std::thread::spawn(move || {
@@ -129,7 +130,7 @@ impl Keys {
                     break;
                 }
             }
-            // Who drew the view may have ended already.
+            // The view may have closed already.
             let _ = end.send(());
         });
         Self(Some(ended))
@@ -138,7 +139,7 @@ impl Keys {
     /// Waits for q, Ctrl-C or the end of the input.
     async fn until_end(&mut self) {
         match &mut self.0 {
-            // Sent or dropped, it is the end.
+            // The view closes whether the sender has sent or was dropped.
             Some(ended) => drop(ended.await),
             None => std::future::pending().await,
         }
@@ -171,7 +172,7 @@ fn object(name: &str, look: &Look) -> Value {
     })
 }
 
-/// One look in one line.
+/// Formats one update as a single line.
 fn line(look: &Look) -> String {
     let info = &look.info;
     let (how, _) = how_it_is(info);
@@ -215,9 +216,9 @@ fn queues(info: &InfoResponse) -> String {
     )
 }
 
-/// One look as a screen.
+/// Formats one update as a full screen.
 fn view(name: &str, look: &Outcome<Look>, interval: u64, out: Out) -> Vec<String> {
-    let foot = format!("every {interval} s; q ends it");
+    let foot = format!("updates every {interval} s; press q to quit");
     let look = match look {
         Ok(look) => look,
         Err(failure) => {
@@ -355,7 +356,7 @@ mod tests {
             "node3",
             "banned for DOUBLE_VOTING",
             "mailbox 0",
-            "q ends it",
+            "press q to quit",
         ];
         for part in parts {
             assert!(screen.contains(part), "{part}: {screen}");

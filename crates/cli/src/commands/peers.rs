@@ -1,4 +1,4 @@
-//! `quorate peers`: the other trustees' nodes as one node sees them.
+//! `quorate peers` shows one node's connections to the other trustees' nodes.
 
 use clap::Args;
 use quorate_wire::v1::{PeerNode, PeersRequest};
@@ -14,7 +14,7 @@ Examples:
   quorate peers --node node2
   quorate peers --json | jq '.peers[] | select(.connected | not) | .node_id'";
 
-/// Show the other trustees' nodes as a node sees them
+/// Show a node's connections to the other trustees' nodes
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct PeersArgs {
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: PeersArgs, out: Out) -> Outcome {
             out.cell(Tone::Faint, short_hex(&peer.peer_id)),
         ]);
     }
-    out.line(format!("as {} sees them", out.bold(&seen.node_id)));
+    out.line(format!("the peers of {}", out.bold(&seen.node_id)));
     out.line(table);
     Ok(())
 }

@@ -1,4 +1,6 @@
-//! `quorate reconcile`: after `STORE_ROLLBACK`, lets a node sign again.
+//! `quorate reconcile` compares a stopped node's copy of the replicated log with the store, the
+//! audit record and the chain. It restores what the store has lost, or moves the node to the
+//! store's branch after a fork, so that the node can sign again after `STORE_ROLLBACK`.
 
 use std::path::PathBuf;
 
@@ -20,35 +22,45 @@ Examples:
   quorate reconcile --config node1.toml --dry-run
   quorate reconcile --config node1.toml
 
-For two logs of which none is held by t nodes: the store was put back to an older copy, and somebody
-wrote on in it. Stop all nodes, run this once for each, then start them. What the store has only lost
-is put back, as running nodes do by themselves; the node's log, store, audit store and chain are
-compared. The exit code is 1 while something must keep the node from signing, or does not fit.";
+Use this command when the replicated log has forked and neither branch is held by t nodes. That
+happens when the store was restored from an older copy and a node then wrote to it.
+  1. Stop all nodes.
+  2. Run the command with --dry-run for each node, and read the conflicts that it lists.
+  3. Run it without --dry-run for each node.
+  4. Start the nodes.
+
+The command compares the node's copy of the log with the store, the audit store and the chain.
+If the store has only lost entries at its end, the command restores them, as running nodes do
+automatically. The exit code is 1 if the node must not sign yet, or if the comparison finds a
+difference.";
 
 /// Shows this many lost entries; --json has them all.
 const SHOWN: usize = 20;
 
-/// Compare log, audit store and chain after STORE_ROLLBACK, and put back what was lost
+/// Compare a node's replicated log with the stores and the chain after STORE_ROLLBACK, and restore
+/// lost entries
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReconcileArgs {
-    /// The configuration of the node, which must not run
+    /// The node's configuration file. The node must be stopped
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
 
-    /// Change nothing, and tell what would become of it
+    /// Change nothing, and show what would happen
     #[arg(long)]
     dry_run: bool,
 
-    /// Let the node sign again although not everything can be put back: look at the
-    /// conflicts first
+    /// Give up this node's branch of the log and take the store's branch, although they conflict.
+    /// Read the conflicts first, because a payment in the lost branch may still be made
     #[arg(long)]
     accept_loss: bool,
 }
 
 pub(crate) async fn run(args: ReconcileArgs, out: Out) -> Outcome {
     let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
     let options = Options {
         dry_run: args.dry_run,
@@ -73,26 +85,30 @@ fn tell_log(done: &Reconciliation, dry_run: bool, out: Out) {
         ..
     } = done;
     out.line(format!(
-        "log     revision {found}; this node has seen {seen} and kept {kept}; the same up to {same}"
+        "log     the store is at revision {found}; this node has seen {seen} and kept {kept}; \
+         they agree up to {same}"
     ));
     let would = if dry_run { "would be " } else { "" };
     for lost in done.lost.iter().take(SHOWN) {
         let Lost { revision, what, .. } = lost;
         let fate = match &lost.fate {
-            Fate::PutBack => format!("{would}put back"),
-            Fate::Needless => "needless: the log says the same".to_owned(),
+            Fate::PutBack => format!("{would}restored"),
+            Fate::Needless => {
+                "not needed, because the store's log has the same effect without it".to_owned()
+            }
             Fate::Refused(why) => out.paint(Tone::Bad, format!("{would}refused: {why}")),
         };
         out.line(format!("        {revision:>8}  {what}: {fate}"));
     }
     if done.lost.len() > SHOWN {
         let more = done.lost.len() - SHOWN;
-        out.line(format!("        and {more} more (--json has them all)"));
+        out.line(format!("        and {more} more (--json lists them all)"));
     }
     if done.others > 0 {
         let others = done.others;
         out.line(format!(
-            "        {others} entries of others stand where this node has believed something else"
+            "        the store has {others} other entries where this node had applied different \
+             ones"
         ));
     }
     for conflict in &done.conflicts {
@@ -111,12 +127,12 @@ fn tell_record(done: &Reconciliation, out: Out) {
     }
 }
 
-/// What the chain shows for what was reserved.
+/// Prints how the chain compares with the reservations in the replicated log.
 pub(crate) fn tell_chain(reserved: &[Reserved], unexplained: Option<&String>, out: Out) {
     let count = reserved.len();
     let odd: Vec<_> = reserved.iter().filter(|r| !r.fits).collect();
     out.line(format!(
-        "chain   {count} reservations, {} of them as the log says",
+        "chain   {count} reservations, of which {} match the replicated log",
         count - odd.len()
     ));
     for Reserved {
@@ -142,38 +158,53 @@ pub(crate) fn tell_chain(reserved: &[Reserved], unexplained: Option<&String>, ou
 fn verdict(done: &Reconciliation, options: Options, out: Out) -> Outcome {
     if !done.may_sign {
         let why = match (done.conflicts.is_empty(), done.seen > done.kept) {
-            (false, _) => "the log contradicts what this node has believed",
-            (true, true) => "the store has lost entries that this node has not kept either",
-            (true, false) => "not everything could be put back",
+            (false, _) => {
+                "the replicated log in the store contradicts entries that this node has already \
+                 applied"
+            }
+            (true, true) => "the store has lost entries, and this node has no copy of them",
+            (true, false) => "some lost entries could not be restored",
         };
-        return Err(Failure::failed(format!("this node must not sign: {why}")).hint(
-            "reconcile the other nodes first: one of them may have kept more; a newer copy of the store is better still. Only when neither is to be had: --accept-loss",
-        ));
+        return Err(
+            Failure::failed(format!("this node must not sign: {why}")).hint(
+                "restore a newer copy of the store if you have one. Otherwise reconcile the other \
+             nodes first, because one of them may have kept more entries. Use --accept-loss only \
+             if neither helps, and read the conflicts first: a payment in the lost branch may \
+             still be made",
+            ),
+        );
     }
     let odd = !done.audit_findings.is_empty()
         || done.unexplained.is_some()
         || done.reserved.iter().any(|reserved| !reserved.fits);
     if odd {
         return Err(Failure::failed(
-            "audit store or chain do not say what the log says: see above",
+            "the audit store or the chain does not match the replicated log (see the lines above)",
         )
-        .hint("as far as the log goes the node may sign; find out about the rest first"));
+        .hint(
+            "find the cause of the difference before you start the node. The replicated log \
+             itself does not prevent the node from signing",
+        ));
     }
     if done.audit.is_err() && !is_of_what_was_lost(done, options) {
         return Err(Failure::failed(
-            "the audit store was not compared with the log: see above",
+            "the audit store could not be compared with the replicated log (see the lines above)",
         )
-        .hint("as far as the log goes the node may sign; see that the database runs, reconcile the other nodes, which may have kept more, then repeat this one"));
+        .hint(
+            "check that the database is running, reconcile the other nodes, which may have kept \
+             more entries, and then repeat this command. The replicated log itself does not \
+             prevent the node from signing",
+        ));
     }
     let may = out.paint(Tone::Good, if options.dry_run { "could" } else { "may" });
     out.line(format!(
-        "this node {may} sign again: start it when all are reconciled"
+        "this node {may} sign again. Start it after all nodes have been reconciled"
     ));
     Ok(())
 }
 
-/// Whether the audit store cannot but differ from the log: it has projected what was
-/// given up, or what a dry run has not put back.
+/// Whether the audit store is expected to differ from the log, because it contains entries that
+/// were given up or that a dry run has not restored.
 fn is_of_what_was_lost(done: &Reconciliation, options: Options) -> bool {
     options.accept_loss || !done.is_whole() || (options.dry_run && !done.lost.is_empty())
 }
@@ -224,7 +255,7 @@ fn reserved_json(reserved: &[Reserved]) -> Value {
     reserved.collect()
 }
 
-/// The same of a record that was verified.
+/// The result of the chain check of `audit verify`, as JSON.
 pub(crate) fn chain_json(chain: &ChainCheck) -> Value {
     json!({
         "reserved": reserved_json(&chain.reserved),
@@ -235,14 +266,16 @@ pub(crate) fn chain_json(chain: &ChainCheck) -> Value {
 fn not_done(error: &ReconcileError) -> Failure {
     match error {
         ReconcileError::Open(StartError::Rules { .. }) => Failure::usage(error),
-        ReconcileError::Open(StartError::Journal(_)) => {
-            Failure::failed(error).hint("stop the node: it is reconciled while it does not run")
-        }
+        ReconcileError::Open(StartError::Journal(_)) => Failure::failed(error)
+            .hint("stop the node first, because a running node cannot be reconciled"),
         ReconcileError::Open(StartError::Log(error)) if error.is_passing() => {
-            Failure::new(Exit::Unavailable, error).hint("is the store running? Repeating is safe")
+            Failure::new(Exit::Unavailable, error)
+                .hint("check that the store is running. It is safe to repeat the command")
         }
-        ReconcileError::PutBack(_) => Failure::new(Exit::Unavailable, error)
-            .hint("repeating is safe: what is in the log again is not put there twice"),
+        ReconcileError::PutBack(_) => Failure::new(Exit::Unavailable, error).hint(
+            "repeat the command. That is safe, because entries that were already restored \
+                 are not written twice",
+        ),
         other => Failure::failed(other),
     }
 }

@@ -1,4 +1,5 @@
-//! `quorate reputation`: what the log says of the trustees.
+//! `quorate reputation` shows each trustee's reputation, violations and ban, as recorded in the
+//! replicated log.
 
 use clap::Args;
 use quorate_protocol::NodeId;
@@ -17,11 +18,11 @@ Examples:
   quorate reputation node3
   quorate reputation --json | jq '.trustees[] | select(.thousandths < 500) | .node_id'";
 
-/// Show what the log says of the trustees: reputation, violations, bans
+/// Show each trustee's reputation, violations and ban
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReputationArgs {
-    /// Only this trustee
+    /// Show only this trustee
     #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
     trustee: Option<NodeId>,
 
@@ -60,7 +61,7 @@ pub(crate) async fn run(args: ReputationArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// 0 to 1, to three places.
+/// The reputation as a number from 0 to 1, with three decimal places.
 pub(crate) fn reputation_text(trustee: &TrusteeReputation) -> String {
     let thousandths = trustee.thousandths;
     format!("{}.{:03}", thousandths / 1000, thousandths % 1000)
@@ -81,7 +82,7 @@ pub(crate) fn standing(trustee: &TrusteeReputation) -> (String, Tone) {
         let since = ago(trustee.banned_since_ms, clock_ms());
         let acts = match trustee.unban_acts_by.as_slice() {
             [] => String::new(),
-            acts => format!("; to be lifted, say {}", acts.join(", ")),
+            acts => format!("; unban requested by {}", acts.join(", ")),
         };
         return (format!("banned for {word} {since}{acts}"), Tone::Bad);
     }

@@ -1,4 +1,5 @@
-//! `quorate rules`: makes, pins, shows and changes the rules document.
+//! `quorate rules` creates, accepts, shows and changes the rules document, which names the
+//! trustees, the threshold t and the policies.
 
 mod change;
 mod history;
@@ -24,15 +25,15 @@ use crate::remote::RemoteArgs;
 const EXAMPLES: &str = "\
 Examples:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules
-  quorate rules init --help                those of a cluster that pays on Ethereum
+  quorate rules init --help                see how to create rules for Ethereum
   quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
-  quorate rules show                       the rules that a node stands under
-  quorate rules show genesis.rules         those in a file
+  quorate rules show                       show a node's current rules
+  quorate rules show genesis.rules         show the rules in a file
   quorate rules propose --add node6.member --threshold 5
-  quorate rules diff                       what is proposed
+  quorate rules diff                       show the proposed changes
   quorate rules vote rules:2:1";
 
-/// Make, accept, show and change the rules: who may decide, and how
+/// Create, accept, show and change the rules, which say who may vote and how ballots are decided
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct RulesArgs {
@@ -51,28 +52,29 @@ enum RulesCommand {
     Export(history::ExportArgs),
 }
 
-/// Compare the cluster id and pin it: what a node stands under from its first start on
+/// Check a rules file against the agreed cluster id, and pin both in a node's configuration
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
 
-Take the cluster id from the other trustees, by a way that you trust, and not from the file: that
-is what this command compares it with.")]
+Get the cluster id from the other trustees, over a channel that you trust. Do not copy it from
+the rules file, because the purpose of this command is to check the file against the id.")]
 struct AcceptArgs {
-    /// The genesis document, or what `quorate rules export` has written
+    /// The genesis rules, or a file written by `quorate rules export`
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// The id that the trustees agreed on
+    /// The cluster id that the trustees agreed on
     #[arg(long, value_name = "HEX")]
     cluster_id: ClusterId,
 
-    /// The node's configuration file: its [consensus] gets cluster_id and rules_path
+    /// The node's configuration file. The command sets cluster_id and rules_path in its [consensus]
+    /// section
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
-/// Show the rules that a node stands under, or those in a file
+/// Show a node's current rules, or the rules in a file
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate rules show
@@ -80,11 +82,11 @@ struct AcceptArgs {
   quorate rules show --node node3 --json
   quorate rules show genesis.rules")]
 struct ShowArgs {
-    /// A rules file; without it a node is asked
+    /// A rules file. Without a file, the command asks a node
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
-    /// Every epoch: what changed, and who signed for it
+    /// Show every epoch, with what changed and who voted for the change
     #[arg(long)]
     history: bool,
 
@@ -127,19 +129,24 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     let rules = read(&args.file)?;
     if rules.cluster_id() != args.cluster_id {
         return Err(Failure::failed(format!(
-            "{} is the genesis of cluster {}, not of {}: nothing was pinned",
+            "{} has the rules of cluster {}, but --cluster-id is {}, so nothing was pinned",
             args.file.display(),
             rules.cluster_id(),
             args.cluster_id
         ))
-        .hint("ask the other trustees which of the two is right, and do not start a node before"));
+        .hint(
+            "ask the other trustees which cluster id is right, and do not start the node until \
+             you know",
+        ));
     }
     print_rules(out, &rules);
     let rules_path = files::absolute(&args.file);
     let Some(config) = &args.config else {
         out.line(format!(
-            "the id is right. Put this into the node's configuration:\n\n[consensus]\n\
-             cluster_id = \"{}\"\nrules_path = {}",
+            "the cluster id matches. Put this into the node's configuration:\n\n\
+             [consensus]\n\
+             cluster_id = \"{}\"\n\
+             rules_path = {}",
             rules.cluster_id(),
             toml_string(&rules_path)
         ));
@@ -150,10 +157,13 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     out.line(match rules.safe().filter(|_| rules.epoch() == 1) {
         None => format!("pinned in {config}. Next: quorate run --config {config}"),
         Some(safe) => format!(
-            "pinned in {config}. Next, one of the trustees makes the account (again is \
-             harmless):\n  quorate safe create --config {config}\neach starts its node, and looks \
-             at account and chain:\n  quorate run --config {config}\n  quorate chain check --config \
-             {config}\nWhen all of them find everything in order, pay money into {}",
+            "pinned in {config}. Next, one trustee creates the account (it is safe to repeat \
+             this):\n  \
+             quorate safe create --config {config}\n\
+             Then each trustee starts its node, and checks the account and the chain:\n  \
+             quorate run --config {config}\n  \
+             quorate chain check --config {config}\n\
+             Only when the check passes for every trustee, send money to {}",
             safe.account
         ),
     });
@@ -169,10 +179,10 @@ fn pin(config: &Path, cluster_id: ClusterId, rules_path: &Path) -> Outcome {
     let text = with_keys(&text, "consensus", &lines);
     toml::from_str::<toml::Table>(&text).map_err(|e| {
         Failure::usage(format!(
-            "{} would not be a configuration any more: {e}",
+            "{} was not changed, because the result would not be valid TOML: {e}",
             config.display()
         ))
-        .hint("put cluster_id and rules_path into [consensus] by hand")
+        .hint("set cluster_id and rules_path in the [consensus] section by hand")
     })?;
     files::write_atomically(config, text.as_bytes())
 }
@@ -231,7 +241,7 @@ async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
     }
     out.json_pretty(&json);
     out.line(format!(
-        "rules of {} as {} stands under them",
+        "current rules of {}, according to {}",
         rules.cluster_name(),
         answer.node_id
     ));
@@ -252,16 +262,17 @@ fn print_text(out: Out, rules: &Rules) {
         rules.epoch(),
         short_hex(&rules.digest().0)
     ));
+    let (n, t) = (rules.total(), rules.threshold());
     out.line(format!(
-        "decides     t = {} of N = {} ({} may be away); dissent: {}, silence: {}",
-        rules.threshold(),
-        rules.total(),
-        rules.total() - rules.threshold(),
+        "decides     t = {t} of N = {n} ({} may be unavailable, or {} with PBFT); dissent: {}, \
+         silence: {}",
+        n - t,
+        n - t.max(quorate_pbft::quorum(n)),
         dissent_word(rules.dissent()),
         silence_word(rules.silence())
     ));
     out.line(format!(
-        "times       vote {} ms, settle {} ms, clock skew {} ms",
+        "times       vote timeout {} ms, settle window {} ms, clock skew {} ms",
         rules.vote_timeout_ms(),
         rules.settle_window_ms(),
         rules.clock_skew_ms()
@@ -271,7 +282,7 @@ fn print_text(out: Out, rules: &Rules) {
         None => {
             let chain = rules.chain();
             out.line(format!(
-                "chain       {}, account {}, first nonce {}, believed at depth {}",
+                "chain       {}, account {}, first nonce {}, final at depth {}",
                 chain.chain_id, chain.account, chain.first_nonce, chain.confirmations
             ));
         }
@@ -286,7 +297,7 @@ fn print_text(out: Out, rules: &Rules) {
             out.cell(Tone::Faint, short_hex(&member.vote_key.bytes)),
             out.cell(Tone::Faint, short_hex(&member.node_key.bytes)),
         ];
-        // Whole, for people compare it with what their wallets show.
+        // The address is not shortened, because users compare it with what their wallets show.
         row.extend(member.chain_address.map(|own| out.cell(Tone::Plain, own)));
         table.add_row(row);
     }
@@ -297,14 +308,17 @@ fn print_text(out: Out, rules: &Rules) {
 fn print_safe(out: Out, rules: &Rules, safe: &Safe) {
     out.line(format!("chain       Ethereum, chain id {}", safe.chain_id));
     out.line(format!(
-        "account     {}, a Safe that the trustees own: {} of {} approve what it pays",
+        "account     {}, a Safe that the trustees own: {} of {} must approve each payment",
         out.bold(safe.account),
         rules.threshold(),
         rules.total()
     ));
     let chain = rules.chain();
     let what = match chain.destination.parse::<ChainAddress>() {
-        Ok(contract) => format!("numbers, which {} of {contract} gets", chain.function),
+        Ok(contract) => format!(
+            "numbers, which are passed to {} of {contract}",
+            chain.function
+        ),
         Err(_) => "payments and calls".to_owned(),
     };
     out.line(format!(
@@ -340,7 +354,7 @@ fn rules_json(rules: &Rules) -> Value {
         "settle_window_ms": rules.settle_window_ms(),
         "clock_skew_ms": rules.clock_skew_ms(),
         "chain": message_json("ChainTarget", rules.chain()),
-        // As wallets show it and want it: on Ethereum with its checksum.
+        // On Ethereum the address has its checksum, as wallets expect.
         "account": rules.safe().map_or_else(
             || rules.chain().account.clone(),
             |safe| safe.account.to_string(),

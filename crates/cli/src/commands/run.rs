@@ -1,4 +1,5 @@
-//! `quorate run`: one node, from its configuration.
+//! `quorate run` starts one node from its configuration, and runs it until a signal, an operator or
+//! an error stops it.
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -19,9 +20,11 @@ Examples:
   quorate run --config config.toml --set node.listen_addr=0.0.0.0:9001
   quorate run --print-default-config > config.toml
 
-The environment lies over the file and --set over both: every key is also
-QUORATE_<SECTION>_<KEY>. SIGTERM and Ctrl-C drain the node and end it within 30 s. SIGHUP makes it
-read logging.level again, unless it was started from a terminal, whose end it then is.";
+Environment variables override the file, and --set overrides both. The variable for a key is
+QUORATE_<SECTION>_<KEY>.
+
+SIGTERM and Ctrl-C drain the node and stop it within 30 s. SIGHUP makes the node read
+logging.level again. If the node was started from a terminal, SIGHUP stops it instead.";
 
 /// Run one node
 #[derive(Debug, Args)]
@@ -31,27 +34,27 @@ pub(crate) struct RunArgs {
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Sets one key over file and environment; may be repeated
+    /// Set one key, overriding the file and the environment. May be repeated
     #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = parse_setting)]
     set: Vec<(String, String)>,
 
-    /// Where to listen: the same as --set node.listen_addr
+    /// The address to listen on. The same as --set node.listen_addr
     #[arg(long, value_name = "HOST:PORT")]
     listen_addr: Option<String>,
 
-    /// What to log: the same as --set logging.level
+    /// The log level. The same as --set logging.level
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
 
-    /// Print a configuration with every key explained, and end
+    /// Print a configuration file that explains every key, and exit
     #[arg(long)]
     print_default_config: bool,
 
-    /// Drain and end when standard input ends: for a parent that may be killed
+    /// Drain and exit when standard input closes. This is for a parent process that may be killed
     #[arg(long, hide = true)]
     until_stdin_ends: bool,
 
-    /// Take the state of the network from standard input: for `quorate dev`
+    /// Read simulated network faults from standard input. `quorate dev` uses this
     #[cfg_attr(feature = "lab", arg(long, hide = true, requires = "until_stdin_ends"))]
     #[cfg_attr(not(feature = "lab"), arg(skip))]
     network_from_stdin: bool,
@@ -78,7 +81,9 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
         flags.extend(value.map(|value| (key.to_owned(), value)));
     }
     let config = Config::load(args.config.as_deref(), &flags).map_err(|e| {
-        Failure::usage(e).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(e).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
     let log = quorate_telemetry::init(&config.logging).map_err(Failure::usage)?;
     let handle = log.clone();
@@ -91,13 +96,14 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     if args.network_from_stdin {
         let network = Network::default();
-        // How it is at the start, before anybody is dialled.
+        // Apply the initial state of the network before any peer is dialled.
         take(&network, lines.next_line().await.ok().flatten());
         parts.faults.network = Some(network);
     }
     let network = parts.faults.network.clone();
     parts.log = Some(handle);
-    // From here on SIGTERM drains: whoever sees that it listens may send one.
+    // Catch signals before reporting the address, because a supervisor may send SIGTERM as soon as
+    // it sees that the node is listening.
     let (told_to_stop, rereading) = match std::io::stdin().is_terminal() {
         true => (
             Either::Left(signals::until_told_to_stop()),
@@ -118,22 +124,22 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
             let why = match stopped {
                 Stopped::Shutdown => None,
                 Stopped::Failed(why) => Some(why),
-                Stopped::Crash => Some("it ended by itself".into()),
+                Stopped::Crash => Some("it exited unexpectedly".into()),
             };
             if let Some(why) = why {
                 return Err(Failure::failed(format!("{node_id} stopped: {why}"))
-                    .hint("mend that and start it again: nothing acknowledged is lost"));
+                    .hint("fix the cause and start the node again. Nothing that the node \
+                         acknowledged is lost"));
             }
-            out.note(format!("{node_id}: an operator has it drained"));
+            out.note(format!("{node_id}: an operator asked the node to drain"));
         }
     }
     node.shutdown().await;
-    out.note(format!("{node_id} ended"));
+    out.note(format!("{node_id} has shut down"));
     Ok(())
 }
 
-/// Reads the configuration again, for the level of the log alone: all else belongs to a
-/// start.
+/// Reads the configuration again and applies the log level. Every other setting needs a restart.
 fn reread(log: &LogHandle, path: Option<&Path>, flags: &[(String, String)]) {
     let level = Config::load(path, flags)
         .map_err(|error| error.to_string())
@@ -143,8 +149,12 @@ fn reread(log: &LogHandle, path: Option<&Path>, flags: &[(String, String)]) {
             Ok(config.logging.level)
         });
     match level {
-        Ok(level) => tracing::warn!(level, "config.read_again: the level of the log is in force"),
-        Err(error) => tracing::error!(%error, "config.not_read_again: nothing has changed"),
+        Ok(level) => tracing::warn!(
+            level,
+            "config.read_again: the configuration was read again, and its log level now applies"
+        ),
+        Err(error) => tracing::error!(%error, "config.not_read_again: the configuration could \
+             not be read again, so the log level is unchanged"),
     }
 }
 
@@ -156,15 +166,15 @@ fn not_started(error: &StartError) -> Failure {
         | StartError::WrongKey { .. }
         | StartError::NotAMember(_)
         | StartError::Tls(_)
-        | StartError::OtherIdentity { .. } => {
-            Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
-        }
+        | StartError::OtherIdentity { .. } => Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        ),
         other => Failure::failed(other),
     }
 }
 
 async fn until_stdin_ends(mut lines: Lines<BufReader<Stdin>>, network: Option<Network>) {
-    // An error is an end too.
+    // A read error counts as the end of the input.
     while let Ok(Some(line)) = lines.next_line().await {
         if let Some(network) = &network {
             take(network, Some(line));

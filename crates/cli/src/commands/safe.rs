@@ -1,4 +1,5 @@
-//! `quorate safe create`: puts the account that a cluster pays from on the chain.
+//! `quorate safe create` deploys the Safe, which is the Ethereum account that the cluster pays
+//! from.
 
 use std::path::PathBuf;
 
@@ -14,12 +15,13 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate safe create --config alice.toml
-  quorate safe create --config alice.toml --transaction      for another wallet to send
+  quorate safe create --config alice.toml --transaction      print the calls for another wallet
 
-One trustee does it, once; again is harmless. Whoever makes the account, it is the same one at the
-same address: that follows from the rules. The wallet in the configuration pays for the gas.";
+One trustee runs this command once, and it is safe to repeat. The account and its address follow
+from the rules, so it does not matter who creates it. The wallet in the configuration pays for
+the gas.";
 
-/// Make the account that a cluster pays from
+/// Create the Ethereum account (a Safe) that a cluster pays from
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SafeArgs {
@@ -29,14 +31,14 @@ pub(crate) struct SafeArgs {
 
 #[derive(Debug, Subcommand)]
 enum SafeCommand {
-    /// Put the account on the chain, if it is not there
+    /// Create the account on the chain, unless it already exists
     #[command(after_help = EXAMPLES)]
     Create {
-        /// The node's configuration: its rules, endpoints and wallet are used
+        /// The node's configuration file, which gives the rules, the endpoints and the gas wallet
         #[arg(short, long, value_name = "FILE")]
         config: PathBuf,
 
-        /// Print the calls that make it, and send nothing
+        /// Print the calls that create the account, and send nothing
         #[arg(long)]
         transaction: bool,
     },
@@ -64,15 +66,19 @@ pub(crate) async fn run(args: SafeArgs, out: Out) -> Outcome {
             "chain_id": safe.chain_id,
             "calls": calls,
         }));
-        out.line("\nAny wallet can send them, in this order. One that is there already fails.");
+        out.line(
+            "\n\
+             Any wallet can send these calls, in this order. A call fails if its contract \
+             already exists.",
+        );
         return Ok(());
     }
     let options = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
     let made = create_account(&options).await;
     let made = made.map_err(|error| Failure::new(Exit::Failed, error))?;
     let (told, transaction) = match made.account {
-        Step::Was => ("was there", Value::Null),
-        Step::Made(hash) => ("is made", json!(format!("0x{}", hex::encode(hash)))),
+        Step::Was => ("already exists", Value::Null),
+        Step::Made(hash) => ("was created", json!(format!("0x{}", hex::encode(hash)))),
     };
     out.json_pretty(&json!({
         "account": safe.account.to_string(),
@@ -81,13 +87,13 @@ pub(crate) async fn run(args: SafeArgs, out: Out) -> Outcome {
         "transaction": transaction,
     }));
     out.line(format!(
-        "the account {} {told}, on chain {}",
+        "the account {} {told} on chain {}",
         safe.account, safe.chain_id
     ));
     out.line(format!(
-        "next, each trustee: quorate run --config FILE, and quorate chain check --config {}. \
-         Send money when that finds all well: on Ethereum a new account is final after some 15 \
-         minutes",
+        "Next, each trustee runs `quorate run --config FILE` and `quorate chain check --config \
+         {}`. Send money to the account only after that check passes. On Ethereum, a new account \
+         becomes final after about 15 minutes",
         path.display()
     ));
     Ok(())

@@ -1,4 +1,4 @@
-//! `quorate send`: a message to another trustee's node.
+//! `quorate send` delivers an operator's message to another trustee's node.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -20,19 +20,20 @@ Examples:
   quorate send node2 'restarting at 14:00'
   quorate send node2 @notice.txt
   echo hello | quorate send node2 -
-  quorate watch --node node2             shows it there
+  quorate watch --node node2             show the messages that node2 receives
 
-At most 64 KiB. The other node acknowledges it and shows it to whoever watches; nobody stores it.";
+A message can have at most 64 KiB. The receiving node acknowledges it and shows it to anyone who
+is running `quorate watch` there. The message is not stored.";
 
 /// Send a message to another trustee's node
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SendArgs {
-    /// The trustee whose node it is for
+    /// The trustee whose node receives the message
     #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
     to: NodeId,
 
-    /// What to send: text, @FILE, or - for standard input
+    /// The message: text, @FILE for a file's content, or - for standard input
     #[arg(value_name = "TEXT|@FILE|-", allow_hyphen_values = true)]
     message: String,
 
@@ -63,7 +64,7 @@ pub(crate) async fn run(args: SendArgs, out: Out) -> Outcome {
 }
 
 fn read(message: &str) -> Outcome<Vec<u8>> {
-    // One byte more than may be sent tells that it is too much.
+    // Reading one byte more than the limit shows that the input is too long.
     const LIMIT: usize = quorate_engine::MAX_MESSAGE;
     let data = match (message, message.strip_prefix('@')) {
         ("-", _) => {
@@ -79,10 +80,10 @@ fn read(message: &str) -> Outcome<Vec<u8>> {
     };
     if data.is_empty() || data.len() > LIMIT {
         return Err(Failure::usage(format!(
-            "a message has 1 to {LIMIT} bytes, and this one has {}",
+            "a message must have 1 to {LIMIT} bytes, but this one has {}",
             if data.is_empty() { "none" } else { "more" }
         ))
-        .hint("send a part of it, or where it can be found"));
+        .hint("send a message of that size, such as a part of the content or a link to it"));
     }
     Ok(data)
 }

@@ -1,4 +1,4 @@
-//! `quorate status`: the vote ledger of one transaction.
+//! `quorate status` shows the ballot of one transaction: its votes, its state and its outcome.
 
 use std::path::PathBuf;
 
@@ -16,17 +16,17 @@ const EXAMPLES: &str = "\
 Examples:
   quorate status tx_001
   quorate status --tx-id tx_001 --json | jq .state
-  quorate status tx_001 --node node1,node5          what two nodes know
+  quorate status tx_001 --node node1,node5          compare two nodes
   quorate status tx_001 --save-certificate tx_001.proof";
 
-/// Show the vote ledger of a transaction: who voted, what it waits for, what became of it
+/// Show a transaction's ballot: who voted, what it is waiting for, and its outcome
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     tx: TxArg,
 
-    /// Save the certificate or abort proof too, for `quorate verify`
+    /// Also save the decision certificate or the abort proof to this file, for `quorate verify`
     #[arg(long, value_name = "FILE")]
     save_certificate: Option<PathBuf>,
 
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
     for target in &targets {
         let ballot = Client::connect(target)?.status(&tx_id).await?;
         if targets.len() > 1 {
-            out.line(out.bold(format!("as {} knows it:", target.name)));
+            out.line(out.bold(format!("according to {}:", target.name)));
         }
         print_ballot(out, &ballot);
         found.push((target.name.clone(), message_json("Ballot", &ballot)));

@@ -1,5 +1,5 @@
-//! `quorate surface`, which help does not show: everything that people can name, as JSON,
-//! for `tools/surface` and the tests that hold the list complete.
+//! `quorate surface` is a hidden command that lists every command, flag, configuration key and RPC
+//! method as JSON. `tools/surface` uses the list to check that each of them has a test.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(crate) fn run(_: SurfaceArgs, mut root: clap::Command, out: Out) -> Outcome 
     Ok(())
 }
 
-/// A command and all below it.
+/// Adds a command and all its subcommands to the list.
 fn list(command: &Command, above: &[&str], commands: &mut Vec<Value>) {
     if command.is_hide_set() || command.get_name() == "help" {
         return;
@@ -51,7 +51,7 @@ fn list(command: &Command, above: &[&str], commands: &mut Vec<Value>) {
         .collect();
     let own: Vec<_> = flags(command);
     let remote = flags(&RemoteArgs::augment_args(Command::new("")));
-    // Those that are the same everywhere are said once, and global ones at the top.
+    // The flags that choose a node are listed once, and global flags are listed at the top.
     let is_remote = remote.iter().all(|flag| own.contains(flag));
     let global = |flag: &str| {
         !above.is_empty()
@@ -81,8 +81,7 @@ fn list(command: &Command, above: &[&str], commands: &mut Vec<Value>) {
     }
 }
 
-/// The flags of a command, but for those that every program has and those that help
-/// does not show.
+/// The flags of a command, without the hidden ones, `--help` and `--version`.
 fn flags(command: &Command) -> Vec<Value> {
     let shown = command.get_arguments().filter(|arg| {
         let builtin = matches!(

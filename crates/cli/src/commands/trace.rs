@@ -1,5 +1,5 @@
-//! `quorate trace`: where to find a transaction's trace, and the same story without a
-//! collector.
+//! `quorate trace` prints a transaction's trace id and a timeline of its events. The timeline comes
+//! from a node or from the audit store, so it needs no trace collector.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,24 +28,25 @@ const EXAMPLES: &str = "\
 Examples:
   quorate trace tx_001
   quorate trace tx_001 --jaeger-url http://localhost:16686
-  quorate trace tx_001 --config /etc/quorate/config.toml     from the audit store itself
+  quorate trace tx_001 --config /etc/quorate/config.toml     read the audit store directly
   quorate trace tx_001 --json | jq -r .trace_id
 
-The trace id follows from the cluster and the transaction, so it is the same on every node, and
-known before anybody has voted. What the table shows comes from the log as the node
-believes it, or with --config from the audit store, which can be asked when no node answers.";
+The trace id is derived from the cluster id and the transaction id, so it is the same on every
+node and is known before the first vote. The timeline comes from the node's copy of the
+replicated log. With --config it comes from the audit store, which works even when no node
+answers.";
 
 /// How long to wait for the next event. Older nodes do not say which is the last.
 const NEXT: Duration = Duration::from_secs(5);
 
-/// Show where a transaction's trace is, and its story
+/// Show a transaction's trace id and a timeline of its events
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TraceArgs {
     #[command(flatten)]
     tx: TxArg,
 
-    /// Where Jaeger's pages are: the trace's address is printed then
+    /// The URL of the Jaeger UI. If it is given, the command prints a link to the trace
     #[arg(long, value_name = "URL", env = "QUORATE_JAEGER_URL")]
     jaeger_url: Option<String>,
 
@@ -126,7 +127,7 @@ pub(crate) async fn run(args: TraceArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// The log as a node believes it.
+/// Builds the timeline from a node's copy of the replicated log.
 async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     let client = Client::connect(target)?;
     let ballot = client.status(tx_id.as_str()).await?;
@@ -134,7 +135,7 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     let encoding = rules.summary.unwrap_or_default().encoding();
     let bytes: [u8; 32] =
         rules.cluster_id.as_slice().try_into().map_err(|_| {
-            Failure::failed("the node answered with a cluster id of another length")
+            Failure::failed("the node returned a cluster id that is not 32 bytes long")
         })?;
     let request = WatchRequest {
         tx_id: tx_id.to_string(),
@@ -143,13 +144,13 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
     };
     let mut events = client.watch(request).await?;
     let mut happened = Vec::new();
-    let mut source = format!("the log, as {} believes it", target.name);
+    let mut source = format!("the replicated log at {}", target.name);
     loop {
         let answer = match tokio::time::timeout(NEXT, events.next()).await {
             Ok(Some(answer)) => answer,
             Ok(None) => break,
             Err(_) => {
-                source.push_str("; it fell silent, and there may be more");
+                source.push_str("; the node stopped responding, so events may be missing");
                 break;
             }
         };
@@ -183,7 +184,9 @@ fn missing(ballot: &Ballot) -> Vec<String> {
 /// The rows of the audit store, in the order of their times.
 async fn from_record(config: PathBuf, tx_id: &TxId) -> Outcome<Story> {
     let config = Config::load(Some(&config), &[]).map_err(|error| {
-        Failure::usage(error).hint("`quorate run --print-default-config` explains every key")
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
     })?;
     let cluster_id = config.consensus.cluster_id;
     let rules = read_genesis(&config.consensus.rules_path);
@@ -195,8 +198,8 @@ async fn from_record(config: PathBuf, tx_id: &TxId) -> Outcome<Story> {
         .map_err(|error| of_store(&error))?;
     if happened.is_empty() {
         return Err(
-            Failure::failed(format!("the audit store knows nothing of {tx_id}"))
-                .hint("quorate list shows the transactions that a node knows"),
+            Failure::failed(format!("the audit store has no record of {tx_id}"))
+                .hint("list the transactions that a node knows with `quorate list`"),
         );
     }
     Ok(Story {

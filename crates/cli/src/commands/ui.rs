@@ -1,4 +1,4 @@
-//! `quorate ui`: the pages and the HTTP API for one person, on this machine.
+//! `quorate ui` serves the web pages and the HTTP API on the loopback interface, for a single user.
 
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
@@ -20,20 +20,21 @@ const EXAMPLES: &str = "\
 Examples:
   quorate ui
   quorate ui --node node3 --jaeger-url http://localhost:16686
-  quorate ui --port 8000 --no-open        behind `ssh -L 8000:127.0.0.1:8000`
+  quorate ui --port 8000 --no-open        for use with `ssh -L 8000:127.0.0.1:8000`
 
-It listens on 127.0.0.1 only, and calls the node with the context's operator certificate, or its
-client's if it has none. The link works once; the token is for curl, and for a second browser.";
+The server listens on 127.0.0.1 only. It calls the node with the context's operator certificate,
+or with the client certificate if the context has no operator certificate. The printed link
+works only once. Use the printed token for curl or for a second browser.";
 
 /// Show the cluster in a browser, and serve its HTTP API on this machine
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct UiArgs {
-    /// The port to listen on; 0 for any
+    /// The port to listen on. 0 picks a free port
     #[arg(long, default_value_t = 0)]
     port: u16,
 
-    /// Only print the link
+    /// Print the link, but do not open a browser
     #[arg(long)]
     no_open: bool,
 
@@ -46,7 +47,7 @@ pub(crate) struct UiArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct JaegerArg {
-    /// Where Jaeger's pages are: each ballot's page links to its trace then
+    /// The URL of the Jaeger UI. If it is given, each ballot's page links to its trace
     #[arg(long, value_name = "URL", env = "QUORATE_JAEGER_URL", value_parser = web_address)]
     pub(crate) jaeger_url: Option<String>,
 }
@@ -54,7 +55,7 @@ pub(crate) struct JaegerArg {
 fn web_address(text: &str) -> Result<String, &'static str> {
     match text.starts_with("http://") || text.starts_with("https://") {
         true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err("it begins with http:// or https://"),
+        false => Err("the URL must begin with http:// or https://"),
     }
 }
 
@@ -73,7 +74,8 @@ impl Ui {
         jaeger_url: Option<String>,
     ) -> Outcome<Self> {
         let (target, is_operator) = match as_operator(target.clone()) {
-            // Whose a certificate is that was given by hand, the node tells.
+            // For a certificate that was given with --cert, ask the node whether it is an
+            // operator's.
             Ok(operator) if operator.context.cert == target.context.cert => {
                 match Operator::connect(&operator)?
                     .info(quorate_wire::v1::InfoRequest {})
@@ -100,7 +102,7 @@ impl Ui {
             .await
             .map_err(|error| {
                 Failure::failed(format!("port {port} cannot be used: {error}"))
-                    .hint("give another --port, or none")
+                    .hint("give another --port, or leave it out to use a free port")
             })?;
         let url = format!("http://{}", listener.local_addr().map_err(Failure::failed)?);
         let mut server = JoinSet::new();
@@ -134,7 +136,7 @@ pub(crate) async fn run(args: UiArgs, out: Out) -> Outcome {
         "or           curl -H 'Authorization: Bearer {}' {}/v1/ballots",
         ui.token, ui.url
     ));
-    out.line("Ctrl-C ends it.");
+    out.line("Press Ctrl-C to stop.");
     if !args.no_open && out.is_live() {
         open(ui.link.clone());
     }

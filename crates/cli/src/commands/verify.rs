@@ -1,4 +1,4 @@
-//! `quorate verify`: checks a proof offline, knowing nothing but the cluster id.
+//! `quorate verify` checks a proof offline. The cluster id is the only thing that it must trust.
 
 use std::path::PathBuf;
 
@@ -23,29 +23,31 @@ Examples:
   quorate verify tx_001.proof --cluster-id <64 hex digits> --min-epoch 3
   quorate verify invoice-17.proof --cluster-id <64 hex digits> --transaction
 
-No node is asked, and no other file is read. Only --transaction with --rpc-url uses the network, to
-measure the gas. Take the cluster id from where you trust it
-(`quorate rules show` on your own node, a contract, a letter), never from whoever sent the file.
-Without --cluster-id the proof is only held against itself, and the exit code is 6.";
+The command contacts no node and reads no other file. It uses the network only to measure the
+gas, when you give --transaction with --rpc-url.
 
-/// Check a certificate, an abort proof, evidence or an accusation proof, offline
+Take the cluster id from a source that you trust, such as `quorate rules show` on your own node,
+a contract or a letter. Never take it from the sender of the proof. Without --cluster-id, the
+command can only check that the proof is consistent with itself, and the exit code is 6.";
+
+/// Verify a decision certificate, an abort proof, evidence or an accusation proof, offline
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct VerifyArgs {
-    /// The file: the bytes of one quorate.v1.Proof
+    /// The proof file, which contains one serialised quorate.v1.Proof
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// The cluster's id: 64 hexadecimal digits
+    /// The cluster id that you trust, as 64 hexadecimal digits
     #[arg(long, value_name = "HEX", env = "QUORATE_CLUSTER_ID")]
     cluster_id: Option<ClusterId>,
 
-    /// Refuse proofs under rules of an earlier epoch: keys that were rotated out could
-    /// still sign for it
+    /// Refuse proofs from an earlier epoch than this one. Keys that have since been removed can
+    /// still sign for their old epoch
     #[arg(long, alias = "least-epoch", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     min_epoch: Option<u64>,
 
-    /// Print what pays it on Ethereum, for any wallet
+    /// Also print the Ethereum transaction that makes the payment, which any wallet can send
     #[arg(long)]
     transaction: bool,
 
@@ -67,10 +69,16 @@ pub(crate) async fn run(args: VerifyArgs, out: Out) -> Outcome {
     let verified =
         proof::verify(&bytes, &cluster_id, args.min_epoch, &Ed25519Verifier).map_err(|e| {
             let hint = match e {
-                proof::ProofError::OldEpoch { .. } => "keys that have left since could have signed it: ask a node of today's trustees for this ballot",
-                _ => "compare the cluster id with the one you trust; if it is right, the file was changed or is incomplete",
+                proof::ProofError::OldEpoch { .. } => {
+                    "ask the node of a current trustee about this ballot, because keys that have \
+                     since been removed could have signed this proof"
+                }
+                _ => {
+                    "compare the cluster id with the one that you trust. If it is right, the \
+                     file was modified or is incomplete"
+                }
             };
-            Failure::failed(format!("{} proves nothing: {e}", args.file.display())).hint(hint)
+            Failure::failed(format!("{} is not a valid proof: {e}", args.file.display())).hint(hint)
         })?;
     let pinned = args.cluster_id.is_some();
     let sendable = match args.transaction {
@@ -89,16 +97,16 @@ pub(crate) async fn run(args: VerifyArgs, out: Out) -> Outcome {
     Err(Failure::new(
         Exit::Unpinned,
         format!(
-            "NO CLUSTER ID WAS GIVEN: anybody could have made this file. It holds together only \
-             as a proof of the cluster {cluster_id}"
+            "NO CLUSTER ID WAS GIVEN, so anybody could have created this file. It is a valid \
+             proof only if you trust the cluster {cluster_id}"
         ),
     )
     .hint("give --cluster-id with the id of the cluster that you trust"))
 }
 
-/// The cluster that a proof says it is of: the digest of its own genesis.
+/// The cluster id that a proof claims, which is the digest of the genesis rules inside it.
 fn claimed_cluster(bytes: &[u8]) -> Outcome<ClusterId> {
-    let no_proof = |why: &str| Failure::failed(format!("these bytes are no proof: {why}"));
+    let no_proof = |why: &str| Failure::failed(format!("the file is not a valid proof: {why}"));
     let proof = Proof::decode(bytes).map_err(|e| no_proof(&e.to_string()))?;
     let rules = match proof.kind {
         Some(Kind::Certificate(proof)) => proof.rules,
@@ -110,7 +118,7 @@ fn claimed_cluster(bytes: &[u8]) -> Outcome<ClusterId> {
     let genesis = rules
         .as_ref()
         .and_then(|RulesChain { links }| links.first());
-    let genesis = genesis.ok_or_else(|| no_proof("it holds no rules document"))?;
+    let genesis = genesis.ok_or_else(|| no_proof("it contains no rules document"))?;
     Ok(ClusterId(digest_of(&genesis.document).0))
 }
 
@@ -134,7 +142,7 @@ fn print(out: Out, verified: &Verified, pinned: bool, sendable: Option<&Sendable
     out.json_pretty(&json);
     let holds = match pinned {
         true => out.paint(Tone::Good, "holds"),
-        false => out.paint(Tone::Warn, "holds against itself only"),
+        false => out.paint(Tone::Warn, "self-consistent only"),
     };
     out.line(format!("{holds}: {sentence}"));
     out.line(format!(
@@ -199,8 +207,8 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
                 })
                 .collect();
             let sentence = format!(
-                "{tx_id} is dead: {} members will never sign a decision for it; trying again \
-                 under a new tx_id is safe",
+                "{tx_id} is aborted for good: {} members will never sign a decision for it, so \
+                 it is safe to try again under a new tx_id",
                 said.len()
             );
             (
@@ -225,8 +233,8 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
         Fact::Accused { node_id, by } => {
             let by = names(by);
             let sentence = format!(
-                "{node_id} is accused by {}: the cluster banned it by its own rules, which is \
-                 not a proof that it lied",
+                "{node_id} is accused by {}. The cluster banned it under its rules, but this \
+                 does not prove that it lied",
                 by.join(", ")
             );
             (

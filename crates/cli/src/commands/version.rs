@@ -1,4 +1,4 @@
-//! `quorate version`: which version this is, and what it speaks.
+//! `quorate version` prints the program's version and the version of its API.
 
 use clap::Args;
 use serde_json::json;

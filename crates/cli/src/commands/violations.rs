@@ -1,4 +1,4 @@
-//! `quorate violations`: what trustees did, and how that is known.
+//! `quorate violations` lists violations, accusations and bans, and can save their proofs.
 
 use std::path::{Path, PathBuf};
 
@@ -19,10 +19,10 @@ const EXAMPLES: &str = "\
 Examples:
   quorate violations
   quorate violations --trustee node3
-  quorate violations tx_001 --save evidence     each proof in a file
+  quorate violations tx_001 --save evidence     save each proof to a file
   quorate verify evidence/node3-DOUBLE_VOTING-tx_001.proof --cluster-id <64 hex digits>
 
-A ban's digest is what `quorate unban --pardon` names.";
+The digest that is shown for a ban is the value to give to `quorate unban --pardon`.";
 
 /// Show violations with their evidence, accusations, and bans
 #[derive(Debug, Args)]
@@ -31,15 +31,16 @@ pub(crate) struct ViolationsArgs {
     #[command(flatten)]
     tx: OptionalTxArg,
 
-    /// Only of this trustee
+    /// Show only this trustee
     #[arg(long, value_name = "NODE_ID", value_parser = parse_node_id)]
     trustee: Option<NodeId>,
 
-    /// At most this many of each kind, the latest
+    /// Show at most this many of the latest entries of each kind
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
 
-    /// Write what a third party can check into this directory, for `quorate verify`
+    /// Save the proofs to this directory, so that a third party can check them with `quorate
+    /// verify`
     #[arg(long, value_name = "DIR")]
     save: Option<PathBuf>,
 
@@ -114,10 +115,15 @@ fn print(found: &ViolationsResponse, out: Out) {
         out.line(table);
     }
     if found.truncated {
-        out.line("there are more: ask for one --trustee or transaction, or for more with --limit");
+        out.line(
+            "there are more entries. Choose one --trustee or one transaction, or raise --limit",
+        );
     }
     if !found.from_record {
-        out.line("the audit store did not answer: ballots collected from the state are missing");
+        out.line(
+            "the audit store did not answer, so ballots that the node has already removed from \
+             its state are missing",
+        );
     }
 }
 
@@ -139,7 +145,7 @@ fn save(dir: &Path, found: &ViolationsResponse, out: Out) -> Outcome {
         out.note(format!("wrote {}", path.display()));
     }
     if proofs.is_empty() {
-        out.note("nothing of it can be checked by a third party, so nothing was written");
+        out.note("nothing was written, because no entry has a proof that a third party can check");
     }
     Ok(())
 }

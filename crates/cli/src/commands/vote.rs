@@ -1,4 +1,4 @@
-//! `quorate vote`: hands in a vote at one or several trustees' nodes.
+//! `quorate vote` submits a vote to the nodes of one or more trustees.
 
 use clap::{ArgGroup, Args, ValueEnum};
 use futures_util::future::join_all;
@@ -24,16 +24,19 @@ Examples:
   quorate vote tx_003 --abstain
   quorate vote invoice-17 --call 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --amount 0.1ether
   quorate vote invoice-18 --call 0xTOKEN --function 'transfer(address,uint256)' --args 0x…,25000000
-  quorate vote --again invoice-17            if that FAILED, or may still hang
+  quorate vote --again invoice-17            retry a FAILED or stuck payment, without paying twice
 
-Repeating the same vote is always safe. A second, different value for the same transaction is
-refused by the node's sign guard; `quorate test-byzantine` shows what happens to one that lies.
-An aborted ballot is an answer, not an error: the exit code is 0 once the vote is recorded, unless
---require-confirmed is given.
+It is always safe to repeat the same vote. The node's sign guard refuses a second, different
+value for the same transaction. `quorate test-byzantine` shows what happens to a trustee that
+signs two values.
 
-A payment or a call (--call, --again) is shown first, compared with the ballots of the last day, and
-simulated by the node or at --rpc-url. You are asked if something looks wrong, or if the simulation
-is not possible. Without a terminal that is an error, unless --yes is given.";
+The exit code is 0 once the vote is recorded, even if the ballot is aborted. With
+--require-confirmed, the exit code is 0 only if the ballot is CONFIRMED.
+
+Before it votes for a payment or a call (--call, --again), the command prints it, compares it
+with the ballots of the last day, and simulates it through the node or at --rpc-url. If
+something looks wrong, or if the simulation is not possible, it asks you to confirm. Without a
+terminal it fails instead, unless you give --yes.";
 
 /// What can be voted for: one of these must be given.
 const WHAT: [&str; 5] = ["value", "data", "abstain", "call", "again"];
@@ -43,18 +46,18 @@ const WHAT: [&str; 5] = ["value", "data", "abstain", "call", "again"];
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("what").required(true).multiple(true).args(WHAT))]
 pub(crate) struct VoteArgs {
-    /// The transaction
+    /// The transaction id
     #[arg(value_name = "TX", value_parser = parse_tx_id, required_unless_present_any = ["tx_id", "again"])]
     tx: Option<TxId>,
 
-    /// The transaction: A-Z a-z 0-9 . _ : -, 1 to 128 characters
+    /// The transaction id, as a flag: 1 to 128 characters from A-Z a-z 0-9 . _ : -
     #[arg(long, value_name = "TX", value_parser = parse_tx_id, allow_hyphen_values = true, conflicts_with = "tx")]
     tx_id: Option<TxId>,
 
     #[command(flatten)]
     choice: ChoiceArgs,
 
-    /// How far to wait
+    /// The stage to wait for before the command returns
     #[arg(long, value_enum, default_value_t = Wait::Recorded)]
     wait: Wait,
 
@@ -76,23 +79,23 @@ struct ChoiceArgs {
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = number)]
     value: Option<u64>,
 
-    /// Vote for bytes: hexadecimal, or @FILE for a file's content; at most 1024
+    /// Vote for up to 1024 bytes, given in hexadecimal or as @FILE for a file's content
     #[arg(long, value_name = "HEX|@FILE")]
     data: Option<String>,
 
-    /// Vote "I cannot tell"
+    /// Abstain. An abstention is final, and does not count as dissent
     #[arg(long)]
     abstain: bool,
 }
 
-/// How far `vote` waits.
+/// The stage of a ballot that `vote` waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Wait {
-    /// Until the log has recorded the vote
+    /// Wait until the vote is recorded in the replicated log
     Recorded,
-    /// Until the ballot is submitted or over
+    /// Wait until the ballot is submitted or has ended
     Decided,
-    /// Until the chain confirmed it, or the ballot is over
+    /// Wait until the chain has confirmed the transaction, or the ballot has ended
     Confirmed,
 }
 
@@ -106,14 +109,14 @@ impl From<Wait> for WaitFor {
     }
 }
 
-/// In quotes, too: so jq gives what `--json` has written.
+/// Parses a number. It may be in quotes, because that is how jq prints a value from `--json`.
 fn number(text: &str) -> Result<u64, String> {
     let quoted = text
         .strip_prefix('"')
         .and_then(|text| text.strip_suffix('"'));
     quoted.unwrap_or(text).parse().map_err(|_| {
         format!(
-            "it must be a whole number, 0 to {}; --data votes for bytes",
+            "it must be a whole number, 0 to {}. To vote for bytes, use --data",
             u64::MAX
         )
     })
@@ -139,7 +142,8 @@ impl ChoiceArgs {
                 "--data must be 1 to {MAX_DATA_LEN} bytes, not {}",
                 bytes.len()
             );
-            return Err(Failure::usage(message).hint("vote on a hash of larger content"));
+            return Err(Failure::usage(message)
+                .hint("give at least one byte. For larger content, vote on its hash"));
         }
         Ok(Vote::Data(bytes))
     }
@@ -176,20 +180,20 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
             let (tx_id, (state, _)) = (&ballot.tx_id, state_word(ballot.state()));
             Err(
                 Failure::failed(format!("{tx_id} is {state}: {}", ballot.reason)).hint(format!(
-                    "the vote is recorded. `quorate status {tx_id}` says more"
+                    "run `quorate status {tx_id}` for details. The vote is recorded"
                 )),
             )
         }
     }
 }
 
-/// Hands one vote to each node, and shows what came of it.
+/// Submits the vote to each node, and prints the results.
 pub(super) async fn cast(
     targets: &[Target],
     request: SubmitRequest,
     out: Out,
 ) -> Outcome<Vec<SubmitResponse>> {
-    // All at once: with --wait, one of them alone would wait for the others.
+    // Submit concurrently, because with --wait each call waits for the other nodes' votes.
     let answers = join_all(targets.iter().map(|target| submit(target, request.clone()))).await;
     print(out, targets, &answers);
     answers.into_iter().collect()
@@ -220,7 +224,7 @@ fn print(out: Out, targets: &[Target], answers: &[Outcome<SubmitResponse>]) {
             ),
             Ok(answer) => {
                 let done = if answer.repeated {
-                    "was recorded before"
+                    "already recorded"
                 } else {
                     "recorded"
                 };
@@ -254,7 +258,7 @@ fn print(out: Out, targets: &[Target], answers: &[Outcome<SubmitResponse>]) {
     }
 }
 
-/// What the vote in the log says: it may be an earlier one of the same trustee.
+/// The choice in the recorded vote, which may be an earlier vote of the same trustee.
 fn own_choice(answer: &SubmitResponse) -> String {
     use prost::Message;
     let statement = answer

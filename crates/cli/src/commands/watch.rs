@@ -1,4 +1,4 @@
-//! `quorate watch`: what happens in the log, as it happens.
+//! `quorate watch` streams the events of the replicated log as they happen.
 
 use clap::Args;
 use quorate_wire::v1::board_event::Event;
@@ -16,23 +16,24 @@ const EXAMPLES: &str = "\
 Examples:
   quorate watch                           everything from now on
   quorate watch tx_001                    one transaction, from its first event on
-  quorate watch --from 1 --json           the whole log, one JSON object a line
-  quorate watch tx_001 --until-final      ends when the ballot is over
+  quorate watch --from 1 --json           the whole replicated log, one JSON object per line
+  quorate watch tx_001 --until-final      exit when the ballot ends
 
-Messages that other operators send to this node (`quorate send`) are shown too, unless a transaction
-is named; with --json each is an object with the one field \"message\".
+Unless you name a transaction, the command also shows messages that other operators send to this
+node with `quorate send`. With --json, each message is an object with the single field
+\"message\".
 
-Runs until Ctrl-C, whatever --timeout says, and waits for a transaction that nobody has voted on
-yet.";
+The command runs until you press Ctrl-C, regardless of --timeout. If nobody has voted on the
+named transaction yet, it waits.";
 
-/// Watch what happens in the log
+/// Show the events of the replicated log as they happen
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     tx: OptionalTxArg,
 
-    /// From this revision of the log on
+    /// Start at this revision of the replicated log
     #[arg(
         long,
         value_name = "REV",
@@ -41,7 +42,7 @@ pub(crate) struct WatchArgs {
     )]
     from: u64,
 
-    /// End when the transaction is CONFIRMED, FAILED, aborted or expired
+    /// Exit when the transaction is CONFIRMED, FAILED, aborted or expired
     #[arg(long)]
     until_final: bool,
 
@@ -53,7 +54,7 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
     if args.until_final && tx_id.is_none() {
         return Err(Failure::usage("--until-final needs a transaction")
-            .hint("quorate watch tx_001 --until-final"));
+            .hint("give a transaction id, as in `quorate watch tx_001 --until-final`"));
     }
     let target = args.remote.target()?;
     let request = WatchRequest {
@@ -84,12 +85,12 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
             return Ok(());
         }
     }
-    // A watch has no end of its own: the node stopped.
+    // The stream only ends when the node stops.
     Err(Failure::new(
         Exit::Unavailable,
-        format!("{} ended the watch", target.name),
+        format!("{} closed the event stream", target.name),
     )
-    .hint("watch again with --from one more than the last revision shown"))
+    .hint("run the command again with --from set to the last revision shown plus one"))
 }
 
 fn is_end(event: &BoardEvent) -> bool {

@@ -1,6 +1,6 @@
-//! One node, from its own machine: configuration, keys, certificate and its names,
-//! rules, ports, data directory, stores, peers. The node may be running or not; nothing
-//! is changed.
+//! The checks of `quorate doctor --config`, which run on a node's own machine. They cover the
+//! configuration, keys, TLS certificate and its host names, rules, ports, directories, stores and
+//! peers. They change nothing, and the node does not have to be running.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -20,20 +20,25 @@ use tokio::net::TcpStream;
 use super::{Findings, expiry};
 use crate::output::clock_ms;
 
-/// How long a port, a store or a peer may take.
+/// How long to wait for a port, a store or a peer to answer.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// Looks at everything that one configuration names.
+/// Checks everything that one configuration file refers to.
 pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
     let file = path.display().to_string();
     let config = match Config::load(Some(path), &[]) {
         Ok(config) => config,
         Err(error) => {
-            let advice = "correct it; `quorate run --print-default-config` explains every key";
+            let advice =
+                "correct the file. `quorate run --print-default-config` explains every key";
             return findings.bad("configuration", (file, error), advice);
         }
     };
-    findings.good("configuration", file, format!("of {}", config.node.node_id));
+    findings.good(
+        "configuration",
+        file,
+        format!("valid, for node {}", config.node.node_id),
+    );
     let rules = rules(&config, findings);
     keys(&config, rules.as_deref(), findings);
     certificate(&config, rules.as_deref(), findings);
@@ -44,8 +49,11 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
     if !runs {
         findings.warn(
             "node",
-            (&config.node.node_id, "nobody listens at its address"),
-            "start it: `quorate run --config FILE`",
+            (
+                &config.node.node_id,
+                "nothing is listening at the node's address",
+            ),
+            "start the node with `quorate run --config FILE`",
         );
     }
 }
@@ -54,8 +62,8 @@ fn rules(config: &Config, findings: &mut Findings) -> Option<std::sync::Arc<Rule
     let file = config.consensus.rules_path.display();
     match configured_rules(config) {
         Err(error) => {
-            let advice = "get the rules document that all trustees have, compare its id with \
-                          `quorate rules show`, and pin that with `quorate rules accept`";
+            let advice = "get the rules file that the other trustees use, check its cluster id \
+                 with `quorate rules show`, and pin it with `quorate rules accept`";
             findings.bad("rules", (file, error), advice);
             None
         }
@@ -76,11 +84,12 @@ fn rules(config: &Config, findings: &mut Findings) -> Option<std::sync::Arc<Rule
 fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     let member = rules.and_then(|rules| rules.member(&config.node.node_id));
     if let (Some(rules), None) = (rules, member) {
-        let found = format!("{} is no trustee under these rules", config.node.node_id);
+        let found = format!("{} is not a trustee under these rules", config.node.node_id);
         findings.bad(
             "rules",
             (rules.cluster_name(), found),
-            "set node.node_id to the trustee's id, or use the rules of its cluster",
+            "set node.node_id to this trustee's id, or use the rules file of this trustee's \
+             cluster",
         );
     }
     let signing = [
@@ -89,7 +98,11 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     ];
     for (name, path) in signing {
         let Some(path) = path else {
-            findings.good("keys", name, "not on this node: votes are signed elsewhere");
+            findings.good(
+                "keys",
+                name,
+                "not on this node, because votes are signed elsewhere",
+            );
             continue;
         };
         let ruled = member.map(|m| match name {
@@ -101,12 +114,16 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
             (Err(error), _) => findings.bad(
                 "keys",
                 (file, error),
-                "the file must be there, whole, and readable for this user alone (chmod 600)",
+                "make sure that the key file exists, is complete, and can be read only by this \
+                 user (chmod 600)",
             ),
             (Ok(key), Some(ruled)) if key.public_key() != *ruled => findings.bad(
                 "keys",
-                (file, format!("is not the {name} key that the rules name")),
-                "use the key that this trustee's member record was made with",
+                (
+                    file,
+                    format!("is not the {name} key that is listed in the rules"),
+                ),
+                "use the key that this trustee's member record was created with",
             ),
             (Ok(_), _) => findings.good("keys", file, format!("{name} key, private")),
         }
@@ -120,7 +137,7 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     }
 }
 
-/// A key file that only its user may read.
+/// Checks that a key file can be read only by its owner.
 pub(crate) fn secret(path: &Path, findings: &mut Findings) {
     let file = path.display();
     match file::read_secret(path) {
@@ -128,14 +145,17 @@ pub(crate) fn secret(path: &Path, findings: &mut Findings) {
             let advice = format!("chmod 600 {}", path.display());
             findings.bad(
                 "keys",
-                (file, format!("mode {mode:o}: open to others")),
+                (
+                    file,
+                    format!("has mode {mode:o}, so other users can access it"),
+                ),
                 &advice,
             );
         }
         Err(error) => findings.bad(
             "keys",
             (file, error),
-            "put the key there, readable for the user that needs it",
+            "put the key file at this path, and make it readable only by the user that needs it",
         ),
         Ok(_) => findings.good("keys", file, "private"),
     }
@@ -152,8 +172,8 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
     let facts = match verified {
         Ok(facts) => facts,
         Err(error) => {
-            let advice = "`quorate certs show FILE` tells what it is; have a new one signed with \
-                          `quorate certs request` and `certs sign`";
+            let advice = "inspect the certificate with `quorate certs show FILE`. To get a new \
+                 one for the same trustee, use `quorate certs renew`";
             return findings.bad("certificate", (file, error), advice);
         }
     };
@@ -165,8 +185,11 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
         match other {
             true => findings.bad(
                 "identity",
-                (&file, format!("names {identity}, and this node is {own}")),
-                "use this node's own certificate",
+                (
+                    &file,
+                    format!("belongs to {identity}, but this node is {own}"),
+                ),
+                "set mtls.node_cert_path to this node's own certificate",
             ),
             false => findings.good("identity", &file, identity),
         }
@@ -176,13 +199,15 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
         Err(error) => findings.bad(
             "certificate",
             (config.mtls.clients_ca_path.display(), error),
-            "it is made by `quorate certs request`: without it no client and no operator is taken",
+            "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate certs \
+             request` created. Without it, the node accepts no client and no operator",
         ),
         Ok(pem) => match pki::show(&pem) {
             Err(error) => findings.bad(
                 "certificate",
                 (config.mtls.clients_ca_path.display(), error),
-                "it is made by `quorate certs request`",
+                "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate \
+                 certs request` created",
             ),
             Ok(facts) => expiry(
                 findings,
@@ -194,7 +219,7 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
     }
 }
 
-/// Whoever dials checks that the certificate carries the name that was dialled.
+/// Checks that the certificate contains the advertised host, because peers verify that name.
 fn names(config: &Config, facts: &CertFacts, findings: &mut Findings) {
     let host = match &config.node.advertise_addr {
         Some(address) => address.host().to_owned(),
@@ -203,9 +228,11 @@ fn names(config: &Config, facts: &CertFacts, findings: &mut Findings) {
                 "names",
                 (
                     "node.advertise_addr",
-                    "is not set, and node.listen_addr names no address that others could dial",
+                    "is not set, and node.listen_addr is a wildcard address that other nodes \
+                     cannot connect to",
                 ),
-                "set node.advertise_addr to the host and port that the others reach this node at",
+                "set node.advertise_addr to the host and port at which the other nodes reach \
+                 this node",
             );
         }
         None => config.node.listen_addr.ip().to_string(),
@@ -217,9 +244,13 @@ fn names(config: &Config, facts: &CertFacts, findings: &mut Findings) {
             let names: Vec<_> = names
                 .chain(facts.ips.iter().map(IpAddr::to_string))
                 .collect();
-            let found = format!("is not among the certificate's names, {}", names.join(", "));
+            let found = format!(
+                "is not among the certificate's names, which are {}",
+                names.join(", ")
+            );
             let advice = format!(
-                "have a certificate signed with --san {host}: who dials that name refuses this one"
+                "get a certificate that is requested and signed with --san {host}. Peers that \
+                 connect to that name refuse the current certificate"
             );
             findings.bad("names", (&host, found), &advice);
         }
@@ -240,24 +271,25 @@ fn data_dir(config: &Config, findings: &mut Findings) {
     ];
     for (key, dir) in dirs {
         let subject = format!("{key} {}", dir.display());
-        // The same as the node: it must be able to make files there.
+        // The node must be able to create files in the directory, so try to create one.
         match tempfile::tempfile_in(dir) {
-            Ok(_) => findings.good("directories", subject, "can be written"),
+            Ok(_) => findings.good("directories", subject, "is writable"),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => findings.good(
                 "directories",
                 subject,
-                "is not there yet: the node makes it at its first start",
+                "does not exist yet, and the node creates it at its first start",
             ),
             Err(error) => findings.bad(
                 "directories",
                 (subject, error),
-                "give it to the user that the node runs as, and see that the disk has room",
+                "make the directory writable for the user that runs the node, and check that the \
+                 disk has free space",
             ),
         }
     }
 }
 
-/// Whether somebody listens where the node should.
+/// Checks the node's ports. Returns whether a process is listening at `node.listen_addr`.
 async fn ports(config: &Config, findings: &mut Findings) -> bool {
     let mut runs = false;
     let ports = [
@@ -270,7 +302,11 @@ async fn ports(config: &Config, findings: &mut Findings) -> bool {
         let listens = tokio::time::timeout(ANSWER, TcpStream::connect(reachable(addr)));
         if let Ok(Ok(_)) = listens.await {
             runs |= key == "node.listen_addr";
-            findings.good("ports", subject, "somebody listens: this node, if it runs");
+            findings.good(
+                "ports",
+                subject,
+                "is in use, which is expected if this node is running",
+            );
             continue;
         }
         match std::net::TcpListener::bind(addr) {
@@ -278,14 +314,14 @@ async fn ports(config: &Config, findings: &mut Findings) -> bool {
             Err(error) => findings.bad(
                 "ports",
                 (subject, error),
-                "choose an address of this machine and a port that this user may take",
+                "choose an address of this machine, and a port that this user is allowed to bind",
             ),
         }
     }
     runs
 }
 
-/// Where to knock at an address that stands for all of them.
+/// The address to connect to. A wildcard address becomes the loopback address.
 fn reachable(addr: SocketAddr) -> SocketAddr {
     match addr.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => {
@@ -301,7 +337,7 @@ fn reachable(addr: SocketAddr) -> SocketAddr {
 async fn stores(config: &Config, findings: &mut Findings) {
     let embedded = config.storage.coordinator == StoreKind::Embedded;
     let fresh = |name: &str| !config.storage.embedded_dir.join(name).exists();
-    let later = "is not there yet: the node makes it at its first start";
+    let later = "does not exist yet, and the node creates it at its first start";
     let is_new_member = config.storage.coordinator == StoreKind::Pbft
         && !config.node.data_dir.join("journal.db").exists();
     if embedded && fresh("board.db") || is_new_member {
@@ -311,19 +347,20 @@ async fn stores(config: &Config, findings: &mut Findings) {
             Err(error) => findings.bad(
                 "board",
                 ("storage.coordinator", error),
-                "see that what keeps the log runs and can be reached; votes are not taken \
-                 without it",
+                "check that the store of the replicated log is running and reachable. The node \
+                 accepts no votes without it",
             ),
             Ok(look) => {
                 let found = format!("answers, revision {}", look.head);
                 findings.good("board", look.backend, found);
                 if let Some(ahead) = look.ahead {
-                    let advice = "wait until then, and see that all nodes' clocks are right: one \
-                                  of them has written with a wrong one";
+                    let advice = "wait until that time, and check the clocks of all nodes. One \
+                         node wrote to the replicated log while its clock was wrong";
                     findings.warn("board", (look.backend, ahead), advice);
                 }
                 for trouble in look.trouble {
-                    let advice = "mend or replace that member while the others make a majority";
+                    let advice = "repair or replace that member while the other members still \
+                         form a majority";
                     findings.warn("board", (look.backend, trouble), advice);
                 }
             }
@@ -348,27 +385,28 @@ async fn stores(config: &Config, findings: &mut Findings) {
         Err(error) => findings.bad(
             "audit",
             ("audit store", error),
-            "see that the database runs; if its tables are missing or old, let their owner run \
-             `quorate audit migrate`. Until then nothing is recorded, and submissions to the development \
-             ledger wait",
+            "check that the database is running. If its tables are missing or outdated, have \
+             their owner run `quorate audit migrate`. Until then nothing is recorded, and \
+             submissions to the development ledger wait",
         ),
     }
 }
 
-/// Dials each peer as this node does: address, names, CA and identity must fit.
+/// Connects to each peer as the node would, which checks its address, names, CA and identity.
 async fn peers(config: &Config, findings: &mut Findings) {
     let tls = ClientTls::load(&ClientPaths {
         ca_cert: config.mtls.ca_cert_path.clone(),
         cert: config.mtls.node_cert_path.clone(),
         key: config.mtls.node_key_path.clone(),
     });
-    // What is wrong with the files was found before.
+    // Problems with these files have already been reported.
     let Ok(tls) = tls else { return };
     if config.network.bootstrap_peers.is_empty() {
         findings.warn(
             "peers",
-            ("network.bootstrap_peers", "names nobody"),
-            "name the other nodes, unless this one is alone or is dialled by all others",
+            ("network.bootstrap_peers", "is empty"),
+            "add other nodes to the list, unless this is the only node or all other nodes \
+             connect to it",
         );
     }
     for peer in &config.network.bootstrap_peers {
@@ -393,8 +431,8 @@ async fn peers(config: &Config, findings: &mut Findings) {
             Err(error) => findings.warn(
                 "peers",
                 (peer, error),
-                "see that it runs and can be reached from here, and that its certificate carries \
-                 this name",
+                "check that the peer is running and reachable from this machine, and that its \
+                 TLS certificate contains this host name",
             ),
         }
     }

@@ -1,6 +1,6 @@
-//! What may be wrong with a node and its surroundings: `machine` looks at one node's
-//! files, keys, ports and stores from its own machine, `nodes` asks the nodes and holds
-//! them against each other.
+//! The checks behind `quorate doctor`, and the findings that they produce. `machine` checks one
+//! node's files, keys, ports and stores on its own machine. `nodes` asks running nodes about their
+//! health and compares their answers.
 
 pub(crate) mod machine;
 pub(crate) mod nodes;
@@ -10,12 +10,12 @@ use serde_json::json;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
-    /// As it should be.
+    /// The check passed.
     Good,
-    /// Not for ever.
+    /// It works now, but needs attention.
     Warn,
     /// Something does not work, or will not.
     Bad,
@@ -32,10 +32,10 @@ impl Level {
     }
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
-    /// How it is.
+    /// The severity.
     pub(crate) level: Level,
     /// What was looked at, a stable word: "clock", "names", "ports", …
     pub(crate) check: &'static str,
@@ -52,7 +52,7 @@ pub(crate) struct Finding {
 pub(crate) struct Findings(pub(crate) Vec<Finding>);
 
 impl Findings {
-    /// As it should be.
+    /// Records a check that passed.
     pub(crate) fn good(
         &mut self,
         check: &'static str,
@@ -62,7 +62,7 @@ impl Findings {
         self.add(Level::Good, check, (subject, found), "");
     }
 
-    /// Not for ever.
+    /// Records something that needs attention.
     pub(crate) fn warn(
         &mut self,
         check: &'static str,
@@ -72,7 +72,7 @@ impl Findings {
         self.add(Level::Warn, check, what, advice);
     }
 
-    /// Wrong.
+    /// Records something that does not work.
     pub(crate) fn bad(
         &mut self,
         check: &'static str,
@@ -82,7 +82,7 @@ impl Findings {
         self.add(Level::Bad, check, what, advice);
     }
 
-    /// Any of the three.
+    /// Records a finding of any level.
     pub(crate) fn add(
         &mut self,
         level: Level,
@@ -99,12 +99,12 @@ impl Findings {
         });
     }
 
-    /// Shows all of it, the worst first; what is as it should be only when asked for.
+    /// Prints the findings, the most severe first. Good ones are printed only if `verbose` is set.
     ///
     /// # Errors
     /// When something is wrong.
     pub(crate) fn report(mut self, out: Out, verbose: bool) -> Outcome {
-        // The worst first; what belongs together stays so.
+        // The sort is stable, so related findings of one level stay together.
         self.0
             .sort_by_key(|finding| std::cmp::Reverse(finding.level));
         let (bad, warnings) = (self.count(Level::Bad), self.count(Level::Warn));
@@ -125,11 +125,11 @@ impl Findings {
             "findings": listed.collect::<Vec<_>>(),
         }));
         self.print(out, verbose);
-        let sum = format!("{bad} bad, {warnings} to look at, {good} as they should be");
+        let sum = format!("{bad} bad, {warnings} with a warning, {good} good");
         out.line(&sum);
         match bad {
             0 => Ok(()),
-            _ => Err(Failure::failed(sum).hint("each finding says what to do about it")),
+            _ => Err(Failure::failed(sum).hint("follow the advice in each finding")),
         }
     }
 
@@ -159,7 +159,8 @@ impl Findings {
     }
 }
 
-/// A certificate's end: bad when it is over, a warning in its last 30 days.
+/// Checks when a TLS certificate expires. It is bad once expired, and a warning in its last 30
+/// days.
 pub(crate) fn expiry(
     findings: &mut Findings,
     subject: impl ToString,
@@ -169,11 +170,19 @@ pub(crate) fn expiry(
     const SOON_MS: u64 = 30 * 24 * 3600 * 1000;
     let until = crate::output::clock(not_after_ms);
     let left = not_after_ms.saturating_sub(now_ms);
-    let advice = "renew it with `quorate certs sign` (or `certs issue`) and put it in its place: \
-                  a running node reads it within a second";
+    let advice = "renew the certificate with `quorate certs renew`, and replace the file. A \
+         running node loads the new file within a second";
     match left {
-        0 => findings.bad("certificate", (subject, format!("ended {until}")), advice),
-        1..SOON_MS => findings.warn("certificate", (subject, format!("ends {until}")), advice),
+        0 => findings.bad(
+            "certificate",
+            (subject, format!("expired at {until}")),
+            advice,
+        ),
+        1..SOON_MS => findings.warn(
+            "certificate",
+            (subject, format!("expires at {until}")),
+            advice,
+        ),
         _ => findings.good("certificate", subject, format!("valid until {until}")),
     }
 }

@@ -1,5 +1,6 @@
-//! Running nodes, each asked by its operator: how it is, and whether all of them agree
-//! on version, rules and time.
+//! The checks of `quorate doctor` for running nodes. They ask each node about its health, with an
+//! operator certificate, and then check that all nodes agree on the cluster, the rules, the version
+//! and the time.
 
 use std::time::Instant;
 
@@ -11,14 +12,14 @@ use crate::operator::Operator;
 use crate::output::{clock_ms, short_hex};
 use crate::remote::Target;
 
-/// Clocks that are further apart than this are worth a look, in milliseconds.
+/// A clock offset from this many milliseconds on is a warning.
 const CLOCKS_WARN_MS: i64 = 1_000;
 
-/// And so far that votes are refused soon: half the skew that rules allow unless told
-/// otherwise, in milliseconds.
+/// A clock offset from this many milliseconds on is bad, because votes will soon be refused. It is
+/// half the default clock skew of the rules.
 const CLOCKS_BAD_MS: i64 = 15_000;
 
-/// Entries that the record may lack.
+/// How many revisions the audit record may lag behind the replicated log without a warning.
 const AUDIT_LAG: u64 = 1_000;
 
 /// One node's answers.
@@ -27,7 +28,7 @@ pub(crate) struct Seen {
     pinned: Option<String>,
     info: InfoResponse,
     peers: Vec<PeerNode>,
-    /// Its clock less this machine's, in milliseconds.
+    /// The node's clock minus this machine's clock, in milliseconds.
     off_ms: i64,
 }
 
@@ -52,13 +53,13 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
 }
 
 fn unreachable_node(name: &str, failure: &Failure, findings: &mut Findings) {
-    let advice = failure.advice().unwrap_or("look at its log");
+    let advice = failure.advice().unwrap_or("check the node's log output");
     findings.bad("node", (name, failure), advice);
 }
 
 async fn ask(target: &Target) -> Outcome<Seen> {
     let node = Operator::connect(target)?;
-    // The first call connects; the second tells the time.
+    // The first call opens the connection, so only the second is used to compare clocks.
     let peers = node.peers(PeersRequest {}).await?.peers;
     let (began, wall_ms) = (Instant::now(), clock_ms());
     let info = node.info(InfoRequest {}).await?;
@@ -77,7 +78,8 @@ async fn ask(target: &Target) -> Outcome<Seen> {
 fn one(node: &Seen, findings: &mut Findings) {
     let (name, info) = (&node.name, &node.info);
     if !info.signing_stopped.is_empty() {
-        let advice = "a quarantine ends by itself; for everything else see docs/alerts.md";
+        let advice = "if this is a quarantine, wait, because it ends by itself. For any other \
+             cause, see docs/alerts.md";
         findings.bad("signing", (name, &info.signing_stopped), advice);
     }
     for cause in &info.causes {
@@ -91,21 +93,24 @@ fn one(node: &Seen, findings: &mut Findings) {
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),
         (false, _) if info.causes.is_empty() => {
-            let advice = "it reads the log or waits for it: wait, and look at its event log";
+            let advice = "wait, and check the node's log output. The node is still reading the \
+                 replicated log, or waiting for its store";
             findings.bad("ready", (name, "not in service"), advice);
         }
         _ => {}
     }
     if let Some(pbft) = info.pbft.as_ref().filter(|it| !it.active) {
-        let advice = "it counts as down: stop no other node meanwhile (docs/pbft.md)";
+        let advice = "do not stop any other node for now, because this node counts as down for \
+             PBFT (see docs/pbft.md)";
         findings.warn("pbft", (name, &pbft.summary), advice);
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
     let cluster_id = hex::encode(&info.cluster_id);
     if let Some(pinned) = node.pinned.as_ref().filter(|pinned| **pinned != cluster_id) {
-        let found = format!("is of cluster {cluster_id}, and the context says {pinned}");
-        let advice = "this is another cluster of the same name, or the context is old: compare \
-                      the ids with the other trustees";
+        let found =
+            format!("belongs to cluster {cluster_id}, but the context expects cluster {pinned}");
+        let advice = "compare the cluster ids with the other trustees. Either this is another \
+             cluster with the same name, or the context is outdated";
         findings.bad("cluster", (name, found), advice);
     }
     for peer in &node.peers {
@@ -113,16 +118,17 @@ fn one(node: &Seen, findings: &mut Findings) {
         let advice = match (peer.banned, peer.refused, peer.connected) {
             (_, false, true) => continue,
             (true, ..) => {
-                "nothing, if the ban is right: `quorate violations` shows why; it ends when t \
-                 trustees say `quorate unban`"
+                "see the reason with `quorate violations`. If the ban is justified, do nothing. \
+                 Otherwise t trustees must run `quorate unban`"
             }
             (_, true, _) => {
-                "settle it with the other operators: `quorate violations` shows this node's \
-                 accusation, and it ends only with a ban by t that t lift"
+                "talk to the other operators. `quorate violations` shows this node's accusation. \
+                 The refusal ends only after t trustees have banned the peer and t trustees \
+                 have lifted that ban"
             }
             _ => {
-                "see that it runs, that the two reach each other, and what `quorate doctor \
-                  --config FILE` says on its machine"
+                "check that the peer is running and that the two nodes can reach each other. \
+                 Then run `quorate doctor --config FILE` on the peer's machine"
             }
         };
         let found = format!("its stream to {} is: {word}", peer.node_id);
@@ -134,7 +140,7 @@ fn one(node: &Seen, findings: &mut Findings) {
         .as_ref()
         .map(|rules| rules.total_nodes.saturating_sub(rules.threshold));
     if banned > 0 && spare == u32::try_from(banned).ok() {
-        let found = "exactly t trustees are not banned, so there is none to spare";
+        let found = "only t trustees are not banned, so every ballot needs all of their votes";
         findings.warn(
             "trustees",
             (name, found),
@@ -146,13 +152,14 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
-        let found = format!("the audit record lacks {lag} revisions of the log");
-        let advice = "check the audit store. Payments on Ethereum go on without it, and submissions to the development ledger wait";
+        let found = format!("the audit record is {lag} revisions behind the replicated log");
+        let advice = "check the audit store. Payments on Ethereum continue without it, but \
+             submissions to the development ledger wait";
         findings.warn("audit", (name, found), advice);
     }
 }
 
-/// What a node says of its chain.
+/// Reports the problems that a node has with its chain.
 fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
     for trouble in &chain.troubles {
         let level = match trouble.trouble.as_str() {
@@ -161,7 +168,7 @@ fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
             _ => Level::Warn,
         };
         let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice = "docs/ethereum.md says what a payment waits for";
+        let advice = "see docs/ethereum.md, which lists what a payment can wait for and what to do";
         findings.add(level, "chain", (name, found), advice);
     }
     if chain.troubles.is_empty() {
@@ -173,7 +180,7 @@ fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
     }
 }
 
-/// Holds the nodes against each other.
+/// Compares the nodes with each other.
 fn together(seen: &[Seen], findings: &mut Findings) {
     clocks(seen, findings);
     let of = |say: fn(&InfoResponse) -> String| -> Vec<(String, String)> {
@@ -183,7 +190,7 @@ fn together(seen: &[Seen], findings: &mut Findings) {
     alike(
         &of(|info| short_hex(&info.cluster_id)),
         ("cluster", Level::Bad),
-        "nodes of two clusters never accept each other's votes: compare the ids",
+        "compare the cluster ids. Nodes of different clusters never accept each other's votes",
         findings,
     );
     let digest = |info: &InfoResponse| {
@@ -193,13 +200,14 @@ fn together(seen: &[Seen], findings: &mut Findings) {
     alike(
         &of(digest),
         ("rules", Level::Bad),
-        "votes count under one rules document only: give all nodes the same one",
+        "run `quorate rules show --history` for each node, and check again. All nodes need the \
+         same rules, and a node in an earlier epoch must first catch up with the replicated log",
         findings,
     );
     alike(
         &of(|info| info.version.clone()),
         ("version", Level::Warn),
-        "two versions run together, one step apart: finish the upgrade",
+        "finish the upgrade, so that all nodes run the same version (see docs/operations.md)",
         findings,
     );
 }
@@ -207,13 +215,14 @@ fn together(seen: &[Seen], findings: &mut Findings) {
 fn clocks(seen: &[Seen], findings: &mut Findings) {
     let mut offs: Vec<_> = seen.iter().map(|node| node.off_ms).collect();
     offs.sort_unstable();
-    // The middle one: a single wrong clock, this machine's too, accuses nobody else.
+    // Compare with the median, so that one wrong clock, including this machine's, does not make the
+    // others look wrong.
     let Some(middle) = offs.get(offs.len() / 2).copied() else {
         return;
     };
     for node in seen {
         let off = node.off_ms - middle;
-        let found = format!("{off} ms off the middle of the nodes' clocks");
+        let found = format!("differs by {off} ms from the median of the nodes' clocks");
         let level = match off.abs() {
             CLOCKS_BAD_MS.. => Level::Bad,
             CLOCKS_WARN_MS.. => Level::Warn,
@@ -222,19 +231,21 @@ fn clocks(seen: &[Seen], findings: &mut Findings) {
         let advice = match level {
             Level::Good => "",
             _ => {
-                "let it set its clock by NTP: a vote that is off by more than the rules' skew is refused"
+                "synchronise the node's clock with NTP. A vote is refused if its time is off by \
+                 more than the clock skew in the rules"
             }
         };
         findings.add(level, "clock", (&node.name, found), advice);
     }
     if middle.abs() >= CLOCKS_WARN_MS {
-        let found = format!("{} ms off the nodes' clocks", -middle);
-        let advice = "set it by NTP, above all if votes are signed here";
+        let found = format!("differs by {} ms from the nodes' clocks", -middle);
+        let advice =
+            "synchronise this machine's clock with NTP, especially if votes are signed here";
         findings.warn("clock", ("this machine", found), advice);
     }
 }
 
-/// All say the same, or those who differ from most are named.
+/// Reports each node whose answer differs from the most common answer.
 fn alike(
     said: &[(String, String)],
     (check, level): (&'static str, Level),
@@ -250,7 +261,7 @@ fn alike(
         findings.good(check, format!("{} nodes", said.len()), most);
     }
     for (name, text) in others {
-        let found = format!("{text}, where most have {most}");
+        let found = format!("has {text}, but most nodes have {most}");
         findings.add(level, check, (name, found), advice);
     }
 }

@@ -1,4 +1,4 @@
-//! One event of the log in one line.
+//! Formats an event of the replicated log as one human-readable line.
 
 use quorate_protocol::words::{accusation_word, outcome_word, violation_word};
 use quorate_wire::v1::board_event::Event;
@@ -6,7 +6,7 @@ use quorate_wire::v1::{BallotState, BoardEvent, ChainOutcome, MessageReceived, P
 
 use super::{Out, Tone, choice_text, clock, short_hex, state_word};
 
-/// The event for people: revision, time, transaction, what happened.
+/// Formats an event with its revision, time, transaction and description.
 pub(crate) fn event_line(out: Out, encoding: PayloadEncoding, event: &BoardEvent) -> String {
     let (tone, text) = event_text(encoding, event);
     let tx_id = match event.tx_id.as_str() {
@@ -21,7 +21,8 @@ pub(crate) fn event_line(out: Out, encoding: PayloadEncoding, event: &BoardEvent
     )
 }
 
-/// A direct message for people: time, from whom, what, as text if it is some.
+/// Formats an operator's message with its time and sender. The content is shown as text if it is
+/// printable.
 pub(crate) fn message_line(out: Out, message: &MessageReceived) -> String {
     let head = format!("{:>6}  {}", "-", clock(message.time_ms));
     let data = &message.data;
@@ -41,7 +42,10 @@ pub(crate) fn message_line(out: Out, message: &MessageReceived) -> String {
 /// What happened, in words.
 pub(crate) fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone, String) {
     let Some(what) = &event.event else {
-        return (Tone::Faint, "something this version does not know".into());
+        return (
+            Tone::Faint,
+            "an event that this version of quorate does not know".into(),
+        );
     };
     match what {
         Event::VoteRecorded(vote) => {
@@ -68,7 +72,7 @@ pub(crate) fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone
                 Some(place) => format!("reserved account {}, nonce {}", place.account, place.nonce),
                 None => "reserved".into(),
             };
-            let anew = if reserved.anew { " anew" } else { "" };
+            let anew = if reserved.anew { " again" } else { "" };
             let value = choice_text(encoding, reserved.value.as_ref());
             (Tone::Plain, format!("{text} for {value}{anew}"))
         }
@@ -145,21 +149,27 @@ pub(crate) fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone
                 format!("reputation of {}: {whole}.{rest:03}", change.node_id),
             )
         }
-        Event::Expired(_) => (Tone::Warn, "removed: it never started".into()),
+        Event::Expired(_) => (
+            Tone::Warn,
+            "removed, because it never got enough votes to start".into(),
+        ),
         Event::Booted(boot) => (
             Tone::Faint,
             format!("{} started, generation {}", boot.node_id, boot.generation),
         ),
         Event::LeaseChanged(lease) => {
             let text = match lease.node_id.as_str() {
-                "" => "the submission lease was given back".to_owned(),
+                "" => "the submission lease was released".to_owned(),
                 holder => format!("{holder} takes the submission lease"),
             };
             (Tone::Faint, text)
         }
         Event::Collected(gone) => (
             Tone::Faint,
-            format!("collected, ended as {}", state_word(gone.state()).0),
+            format!(
+                "removed from the state; it ended as {}",
+                state_word(gone.state()).0
+            ),
         ),
     }
 }

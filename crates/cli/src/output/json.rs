@@ -1,8 +1,9 @@
-//! Protobuf messages as JSON with the field names of the .proto files: every field
-//! is there, bytes are hexadecimal, enum values lose their prefix. What was voted for and
-//! amounts of money are text, as in protobuf's own JSON: jq and JavaScript round numbers
-//! beyond 2^53. Times, revisions and nonces stay below that, and are numbers. A value that
-//! is a payment or a call says beside its bytes what it does.
+//! Converts protobuf messages to JSON, with the field names of the .proto files.
+//!
+//! Every field is present, bytes are hexadecimal, and enum values have no prefix. Numbers that were
+//! voted for and amounts of money are strings, as in protobuf's own JSON, because jq and JavaScript
+//! round numbers above 2^53. Times, revisions and nonces stay below that limit, so they are
+//! numbers. A value that is a payment or a call also gets a `call` field that describes it.
 
 use std::sync::LazyLock;
 
@@ -24,7 +25,7 @@ pub(crate) fn message_json(name: &str, message: &impl Message) -> Json {
     message_json_as(PayloadEncoding::Unspecified, name, message)
 }
 
-/// The same where the message itself does not say how its values are read.
+/// Like [`message_json`], for a message that does not carry the encoding of its values.
 pub(crate) fn message_json_as(
     encoding: PayloadEncoding,
     name: &str,
@@ -38,7 +39,7 @@ pub(crate) fn message_json_as(
 
 fn object(encoding: PayloadEncoding, message: &DynamicMessage) -> Json {
     let mut map = Map::new();
-    // A ballot says itself how its values are read.
+    // A ballot carries the encoding of its values in its rules.
     let own = message.get_field_by_name("rules").and_then(|rules| {
         let encoding = rules.as_message()?.get_field_by_name("encoding")?;
         PayloadEncoding::try_from(encoding.as_enum_number()?).ok()

@@ -1,4 +1,5 @@
-//! The vote ledger of one transaction, for people.
+//! Prints one transaction's ballot in human-readable form: its state, tally, submission and each
+//! trustee's vote.
 
 use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{Ballot, BallotState, DissentPolicy, Submission, Violation};
@@ -7,7 +8,7 @@ use super::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
 };
 
-/// Prints the whole ledger.
+/// Prints the whole ballot.
 pub(crate) fn print_ballot(out: Out, ballot: &Ballot) {
     let now = clock_ms();
     let (state, tone) = state_word(ballot.state());
@@ -15,7 +16,8 @@ pub(crate) fn print_ballot(out: Out, ballot: &Ballot) {
     if ballot.is_collected() {
         out.line(format!("{}  {state}  more than a day ago", out.bold(tx_id)));
         out.line(format!(
-            "  `quorate trace {tx_id}` tells its story, `quorate certificate {tx_id}` gives its proof"
+            "  `quorate trace {tx_id}` shows its history, and `quorate certificate {tx_id}` gets \
+             its proof"
         ));
         return;
     }

@@ -1,5 +1,5 @@
-//! What a command prints: tables and sentences for people, or JSON for machines;
-//! colours on a terminal only.
+//! Writes a command's output: human-readable tables and sentences, or JSON with `--json`. Colours
+//! are used only on a terminal.
 
 mod events;
 mod json;
@@ -20,16 +20,16 @@ pub(crate) use json::{message_json, message_json_as};
 pub(crate) use ledger::path_text;
 pub(crate) use ledger::print_ballot;
 pub(crate) use words::{
-    ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
+    ago, choice_text, clock, clock_ms, encoding_of, short_hex, span, standing_word, state_word,
     stream_word,
 };
 
 use crate::failure::Failure;
 
-/// How wide a table is where no terminal says it.
+/// The width of a table when there is no terminal to give one.
 pub(crate) const USUAL_WIDTH: u16 = 100;
 
-/// A terminal that says it is narrower than this does not know.
+/// A terminal that reports a smaller width than this is assumed not to know its width.
 const NARROW: u16 = 40;
 
 /// Where and how a command prints.
@@ -66,33 +66,33 @@ impl Out {
         }
     }
 
-    /// A person may be looking at a terminal: progress may be shown on it.
+    /// Whether the output is an interactive terminal, on which progress may be shown.
     pub(crate) fn is_live(self) -> bool {
         self.terminal && !self.json && io::stderr().is_terminal()
     }
 
-    /// One line for people; nothing when JSON is asked for.
+    /// Prints one human-readable line. Does nothing with `--json`.
     pub(crate) fn line(self, text: impl Display) {
         if !self.json {
             write_out(&format!("{text}\n"));
         }
     }
 
-    /// One JSON document on one line; nothing when it is for people.
+    /// Prints one JSON document on one line. Does nothing without `--json`.
     pub(crate) fn json(self, value: &Value) {
         if self.json {
             write_out(&format!("{value}\n"));
         }
     }
 
-    /// One JSON document over several lines; nothing when it is for people.
+    /// Prints one indented JSON document. Does nothing without `--json`.
     pub(crate) fn json_pretty(self, value: &Value) {
         if self.json {
             write_out(&format!("{value:#}\n"));
         }
     }
 
-    /// Raw text, whoever reads it.
+    /// Prints raw text, with or without `--json`.
     pub(crate) fn raw(self, text: &str) {
         write_out(text);
     }
@@ -182,7 +182,7 @@ impl Out {
     pub(crate) fn cell(self, tone: Tone, text: impl Display) -> Cell {
         let cell = Cell::new(text);
         match tone {
-            // Asked not to, the table would still print the ends of colours.
+            // Without this check, the table would print reset codes even when colours are off.
             _ if !self.colour => cell,
             Tone::Good => cell.fg(Color::Green),
             Tone::Bad => cell.fg(Color::Red),

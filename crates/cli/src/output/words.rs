@@ -1,4 +1,4 @@
-//! The protocol's words as people read them.
+//! Formats protocol values for display: states, choices, hashes, times and durations.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -112,7 +112,8 @@ pub(crate) fn ago(ms: u64, now_ms: u64) -> String {
     }
 }
 
-fn span(ms: u64) -> String {
+/// A duration in the largest unit that suits it, rounded down.
+pub(crate) fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
@@ -122,7 +123,7 @@ fn span(ms: u64) -> String {
     }
 }
 
-/// How it stands between the two, and its colour.
+/// The state of the connection to a peer, and its colour.
 pub(crate) fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
     match (peer.banned, peer.refused, peer.connected) {
         (true, ..) => ("banned", Tone::Bad),

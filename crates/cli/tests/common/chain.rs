@@ -1,4 +1,4 @@
-//! The Ethereum node of a `quorate dev --chain anvil`.
+//! Gives tests access to the Ethereum node that `quorate dev --chain anvil` starts.
 
 use quorate_chain::ethereum::Endpoints;
 use quorate_chain::ethereum::encoding::Quantity;

@@ -1,5 +1,5 @@
-//! The binary as a user runs it, and a `quorate dev` in a process of its own. Nothing
-//! here sleeps for a fixed time: conditions are looked at until they hold.
+//! Test helpers that run the binary as a user does, and that run `quorate dev` in a separate
+//! process. They never sleep for a fixed time, but poll a condition until it holds.
 #![allow(dead_code)]
 
 pub(crate) mod chain;

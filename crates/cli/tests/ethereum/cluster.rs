@@ -1,5 +1,5 @@
-//! Real trustees, each with its own keys, data directory and gas wallet, set up with the
-//! commands of docs/ethereum.md. They share only their stores and an Ethereum endpoint.
+//! Sets up test trustees with the commands from docs/ethereum.md. Each trustee has its own keys,
+//! data directory and gas wallet. They share only their stores and an Ethereum endpoint.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

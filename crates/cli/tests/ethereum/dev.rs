@@ -1,5 +1,5 @@
-//! `quorate dev --chain anvil`: five trustees pay from their account on a real Ethereum
-//! node.
+//! Tests `quorate dev --chain anvil`, in which five trustees pay from their account on a real
+//! Ethereum node.
 
 use crate::common::chain::Chain;
 use crate::common::{Dev, Home, Run, until};
@@ -133,7 +133,7 @@ fn four_trustees_pay_and_the_payee_has_it() {
         (&json!(false), &json!(4))
     );
     let all = home.run(&["give-up", "rent", "--all"]).expect(0).stdout;
-    assert!(all.contains("may still come"), "{all}");
+    assert!(all.contains("may still be made"), "{all}");
     until("its cancellation", || {
         let said = home.run(&["give-up", "rent", "--all", "--json"]);
         (said.json()["given_up"] == true).then_some(())

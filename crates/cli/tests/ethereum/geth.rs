@@ -1,4 +1,4 @@
-//! Payments on a real geth, as people make them.
+//! Tests payments on a real geth node, made with the commands that users run.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Trustees lift bans although nobody holds another trustee's certificates.
+//! Tests that trustees can lift bans when no trustee has another trustee's TLS certificates.
 
 use std::time::Duration;
 
@@ -63,7 +63,12 @@ fn a_cluster_with_too_few_trustees_says_so_and_its_operators_can_lift_the_bans()
             .contains("no_trustee_to_spare")
             .then_some(())
     });
-    assert!(alice.run(&["doctor"]).stdout.contains("none to spare"));
+    assert!(
+        alice
+            .run(&["doctor"])
+            .stdout
+            .contains("needs all of their votes")
+    );
     vote(&carol, "second", "9gwei");
     until("/ready to say so", || {
         cluster.trustees[0]

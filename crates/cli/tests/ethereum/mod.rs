@@ -1,4 +1,5 @@
-//! Payments on Ethereum as people make them, and stored clusters.
+//! Tests payments on Ethereum with the commands that users run, and tests that the data of earlier
+//! versions can be opened.
 
 mod cluster;
 mod dev;

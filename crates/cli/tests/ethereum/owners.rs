@@ -1,5 +1,5 @@
-//! Trustees set a cluster up that pays on Ethereum, from their keys to the rules that they
-//! accept, and the mistakes that are made on the way.
+//! Tests the set-up of a cluster that pays on Ethereum, from creating the keys to accepting the
+//! rules, and the mistakes that trustees can make in each step.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -191,7 +191,7 @@ fn a_cluster_votes_for_numbers_that_a_contract_gets() {
         (&update.into(), &200_000.into())
     );
     let shown = home.run(&["rules", "show", "genesis.rules"]).expect(0);
-    let said = format!("numbers, which {update} of {ADDRESS} gets");
+    let said = format!("numbers, which are passed to {update} of {ADDRESS}");
     assert!(shown.stdout.contains(&said), "{}", shown.stdout);
 }
 

@@ -1,4 +1,5 @@
-//! What people are told when an endpoint refuses or lacks something.
+//! Tests the messages that users get when an Ethereum endpoint refuses a request or lacks a
+//! feature.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What earlier versions have stored is opened whole.
+//! Tests that this version opens the data of earlier versions without losing anything. The test
+//! data is in these archives:
 //!
 //! - `stores/first.tar.gz`: five trustees of `quorate dev`, on embedded stores of format 1.
 //! - `stores/cluster.tar.gz`: five trustees on etcd and PostgreSQL, of format 1: a member's data
@@ -88,7 +89,7 @@ fn a_cluster_of_the_first_format_goes_on() {
     );
     let story = home.run(&["trace", "paid-1"]).expect(0).stdout;
     assert!(story.contains("SUBMITTED → CONFIRMED"), "{story}");
-    assert!(!story.contains("there may be more"), "{story}");
+    assert!(!story.contains("events may be missing"), "{story}");
     let four = ["--node", "node1,node2,node3,node4", "--wait", "confirmed"];
     home.vote(&[&["vote", "new", "--value", "5"][..], &four].concat());
     has_state(&home, "new", "CONFIRMED");

@@ -1,5 +1,5 @@
-//! Five real trustees pay exactly once, although all of them are killed on the way, and then
-//! hand their account over to other members.
+//! Tests that five separate trustees pay exactly once, although each of them is killed during the
+//! test. They then hand their account over to other members.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Drives ballots through a cluster, and times each from its first vote to its last answer.
+//! Runs ballots through a cluster, and measures the time from each ballot's first vote to its last
+//! response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,10 +18,10 @@ use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 
-/// What a node takes on one connection.
+/// The number of concurrent requests that a node accepts on one connection.
 pub(super) const MOST_IN_FLIGHT: u32 = 1_024;
 
-/// How often progress is told where there is no terminal.
+/// How often progress is printed when there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
@@ -61,7 +62,8 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     report(out, clients.len(), seconds, &latencies, &errors)
 }
 
-/// Clients of enough trustees of one cluster in which a vote moves no money.
+/// Connects to the nodes, and checks that they are enough trustees of one cluster that does not pay
+/// real money.
 async fn connect(args: &BenchmarkArgs) -> Outcome<Vec<Client>> {
     let targets = args.remote.cluster()?;
     let clients = targets.iter().map(Client::connect);
@@ -71,16 +73,20 @@ async fn connect(args: &BenchmarkArgs) -> Outcome<Vec<Client>> {
     for rules in &all {
         let summary = rules.summary.clone().unwrap_or_default();
         let why = if rules.cluster_id != all[0].cluster_id {
-            "these nodes are of several clusters".to_owned()
+            "these nodes belong to different clusters".to_owned()
         } else if summary.encoding() == PayloadEncoding::EvmCall {
             "this cluster pays on Ethereum, where every ballot costs money".to_owned()
         } else if args.wait != Wait::Recorded && trustees.len() < summary.threshold as usize {
             let (t, given) = (summary.threshold, trustees.len());
-            format!("a ballot takes {t} trustees, and the nodes given are of {given}")
+            format!(
+                "a ballot needs votes from {t} trustees, but the given nodes belong to only \
+                 {given}"
+            )
         } else {
             continue;
         };
-        let hint = "name the nodes with --node, or start a cluster for it with `quorate dev`";
+        let hint = "choose the nodes with --node, or start a cluster for the benchmark with \
+             `quorate dev`";
         return Err(Failure::usage(why).hint(hint));
     }
     Ok(clients)
@@ -150,7 +156,7 @@ fn report(
     match failed {
         0 => Ok(()),
         _ => Err(Failure::failed(format!("{failed} of the ballots failed"))
-            .hint("`quorate doctor` tells how the nodes are; or try less load")),
+            .hint("check the nodes with `quorate doctor`, or reduce the load")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A signed vote as protobuf and as JSON: bytes, and time to write and to read it.
+//! Compares a signed vote as protobuf and as JSON: its size, and the time to encode and decode it.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 
-/// The same fields; bytes are hexadecimal text already, which spares JSON that work.
+/// The fields of a vote. The bytes are already hexadecimal text, so that conversion is not timed.
 #[derive(Serialize, Deserialize)]
 struct JsonVote {
     cluster_id: String,
@@ -37,7 +37,7 @@ fn measure<T>(
     decode: impl Fn(&[u8]) -> Option<T>,
 ) -> Outcome<Cost> {
     let bytes = encode();
-    decode(&bytes).ok_or_else(|| Failure::failed("what was written cannot be read"))?;
+    decode(&bytes).ok_or_else(|| Failure::failed("the encoded vote cannot be decoded"))?;
     let each = |once: &dyn Fn()| {
         let began = Instant::now();
         (0..iterations).for_each(|_| once());

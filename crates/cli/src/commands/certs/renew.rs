@@ -1,4 +1,4 @@
-//! `quorate certs renew`: another certificate for who has one already.
+//! `quorate certs renew` issues a new TLS certificate to the holder of an existing one.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -14,33 +14,33 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Out, clock};
 
-/// Renew a certificate, with the key that it has or a new one
+/// Renew a TLS certificate, with the same key or a new one
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  quorate certs renew certs/node1.crt                    at the cluster CA: the same key
-  quorate certs renew certs/app.crt --new-key            at the trustee: a new key, too
-  quorate certs renew node1.crt --new-key --dir .        at the trustee, away from the cluster CA: a
-                                                         new key and a request, for `certs sign`
+  quorate certs renew certs/node1.crt                at the cluster CA: keep the same key
+  quorate certs renew certs/app.crt --new-key        at the trustee: also create a new key
+  quorate certs renew node1.crt --new-key --dir .    at the trustee, without the cluster CA: create
+                                                     a new key and a request for `certs sign`
 
-A running node takes the new files within a second; no stream is dropped.")]
+A running node loads the new files within a second, and keeps its connections.")]
 pub(super) struct RenewArgs {
-    /// The certificate, of a node, a client or an operator; it may have expired
+    /// The certificate of a node, a client or an operator. It may already have expired
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Where the CA is that made it [default: where the certificate is]
+    /// The directory of the CA that issued the certificate [default: the certificate's directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
-    /// Make a new key, too
+    /// Also create a new key
     #[arg(long)]
     new_key: bool,
 
-    /// Where the certificate goes [default: the certificate that is renewed]
+    /// The file to write the new certificate to [default: replace FILE]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 
-    /// Days that it is valid
+    /// How many days the new certificate is valid
     #[arg(long, default_value_t = LEAF_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
@@ -56,13 +56,16 @@ pub(super) fn renew(args: RenewArgs, out: Out) -> Outcome {
             return ask_again(&args, &dir, &node_id, out);
         }
         let at = match role {
-            Role::Node => "where the cluster CA is, or with --new-key make a request to it",
-            Role::Client | Role::Operator => "where the trustee's own CA is",
+            Role::Node => {
+                "on the machine that has the cluster CA (or add --new-key to create a request \
+                 for that CA)"
+            }
+            Role::Client | Role::Operator => "on the machine that has the trustee's own CA",
         };
-        let text = format!("the CA's key {} is not here", issuer.key.display());
-        return Err(
-            Failure::usage(text).hint(format!("run this {at}: --dir DIR names its directory"))
-        );
+        let text = format!("the CA's key {} does not exist", issuer.key.display());
+        return Err(Failure::usage(text).hint(format!(
+            "run this command {at}, and give the CA's directory with --dir DIR"
+        )));
     }
     let key = output.with_extension("key");
     let facts = pki::renew(&Renew {
@@ -90,11 +93,13 @@ pub(super) fn renew(args: RenewArgs, out: Out) -> Outcome {
         "valid until            {}",
         clock(facts.not_after_ms)
     ));
-    out.line("Next: put it where it is used; a running node takes it within a second");
+    out.line(
+        "Next: install the certificate where it is used. A running node loads it within a second",
+    );
     Ok(())
 }
 
-/// A new key and a request, for the cluster CA somewhere else.
+/// Creates a new key and a certificate request, for a cluster CA on another machine.
 fn ask_again(args: &RenewArgs, dir: &Path, node_id: &NodeId, out: Out) -> Outcome {
     let next = |end: &str| dir.join(format!("{node_id}-next.{end}"));
     let (key, csr, cert) = (next("key"), next("csr"), next("crt"));
@@ -108,9 +113,11 @@ fn ask_again(args: &RenewArgs, dir: &Path, node_id: &NodeId, out: Out) -> Outcom
     print_files(out, &[("new key (secret)", &key), ("request", &csr)]);
     let files = NodeFiles::in_dir(dir, node_id);
     out.line(format!(
-        "names in the request: {}\nNext: send {} to the cluster CA, which runs\n  quorate certs \
-         sign --node-id {node_id} --csr {}-next.csr -o {node_id}-next.crt\nand, when {} is here, \
-         put both in their places:\n  mv {} {} && mv {} {}",
+        "names in the request: {}\n\
+         Next: send {} to the holder of the cluster CA, who runs\n  \
+         quorate certs sign --node-id {node_id} --csr {}-next.csr -o {node_id}-next.crt\n\
+         When you have received {}, install the new key and certificate:\n  \
+         mv {} {} && mv {} {}",
         sans.join(", "),
         csr.display(),
         node_id,

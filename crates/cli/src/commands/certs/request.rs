@@ -1,4 +1,5 @@
-//! `quorate certs request`: all that a trustee makes for itself.
+//! `quorate certs request` creates everything that a trustee makes on its own machine: its keys,
+//! its certificate request, its member record and its own CA.
 
 use std::path::{Path, PathBuf};
 
@@ -18,19 +19,20 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate certs request --cluster bridge --node-id node1 --san node1.example.org
-where the cluster pays on Ethereum, with a new chain key and with one that is there:
+For a cluster that pays on Ethereum, with a new chain key or with an existing one:
   quorate certs request --cluster bridge --node-id node1 --chain ethereum \\
     --chain-password-file node1-chain.pass
   quorate certs request --cluster bridge --node-id node1 --chain ethereum --chain-key mine.json \\
     --chain-password-file mine.pass
-and with one that a Web3Signer holds:
+With a chain key that a Web3Signer holds:
   quorate certs request --cluster bridge --node-id node1 --chain ethereum \\
     --chain-signer https://signer.example.org --chain-address 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed
 
-The chain key makes the trustee an owner of the account that pays. A new one is a keystore, as
-wallets have them, if a password is given, and else the key itself, in a file for its owner only.";
+The chain key makes the trustee an owner of the paying account. If you give a password, a new
+chain key is written as an encrypted keystore, in the format that wallets use. Otherwise it is
+written unencrypted, to a file that only its owner can read.";
 
-/// Make a trustee's keys, its certificate request, its member record and its own CA
+/// Create a trustee's keys, its certificate request, its member record and its own CA
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RequestArgs {
@@ -38,36 +40,36 @@ pub(super) struct RequestArgs {
     #[arg(long, value_name = "NAME")]
     cluster: String,
 
-    /// The trustee's id: a-z 0-9 _ -, 1 to 63 characters
+    /// The trustee's id: 1 to 63 characters from a-z 0-9 _ -
     #[arg(long, value_name = "ID")]
     node_id: NodeId,
 
-    /// Another host name or address of its node; localhost, 127.0.0.1, ::1 and the id
-    /// are in it already
+    /// An additional host name or IP address of the node. The request always includes localhost,
+    /// 127.0.0.1, ::1 and the trustee's id
     #[arg(long, value_name = "HOST|IP")]
     san: Vec<String>,
 
-    /// Where the files go
+    /// The directory to write the files to
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// Make post-quantum keys: Ed25519 and ML-DSA-87 together
+    /// Create post-quantum keys, which combine Ed25519 and ML-DSA-87
     #[arg(long)]
     hybrid: bool,
 
-    /// Where the cluster pays: on Ethereum each trustee approves payments with a chain key
+    /// Where the cluster pays. On Ethereum, each trustee also needs a chain key to approve payments
     #[arg(long, value_enum, default_value_t = ChainArg::Ledger)]
     chain: ChainArg,
 
-    /// A chain key that is there already: a keystore, or 64 hexadecimal digits
+    /// Use an existing chain key: a keystore, or a file with 64 hexadecimal digits
     #[arg(long, value_name = "FILE")]
     chain_key: Option<PathBuf>,
 
-    /// The file with the chain key's password, in its first line
+    /// A file whose first line is the chain key's password
     #[arg(long, value_name = "FILE")]
     chain_password_file: Option<PathBuf>,
 
-    /// A Web3Signer that holds the chain key, instead of a file
+    /// The URL of a Web3Signer that holds the chain key, instead of a key file
     #[arg(
         long,
         value_name = "URL",
@@ -76,7 +78,7 @@ pub(super) struct RequestArgs {
     )]
     chain_signer: Option<String>,
 
-    /// The address of the key that the signer is to use
+    /// The address of the key that the Web3Signer should use
     #[arg(long, value_name = "0xADDRESS", requires = "chain_signer")]
     chain_address: Option<ChainAddress>,
 }
@@ -85,30 +87,31 @@ pub(super) struct RequestArgs {
 enum ChainArg {
     /// On the embedded ledger
     Ledger,
-    /// From an account that the trustees own
+    /// On Ethereum, from an account that the trustees own
     Ethereum,
 }
 
 /// A trustee's chain key, and where it is.
 struct ChainKey {
     signer: Box<dyn Signer>,
-    place: Place,
+    place: KeySource,
 }
 
-enum Place {
-    /// In a file that was made just now.
+/// Where a chain key comes from.
+enum KeySource {
+    /// A file that this command has just created.
     New(PathBuf),
-    /// In a file that was there.
+    /// A file that already existed.
     File(PathBuf),
-    /// On another machine.
+    /// A signer on another machine.
     Elsewhere,
 }
 
 impl ChainKey {
     fn file(&self) -> Option<&Path> {
         match &self.place {
-            Place::New(file) | Place::File(file) => Some(file),
-            Place::Elsewhere => None,
+            KeySource::New(file) | KeySource::File(file) => Some(file),
+            KeySource::Elsewhere => None,
         }
     }
 }
@@ -116,8 +119,8 @@ impl ChainKey {
 pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
     let chain = chain_key(&args)?;
     let made = make(&args, chain.as_ref()).await.inspect_err(|_| {
-        // Nobody has heard of it yet.
-        if let Some(Place::New(file)) = chain.as_ref().map(|chain| &chain.place) {
+        // The new key can be removed safely, because its address has not been published.
+        if let Some(KeySource::New(file)) = chain.as_ref().map(|chain| &chain.place) {
             let _ = std::fs::remove_file(file);
         }
     })?;
@@ -148,8 +151,10 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
         out.line(advice(address, chain_file, password));
     }
     out.line(format!(
-        "Next: send {} to the cluster CA, which runs\n  quorate certs sign --node-id {}\nand {} to \
-         whoever makes the rules with\n  quorate rules init --cluster {}{} …",
+        "Next: send {} to the holder of the cluster CA, who runs\n  \
+         quorate certs sign --node-id {}\n\
+         Also send {} to the person who creates the rules with\n  \
+         quorate rules init --cluster {}{} …",
         files.csr.display(),
         args.node_id,
         files.member.display(),
@@ -187,17 +192,17 @@ async fn make(args: &RequestArgs, chain: Option<&ChainKey>) -> Outcome<Requested
     pki::request_with(&request, &vote_key, &node_key, &member).map_err(Failure::failed)
 }
 
-/// Finds the chain key, or makes one, which is on disk before anybody knows its address.
+/// Loads the chain key or creates one. A new key is on disk before its address is published.
 fn chain_key(args: &RequestArgs) -> Outcome<Option<ChainKey>> {
     let password = args.chain_password_file.as_deref();
     if args.chain == ChainArg::Ledger {
         let given = args.chain_key.is_some() || password.is_some() || args.chain_signer.is_some();
         return match given {
             false => Ok(None),
-            true => Err(
-                Failure::usage("only trustees who pay on Ethereum have chain keys")
-                    .hint("add --chain ethereum, or leave the chain key out"),
-            ),
+            true => Err(Failure::usage(
+                "a chain key is only used in a cluster that pays on Ethereum",
+            )
+            .hint("add --chain ethereum, or remove the chain key options")),
         };
     }
     if let (Some(url), Some(address)) = (&args.chain_signer, args.chain_address) {
@@ -208,7 +213,7 @@ fn chain_key(args: &RequestArgs) -> Outcome<Option<ChainKey>> {
         let signer = Web3Signer::new(endpoint, address, None).map_err(Failure::failed)?;
         return Ok(Some(ChainKey {
             signer: Box::new(signer),
-            place: Place::Elsewhere,
+            place: KeySource::Elsewhere,
         }));
     }
     let (key, place) = match &args.chain_key {
@@ -219,7 +224,7 @@ fn chain_key(args: &RequestArgs) -> Outcome<Option<ChainKey>> {
                 }
                 _ => Failure::usage(&e),
             })?;
-            (key, Place::File(file.clone()))
+            (key, KeySource::File(file.clone()))
         }
         None => new_key(args, password)?,
     };
@@ -229,29 +234,29 @@ fn chain_key(args: &RequestArgs) -> Outcome<Option<ChainKey>> {
     }))
 }
 
-fn new_key(args: &RequestArgs, password: Option<&Path>) -> Outcome<(EthereumKey, Place)> {
+fn new_key(args: &RequestArgs, password: Option<&Path>) -> Outcome<(EthereumKey, KeySource)> {
     let end = if password.is_some() { "json" } else { "key" };
     let file = args.dir.join(format!("{}-chain.{end}", args.node_id));
     file::create_private_dir(&args.dir).map_err(Failure::failed)?;
     let key = EthereumKey::generate().map_err(Failure::failed)?;
     key.write_new(&file, password).map_err(|e| match e {
         EthereumKeyError::File(FileError::Exists(_)) => Failure::failed(&e).hint(format!(
-            "to go on with the chain key that is there, add --chain-key {}",
+            "to continue with the existing chain key, add --chain-key {}",
             file.display()
         )),
         _ => Failure::failed(&e),
     })?;
-    Ok((key, Place::New(file)))
+    Ok((key, KeySource::New(file)))
 }
 
-/// What the trustee must know of its chain key.
+/// Tells the trustee how to back up and configure its chain key.
 fn advice(address: ChainAddress, file: Option<&Path>, password: Option<&Path>) -> String {
-    let lost = "when too many trustees have lost their chain keys, nobody can pay from the account \
-                any more, and its money is gone";
+    let lost = "if too many trustees lose their chain keys, nobody can pay from the account any \
+         more, and its money is lost";
     let (what, keys) = match (file, password) {
         (Some(file), Some(password)) => (
             format!(
-                "Back up {} and {}, each in a place of its own",
+                "Back up {} and {} in separate places",
                 file.display(),
                 password.display()
             ),
@@ -259,12 +264,13 @@ fn advice(address: ChainAddress, file: Option<&Path>, password: Option<&Path>) -
         ),
         (Some(file), None) => (format!("Back up {}", file.display()), "chain_key_path"),
         (None, _) => (
-            "See that the signer's key is backed up".to_owned(),
+            "Make sure that the signer's key is backed up".to_owned(),
             "chain_signer_url",
         ),
     };
     format!(
-        "chain address: {address}, an owner of the account that pays\n{what}: {lost}.\nThe node's \
-         configuration wants [keys] {keys}."
+        "chain address: {address}, which will be an owner of the paying account\n\
+         {what}: {lost}.\n\
+         In the node's configuration, set [keys] {keys}."
     )
 }

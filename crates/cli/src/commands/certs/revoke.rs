@@ -1,4 +1,5 @@
-//! `quorate certs revoke` and `quorate certs crl`: a CA takes back what it certified.
+//! `quorate certs revoke` adds TLS certificates to their CA's revocation list, and `quorate certs
+//! crl` shows or renews that list.
 
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -13,67 +14,67 @@ use super::{Issuer, whose};
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, ago, clock, clock_ms};
 
-/// Revoke certificates: put them on their CA's list, signed anew
+/// Revoke TLS certificates by adding them to their CA's revocation list
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  quorate certs revoke certs/node5.crt                   at the cluster CA: certs/ca.crl
-  quorate certs revoke certs/app.crt                     at the trustee: certs/node1-clients-ca.crl
-  quorate certs revoke --serial 4f2a… --node-id node1    the certificate is not at hand
+  quorate certs revoke certs/node5.crt                 at the cluster CA: writes certs/ca.crl
+  quorate certs revoke certs/app.crt                   at the trustee: certs/node1-clients-ca.crl
+  quorate certs revoke --serial 4f2a… --node-id node1  if you do not have the certificate file
 
-Give the list to every node that trusts the CA, as [mtls] crl_path: it ends the connections of
-whoever is on it within a second of the file's change.")]
+Give the list to every node that trusts the CA, as [mtls] crl_path. Within a second after that
+file changes, the node closes all connections that use a revoked certificate.")]
 pub(super) struct RevokeArgs {
-    /// A certificate, of a node, a client or an operator; all by one CA
+    /// The certificates to revoke, of nodes, clients or operators. All must be from the same CA
     #[arg(value_name = "FILE", required_unless_present = "serial")]
     files: Vec<PathBuf>,
 
-    /// The serial number of a certificate that is not at hand, as `certs show` prints it
+    /// The serial number of a certificate whose file you do not have, as `certs show` prints it
     #[arg(long, value_name = "HEX", value_parser = parse_serial)]
     serial: Vec<Serial>,
 
-    /// With --serial: it was made by this trustee's own CA, not by the cluster CA
+    /// With --serial: the certificate was issued by this trustee's own CA, not by the cluster CA
     #[arg(long, value_name = "ID", requires = "serial", conflicts_with = "files")]
     node_id: Option<NodeId>,
 
-    /// Where the CA is
+    /// The directory that contains the CA
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// The list [default: <dir>/ca.crl, or <dir>/<node-id>-clients-ca.crl]
+    /// The revocation list [default: <dir>/ca.crl, or <dir>/<node-id>-clients-ca.crl]
     #[arg(long, value_name = "FILE")]
     crl: Option<PathBuf>,
 
-    /// Days until the list must be renewed: past them all of the CA's certificates are
-    /// refused
+    /// Days until the list expires. Renew it before then, or nodes refuse all certificates of this
+    /// CA
     #[arg(long, default_value_t = CRL_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
 
-/// Show a revocation list, or renew it before its time is over
+/// Show a certificate revocation list, or renew it before it expires
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  quorate certs crl                                      what certs/ca.crl says
-  quorate certs crl --node-id node1                      what the trustee's own CA has revoked
-  quorate certs crl --renew                              at the CA: sign it anew, for 90 days
+  quorate certs crl                                  show certs/ca.crl
+  quorate certs crl --node-id node1                  show the list of the trustee's own CA
+  quorate certs crl --renew                          at the CA: sign the list again, for 90 days
   quorate certs crl --renew --node-id node1 --days 30")]
 pub(super) struct CrlArgs {
-    /// The trustee's own CA, not the cluster CA
+    /// Use this trustee's own CA instead of the cluster CA
     #[arg(long, value_name = "ID")]
     node_id: Option<NodeId>,
 
-    /// Where the CA is
+    /// The directory that contains the CA
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// The list [default: <dir>/ca.crl, or <dir>/<node-id>-clients-ca.crl]
+    /// The revocation list [default: <dir>/ca.crl, or <dir>/<node-id>-clients-ca.crl]
     #[arg(long, value_name = "FILE")]
     crl: Option<PathBuf>,
 
-    /// Sign the list anew, under the next number; makes an empty one if there is none
+    /// Sign the list again, with the next list number. If there is no list, create an empty one
     #[arg(long)]
     renew: bool,
 
-    /// With --renew: days until it must be renewed again
+    /// With --renew: days until the list expires
     #[arg(long, default_value_t = CRL_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
@@ -92,10 +93,8 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         let (role, node_id) = whose(file)?;
         let this = Issuer::of(role, &node_id, &args.dir);
         if (i > 0 || !serials.is_empty()) && this != issuer {
-            let text = "the certificates are by several CAs";
-            return Err(
-                Failure::usage(text).hint("revoke those of each CA by a command of its own")
-            );
+            let text = "the certificates were issued by several CAs";
+            return Err(Failure::usage(text).hint("run one command for each CA"));
         }
         issuer = this;
         serials.push(pki::serial_issued_by(file, &issuer.cert).map_err(failed)?);
@@ -116,8 +115,8 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
     }
     print_list(out, &facts);
     out.line(format!(
-        "Next: give {} to every node that trusts this CA, as its [mtls] crl_path (lists of several \
-         CAs one after the other in one file)",
+        "Next: give {} to every node that trusts this CA, as its [mtls] crl_path. If a node \
+         needs the lists of several CAs, concatenate them into one file",
         crl.display()
     ));
     Ok(())
@@ -142,7 +141,10 @@ pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
         ]
     } else {
         pki::show_crls(&crl).map_err(|error| {
-            failed(error).hint("`quorate certs crl --renew` makes an empty list, `quorate certs revoke` one with somebody on it")
+            failed(error).hint(
+                "create an empty list with `quorate certs crl --renew`, or revoke a certificate \
+                 with `quorate certs revoke`, which also creates the list",
+            )
         })?
     };
     out.json_pretty(&json!({
@@ -169,7 +171,7 @@ fn print_list(out: Out, list: &CrlFacts) {
     out.line(format!("made      {}", clock(list.this_update_ms)));
     match list.next_update_ms {
         Some(next) => out.line(format!("until     {} ({})", clock(next), ago(next, now))),
-        None => out.line("until     it does not say"),
+        None => out.line("until     not specified"),
     }
     if list.revoked.is_empty() {
         out.line("revoked   nothing");

@@ -1,4 +1,5 @@
-//! `quorate rules propose`, `diff` and `vote`.
+//! `quorate rules propose`, `diff` and `vote` change the trustees, their keys or the threshold t.
+//! One trustee proposes new rules, the others review them, and t trustees vote for them.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,30 +24,32 @@ use crate::output::Out;
 use crate::remote::RemoteArgs;
 use crate::waiting::until_some;
 
-/// Put other members, keys or t up for a vote; nothing changes until t trustees have voted
+/// Propose a change of the trustees, their keys or t. Nothing changes until t trustees vote for it
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate rules propose --add node6.member --threshold 5
   quorate rules propose --remove node2 --threshold 3
   quorate rules propose --replace-key node3 new/node3.member
 
-A member record comes from `quorate certs request`. It takes an operator's certificate, and
-replaces this trustee's last proposal. Proposing is no vote.")]
+A trustee creates its member record with `quorate certs request`. This command needs an operator
+certificate, and it replaces this trustee's previous proposal. A proposal does not count as a
+vote, so also run `quorate rules vote`.")]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct ProposeArgs {
-    /// A new trustee's member record; may be repeated
+    /// Add the trustee with this member record. May be repeated
     #[arg(long, value_name = "FILE", group = "what")]
     add: Vec<PathBuf>,
 
-    /// A trustee that leaves; may be repeated
+    /// Remove this trustee. May be repeated
     #[arg(long, value_name = "NODE_ID", value_delimiter = ',', group = "what")]
     remove: Vec<NodeId>,
 
-    /// A trustee and its new member record, in which all keys are new; may be repeated
+    /// Replace a trustee's keys with those in a new member record, in which all keys must be new.
+    /// May be repeated
     #[arg(long, num_args = 2, value_names = ["NODE_ID", "FILE"], group = "what")]
     replace_key: Vec<String>,
 
-    /// The votes that decide from then on [default: as many as now]
+    /// The new threshold: the number of equal votes that decide a ballot [default: unchanged]
     #[arg(long, value_name = "T", group = "what")]
     threshold: Option<usize>,
 
@@ -54,7 +57,7 @@ pub(super) struct ProposeArgs {
     remote: RemoteArgs,
 }
 
-/// Show what is proposed, who has voted for it, and who must act
+/// Show the proposed rule changes, who has voted for them, and who must act next
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  quorate rules diff")]
 pub(super) struct DiffArgs {
@@ -66,20 +69,21 @@ pub(super) struct DiffArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate rules vote rules:2:1
-  quorate rules vote rules:2:1 --abstain       a no
-  quorate rules vote                           while there has been only one proposal
+  quorate rules vote rules:2:1 --abstain       decline the proposal
+  quorate rules vote                           possible only if there has been just one proposal
 
-Read `quorate rules diff` first, and compare each new peer id with what its owner tells you.")]
+Read `quorate rules diff` first, and compare each new peer id with the one that its owner gives
+you.")]
 pub(super) struct VoteArgs {
-    /// The proposal's ballot, as `quorate rules diff` names it
+    /// The id of the proposal's ballot, as `quorate rules diff` shows it
     #[arg(value_name = "TX")]
     tx_id: Option<TxId>,
 
-    /// Say no
+    /// Decline the proposal by abstaining
     #[arg(long)]
     abstain: bool,
 
-    /// How far to wait
+    /// The stage to wait for before the command returns
     #[arg(long, value_enum, default_value_t = Wait::Recorded)]
     wait: Wait,
 
@@ -88,7 +92,7 @@ pub(super) struct VoteArgs {
 }
 
 impl ProposeArgs {
-    /// The document that these flags make of the rules in force.
+    /// Applies these flags to the current rules, and returns the new rules document.
     fn document(&self, now: &Arc<Rules>) -> Outcome<Vec<u8>> {
         let (mut records, mut named) = (now.records(), BTreeSet::new());
         let mut name = |node_id: &NodeId, is_member: bool| {
@@ -98,15 +102,17 @@ impl ProposeArgs {
                 .collect();
             Err(match (now.is_member(node_id), is_member) {
                 _ if !named.insert(node_id.clone()) => {
-                    Failure::usage(format!("{node_id} is named twice"))
-                        .hint("--replace-key gives a trustee new keys")
+                    Failure::usage(format!("{node_id} is named twice")).hint(
+                        "name each trustee only once. To give a trustee new keys, use \
+                             --replace-key",
+                    )
                 }
                 (false, true) => Failure::usage(format!(
-                    "{node_id} is no trustee: they are {}",
+                    "{node_id} is not a trustee. The trustees are {}",
                     members.join(", ")
                 )),
-                (true, false) => Failure::usage(format!("{node_id} is a trustee already"))
-                    .hint("--replace-key gives it new keys"),
+                (true, false) => Failure::usage(format!("{node_id} is already a trustee"))
+                    .hint("use --replace-key to give it new keys"),
                 _ => return Ok(()),
             })
         };
@@ -123,15 +129,15 @@ impl ProposeArgs {
             let (record, member) = read_member(file.as_ref()).map_err(Failure::usage)?;
             if member.node_id.as_str() != node_id {
                 return Err(Failure::usage(format!(
-                    "{file} is the record of {}, not of {node_id}",
+                    "{file} is the member record of {}, not of {node_id}",
                     member.node_id
                 )));
             }
             if now.member(&member.node_id) == Some(&member) {
-                return Err(
-                    Failure::usage(format!("{file} has the keys that {node_id} has now"))
-                        .hint("`quorate certs request` makes new ones, in an empty directory"),
-                );
+                return Err(Failure::usage(format!(
+                    "{file} contains the keys that {node_id} already has"
+                ))
+                .hint("create new keys with `quorate certs request`, in an empty directory"));
             }
             name(&member.node_id, true)?;
             records.insert(member.node_id, record);
@@ -140,7 +146,7 @@ impl ProposeArgs {
         if n > 0 && !(1..=n).contains(&t) {
             return Err(
                 Failure::usage(format!("{n} trustees cannot decide with t = {t}"))
-                    .hint(format!("give --threshold, 1 to {n}")),
+                    .hint(format!("give a --threshold from 1 to {n}")),
             );
         }
         let document = now.amended(records, t);
@@ -202,13 +208,15 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
             .ok_or_else(|| Failure::usage("no node was named"))?,
     )?;
     let (epoch, all) = reviews(&client).await?;
-    // Any member can replace its proposal between this trustee's look and its vote.
+    // Any member could replace its proposal between this trustee's review and its vote.
     let first = TxId::rules(epoch + 1, 1);
     if args.tx_id.is_none() && all.iter().any(|it| it.proposal.tx_id != first.as_str()) {
         return Err(Failure::usage(
-            "there has been more than one proposal: name the one that you mean",
+            "there has been more than one proposal, so you must name the one to vote for",
         )
-        .hint("`quorate rules diff` shows them"));
+        .hint(
+            "list the proposals with `quorate rules diff`, and then run `quorate rules vote TX`",
+        ));
     }
     let tx_id = args.tx_id.unwrap_or(first);
     let value = match all.iter().find(|it| it.proposal.tx_id == tx_id.as_str()) {
@@ -216,7 +224,8 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
             out.line(format!("{tx_id}: {}", review.next.changes_in_words()));
             Some(review.next.digest())
         }
-        // Who comes after the t-th vote is late, not silent.
+        // The change may be in force already. A trustee that votes now is counted as late, and not
+        // as silent.
         None => {
             let now = current(&client.rules().await?)?;
             let enacted = now.history().find(|rules| {
@@ -232,9 +241,10 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
             Exit::NotFound,
             format!("no rules are proposed as {tx_id}; epoch {epoch} is in force"),
         )
-        .hint("`quorate rules diff` shows what is proposed")
+        .hint("list the proposals with `quorate rules diff`")
     })?;
-    // The others may be a moment behind the first; one that stays so says why when it is asked.
+    // The other nodes may lag a little behind the first. A node that does not catch up reports the
+    // reason when it gets the vote.
     for target in targets.iter().skip(1) {
         let other = Client::connect(target)?;
         let has_read = async || {

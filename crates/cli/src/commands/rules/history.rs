@@ -1,4 +1,5 @@
-//! The way from the genesis to the rules in force: told, and written to a file.
+//! Shows the history of the rules from the genesis to the current epoch, and exports that history
+//! to a file with its proofs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,15 +16,15 @@ use crate::files;
 use crate::output::{Out, Tone, clock};
 use crate::remote::RemoteArgs;
 
-/// Write the rules in force to a file, with the proof of each change since the genesis
+/// Write the current rules to a file, with the proof of each change since the genesis
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   quorate rules export -o cluster.rules
 
-A trustee that joins, or has new keys, starts its node with this file. It holds no secret, and
-`quorate rules accept` checks it by the cluster id alone.")]
+A trustee that joins the cluster, or that has new keys, starts its node with this file. The file
+contains no secrets, and `quorate rules accept` needs only the cluster id to verify it.")]
 pub(super) struct ExportArgs {
-    /// Where to write them
+    /// The file to write the rules to
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
@@ -38,7 +39,11 @@ pub(super) async fn export(args: ExportArgs, out: Out) -> Outcome {
     out.json_pretty(
         &json!({ "file": file, "epoch": epoch, "cluster_id": rules.cluster_id().to_string() }),
     );
-    out.line(format!("wrote the rules of epoch {epoch} to {file}. Next, whoever gets it:\n  quorate rules accept {file} --cluster-id <64 hex digits> --config <its configuration>"));
+    out.line(format!(
+        "wrote the rules of epoch {epoch} to {file}. Next, the trustee who receives the file \
+         runs:\n  \
+         quorate rules accept {file} --cluster-id <64 hex digits> --config <its configuration>"
+    ));
     Ok(())
 }
 

@@ -1,4 +1,5 @@
-//! `quorate rules init`: the genesis, made from the members' records.
+//! `quorate rules init` creates the genesis rules from the trustees' member records. The digest of
+//! the genesis rules is the cluster id.
 
 use std::path::{Path, PathBuf};
 
@@ -21,31 +22,32 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules
-where the trustees pay on Ethereum, and their records hold chain keys; the second is for numbers
-that one contract gets:
+For a cluster that pays on Ethereum, the member records must contain chain keys. In the second
+example, the trustees vote on numbers that are passed to one contract:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
     --chain-id 11155111 --endpoint https://rpc.example.org/KEY
   quorate rules init --cluster prices --threshold 4 --members members/ -o genesis.rules \\
     --chain-id 11155111 --endpoint https://rpc.example.org/KEY \\
     --contract 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --function 'updatePrice(uint256)'";
 
-/// Make the genesis rules from the members' records; prints the cluster id
+/// Create the genesis rules from the member records, and print the cluster id
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct InitArgs {
-    /// The cluster's name: a-z 0-9 -, 1 to 63 characters, as in the member records
+    /// The cluster's name, as in the member records: 1 to 63 characters from a-z 0-9 -
     #[arg(long, value_name = "NAME")]
     cluster: String,
 
-    /// Votes that decide (t): 1 to the number of members
+    /// The threshold t: the number of equal votes that decide a ballot, from 1 to the number of
+    /// members
     #[arg(short, long, value_name = "T")]
     threshold: u32,
 
-    /// Member records, or directories that hold them
+    /// Member records, or directories that contain them
     #[arg(long, value_name = "FILE|DIR", required = true, num_args = 1..)]
     members: Vec<PathBuf>,
 
-    /// Where to write the document; an existing file is never overwritten
+    /// The file to write the rules to. An existing file is never overwritten
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
@@ -62,11 +64,11 @@ pub(super) struct InitArgs {
 /// The policies of a genesis, with the defaults of the protocol.
 #[derive(Clone, Debug, Args)]
 struct PolicyArgs {
-    /// What one trustee's dissent from a value with t votes means
+    /// What happens when one value has t votes and a trustee has voted for another value
     #[arg(long, value_enum, default_value_t = Dissent::Abort)]
     dissent: Dissent,
 
-    /// What silence costs a trustee whose reputation has fallen below 0.3
+    /// What happens to a trustee that misses votes until its reputation falls below 0.3
     #[arg(long, value_enum, default_value_t = Silence::Mark)]
     silence: Silence,
 
@@ -74,39 +76,40 @@ struct PolicyArgs {
     #[arg(long, value_name = "MS", default_value_t = 300_000)]
     vote_timeout_ms: u64,
 
-    /// Milliseconds between reaching the threshold and reserving
+    /// Milliseconds between reaching the threshold and reserving a nonce. A dissenting vote can
+    /// still stop the ballot during this time
     #[arg(long, value_name = "MS", default_value_t = 100)]
     settle_window_ms: u64,
 
-    /// Milliseconds that two clocks may differ
+    /// The largest allowed difference between two clocks, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     clock_skew_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Dissent {
-    /// The ballot aborts and the dissenter is a liar
+    /// The ballot is aborted, and the dissenting vote is a violation
     Abort,
-    /// The ballot goes on without it
+    /// The ballot continues without the dissenting vote
     Outvote,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Silence {
-    /// A mark and a lower reputation
+    /// The missed votes are recorded and lower its reputation, but it is not banned
     Mark,
-    /// A ban
+    /// The trustee is banned
     Ban,
 }
 
 /// Where the embedded ledger pays.
 #[derive(Clone, Debug, Args)]
 struct LedgerArgs {
-    /// The account that pays on the ledger
+    /// The paying account on the embedded ledger
     #[arg(long, value_name = "NAME", default_value = "quorate")]
     account: String,
 
-    /// Where decided values go on the ledger
+    /// The destination of decided values on the embedded ledger
     #[arg(
         long,
         value_name = "NAME",
@@ -115,12 +118,11 @@ struct LedgerArgs {
     )]
     destination: String,
 
-    /// The nonce of the first submission to the ledger
+    /// The nonce of the first submission to the embedded ledger
     #[arg(long, value_name = "N", default_value_t = 0)]
     first_nonce: u64,
 
-    /// Depth at which a block of the ledger is believed, and taken for final: 1 is the head
-    /// itself
+    /// The depth at which a block of the embedded ledger counts as final. 1 means the latest block
     #[arg(long, value_name = "N", default_value_t = 1)]
     confirmations: u32,
 }
@@ -129,7 +131,7 @@ struct LedgerArgs {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Payments and calls, on Ethereum")]
 struct EthereumArgs {
-    /// The chain's id: 1 is the main one, 11155111 Sepolia, 31337 anvil
+    /// The chain id: 1 for Ethereum mainnet, 11155111 for Sepolia, 31337 for anvil
     #[arg(
         long,
         value_name = "N",
@@ -143,12 +145,12 @@ struct EthereumArgs {
     #[arg(long, value_name = "URL|none", requires = "chain_id")]
     endpoint: Option<String>,
 
-    /// The CA certificates of that endpoint, if the system does not know them
+    /// CA certificates for that endpoint, if the system does not already trust its CA
     #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
     rpc_ca_path: Option<PathBuf>,
 
-    /// The gas that each payee is sure to get, from 100000 to 10000000. A payee can also burn
-    /// that much, which the gas wallets pay for
+    /// The gas that each call is guaranteed to get, from 100000 to 10000000. A payee can also burn
+    /// this much gas, at the expense of the gas wallets
     #[arg(
         long,
         value_name = "GAS",
@@ -157,12 +159,13 @@ struct EthereumArgs {
     )]
     call_gas: u64,
 
-    /// Numbers are voted for, and this contract gets them; else payments and calls are
+    /// Vote on numbers, and pass each decided number to this contract. Without this option, the
+    /// trustees vote on payments and calls
     #[arg(long, value_name = "0xCONTRACT", requires_all = ["function", "chain_id"])]
     contract: Option<String>,
 
-    /// The contract's function that takes a number: a name, and (uint64), (uint128),
-    /// (uint256) or (int256)
+    /// The contract function that receives the number. Its one parameter must be uint64, uint128,
+    /// uint256 or int256
     #[arg(long, value_name = "NAME(TYPE)", requires = "contract")]
     function: Option<String>,
 }
@@ -197,8 +200,9 @@ impl EthereumArgs {
         let url = self.endpoint.as_deref().unwrap_or_default();
         if url == "none" {
             out.note(format!(
-                "warning: nobody was asked whether the account can be made on chain {chain_id}: \
-                 pay nothing into it before `quorate chain check` has found it there"
+                "warning: no endpoint was asked whether the account can be created on chain \
+                 {chain_id}. Do not send money to the account until `quorate chain check` has \
+                 found it on the chain"
             ));
             return Ok(());
         }
@@ -214,11 +218,13 @@ impl EthereumArgs {
         let checked = check_network(endpoint, self.rpc_ca_path.as_deref(), &safe, threshold).await;
         let warnings = checked.map_err(|error| match &error {
             ChainError::Unavailable(_) => Failure::new(Exit::Unavailable, &error)
-                .hint("try another endpoint, or the same one later"),
+                .hint("use another endpoint, or repeat the command later"),
             ChainError::OtherChain { found, .. } => {
-                let message = format!("the endpoint is of chain {found}, not of {chain_id}");
+                let message =
+                    format!("the endpoint serves chain {found}, but --chain-id is {chain_id}");
                 Failure::named("WRONG_CHAIN", message).hint(format!(
-                    "name an endpoint of chain {chain_id}; or, if {found} is meant, --chain-id {found}"
+                    "give an endpoint of chain {chain_id}, or use --chain-id {found} if you \
+                     meant chain {found}"
                 ))
             }
             _ => Failure::failed(&error),
@@ -234,8 +240,9 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     let records = records(&args.members)?;
     let params = params(&args, &records)?;
     let invalid = |error: &dyn std::fmt::Display| {
-        Failure::usage(format!("no rules were made: {error}")).hint(format!(
-            "each trustee makes its record with `quorate certs request{}`, for this cluster's name",
+        Failure::usage(format!("the rules were not created: {error}")).hint(format!(
+            "check that each trustee created its member record with `quorate certs request{}`, \
+             and with this cluster's name",
             match args.ethereum.chain_id {
                 Some(_) => " --chain ethereum",
                 None => "",
@@ -265,14 +272,15 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     }
     let output = args.output.display();
     out.line(format!(
-        "written to {output}. Next, at every trustee, after comparing the id:\n  quorate rules \
-         accept {output} --cluster-id {} --config <its config.toml>",
+        "written to {output}. Next, every trustee compares the cluster id with the others, and \
+         runs:\n  \
+         quorate rules accept {output} --cluster-id {} --config <its config.toml>",
         rules.cluster_id()
     ));
     Ok(())
 }
 
-/// The files that were named, and those in directories that were.
+/// Lists the member records that were named, including those in the named directories.
 fn records(members: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
     let mut records = Vec::new();
     for path in members {
@@ -305,12 +313,14 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
     }
     if let Some(owner) = records.iter().find(|record| is_owner(record)) {
         let message = format!(
-            "{} holds a chain key, so this cluster pays on Ethereum, and nothing says on which \
-             chain",
+            "{} contains a chain key, so this cluster pays on Ethereum, but no --chain-id was \
+             given",
             owner.display()
         );
-        return Err(Failure::usage(message)
-            .hint("add --chain-id <N> --endpoint <URL>: 1 is the main chain, 11155111 Sepolia"));
+        return Err(Failure::usage(message).hint(
+            "add --chain-id <N> --endpoint <URL>. The chain id is 1 for Ethereum mainnet and \
+                 11155111 for Sepolia",
+        ));
     }
     params.chain.account.clone_from(&ledger.account);
     params.chain.destination.clone_from(&ledger.destination);
@@ -323,17 +333,21 @@ fn is_owner(record: &Path) -> bool {
     read_member(record).is_ok_and(|(_, member)| member.chain_address.is_some())
 }
 
-/// What a low threshold gives away.
+/// A warning if the threshold is too low to be safe.
 fn weak_threshold(t: usize, n: usize) -> Option<String> {
     if 2 * t <= n {
         return Some(format!(
-            "with t = {t} of N = {n} two halves can both reach t: nothing that this cluster \
-             decides is safe from a liar"
+            "with t = {t} of N = {n}, two halves of the cluster can each reach the threshold, so \
+             no decision of this cluster is safe against a dishonest participant"
         ));
     }
     let advised = (2 * n).div_ceil(3);
-    (t < advised)
-        .then(|| format!("t = {t} is below two thirds of N = {n}; {advised} or more are advised"))
+    (t < advised).then(|| {
+        format!(
+            "t = {t} is below two thirds of N = {n}. A threshold of {advised} or more is \
+             recommended"
+        )
+    })
 }
 
 #[cfg(test)]

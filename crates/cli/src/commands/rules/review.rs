@@ -1,4 +1,5 @@
-//! A proposal in plain words: what changes, whether t and N stay sensible, and who must act.
+//! Describes a proposed change of rules for the trustees who must vote on it: what changes, whether
+//! t and N remain safe, and who must act next.
 
 use std::sync::Arc;
 
@@ -57,7 +58,7 @@ pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) ->
     stops.into_iter().chain(fails).collect()
 }
 
-/// What speaks against rules that are legal.
+/// Warnings about rules that are valid but risky.
 pub(super) fn warnings(next: &Rules) -> Vec<String> {
     let (n, t) = (next.total(), next.threshold());
     let new = next
@@ -67,7 +68,8 @@ pub(super) fn warnings(next: &Rules) -> Vec<String> {
         (
             t == n,
             format!(
-                "t = N = {n}: when one trustee is gone or has lost a key, nobody can decide any more, nor change the rules"
+                "t = N = {n}: if one trustee is unavailable or loses a key, nobody can decide a \
+                 ballot or change the rules any more"
             ),
         ),
         (
@@ -76,19 +78,24 @@ pub(super) fn warnings(next: &Rules) -> Vec<String> {
         ),
         (
             t > 1 && 2 * t <= n,
-            format!("t = {t} is no majority of {n}: two halves can each decide"),
+            format!(
+                "t = {t} is not a majority of {n}: two halves of the cluster can each decide a \
+                 different value"
+            ),
         ),
         (
             2 * t > n && 3 * t < 2 * n,
             format!(
-                "t = {t} is less than two thirds of {n}: {} who lie, with a store that lies, can have two values decided",
+                "t = {t} is less than two thirds of {n}: if the store and {} of the trustees are \
+                 dishonest, two different values can be decided",
                 (2 * t).saturating_sub(n)
             ),
         ),
         (
             n - new < t,
             format!(
-                "only {} keep their keys, and t = {t}: nothing is decided until nodes with the new keys run",
+                "only {} of the trustees keep their keys, but t = {t}: nothing can be decided \
+                 until nodes with the new keys run",
                 n - new
             ),
         ),
@@ -110,7 +117,7 @@ impl Review {
         })
     }
 
-    /// Whether votes can still bring it about.
+    /// Whether the proposal can still be accepted by votes.
     pub(super) fn is_open(&self) -> bool {
         matches!(
             self.proposal.state(),
@@ -139,17 +146,25 @@ impl Review {
                 )
             }
             BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed => {
-                format!("it is decided: `quorate status {tx_id}` says what it waits for")
+                format!(
+                    "the change is decided, and `quorate status {tx_id}` shows what it is \
+                     waiting for"
+                )
             }
             state => {
                 return vec![format!(
-                    "it has ended {}, and the rules stay: propose again",
+                    "the ballot ended as {}, so the rules are unchanged. Propose the change again",
                     state_name(state)
                 )];
             }
         }];
         if now.safe().is_some() {
-            steps.push("nothing is paid until the account's new owners are final; ballots without a nonce then end FAILED, and are voted on again".to_owned());
+            steps.push(
+                "payments pause until the change of the account's owners is final. Ballots \
+                 without a nonce then end FAILED. Repeat them with `quorate vote --again TX`, \
+                 which cannot pay twice"
+                    .to_owned(),
+            );
         }
         for member in next.members_not_in(now) {
             steps.push(format!(
@@ -159,7 +174,7 @@ impl Review {
         }
         for member in now.members_not_in(next) {
             steps.push(format!(
-                "then the old certificates of {} are revoked, and its access to the stores",
+                "then revoke the old TLS certificates of {}, and its old access to the stores",
                 member.node_id
             ));
         }
@@ -201,7 +216,7 @@ impl Review {
             now.threshold(),
             now.total()
         ));
-        // Whole, for people compare them with what their owner says.
+        // The keys are not shortened, because users compare them with what their owner says.
         for member in next.members_not_in(now) {
             let address = member.chain_address.map(|it| format!(", chain key {it}"));
             out.line(format!(
