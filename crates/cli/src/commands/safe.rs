@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_chain::ethereum::{Step, create_account, creation_calls};
+use quorate_chain::ethereum::{CreationOutcome, create_account, creation_calls};
 use quorate_node::with_wallet;
 use serde_json::{Value, json};
 
@@ -77,13 +77,13 @@ pub(crate) async fn run(args: SafeArgs, out: Out) -> Outcome {
     let made = create_account(&options).await;
     let made = made.map_err(|error| Failure::new(Exit::Failed, error))?;
     let (told, transaction) = match made.account {
-        Step::Was => ("already exists", Value::Null),
-        Step::Made(hash) => ("was created", json!(format!("0x{}", hex::encode(hash)))),
+        CreationOutcome::Was => ("already exists", Value::Null),
+        CreationOutcome::Made(hash) => ("was created", json!(format!("0x{}", hex::encode(hash)))),
     };
     out.json_pretty(&json!({
         "account": safe.account.to_string(),
         "chain_id": safe.chain_id,
-        "made": made.account != Step::Was,
+        "made": made.account != CreationOutcome::Was,
         "transaction": transaction,
     }));
     out.line(format!(
