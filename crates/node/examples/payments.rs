@@ -35,7 +35,7 @@ const UNDER_WAY: u64 = 1_500;
 /// Trustees that vote, of five.
 const VOTERS: usize = 3;
 
-/// Who is paid, in turn. They have had money before, as most payees have.
+/// The payees, which are paid in turn. They already have a balance, as most payees do.
 const PAYEES: u64 = 100;
 
 /// Payments that are sent singly.

@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 enum Mood {
     /// It takes everything, but for the first so many deliveries.
     FailsFirst(usize),
-    /// It refuses whatever comes together with an alert about a liar, and that.
+    /// Rejects every delivery that contains an alert about misbehaviour.
     Refuses,
     /// It takes the connection and never answers.
     Silent,
@@ -68,8 +68,8 @@ async fn manager(mood: Mood) -> (SocketAddr, mpsc::UnboundedReceiver<Value>, Arc
     (addr, arrived, manager)
 }
 
-/// A node that alerts there and looks at nothing by itself: what arrives was sent when
-/// it happened, and not at the next look or scrape.
+/// A node that sends alerts there and runs no periodic checks. Any alert that arrives was
+/// therefore sent when its event happened.
 fn alerting(addr: SocketAddr) -> impl Fn(&mut Parts) {
     move |parts| {
         parts.telemetry.alert_webhook = Some(format!("http://{addr}").parse().unwrap());

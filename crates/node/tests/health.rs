@@ -16,7 +16,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// As in earnest, in shorter times.
+/// The production limits, with shorter times.
 fn quick(parts: &mut Parts) {
     parts.health_limits = HealthLimits {
         every: Duration::from_millis(50),
@@ -25,7 +25,7 @@ fn quick(parts: &mut Parts) {
     };
 }
 
-/// Waits until it is ready, by the node and by whoever asks.
+/// Waits until both the node's handle and its probes report it as ready.
 async fn ready(node: &NodeHandle) {
     let what = format!("{} ready", node.node_id());
     soon(&what, async {
@@ -41,7 +41,7 @@ async fn ready(node: &NodeHandle) {
     .await;
 }
 
-/// Waits until it is not ready for this cause, by the node and by whoever asks.
+/// Waits until both the node's handle and its probes report this cause.
 async fn not_ready(node: &NodeHandle, cause: Cause) {
     let what = format!("{}: {}", node.node_id(), cause.word());
     let body = soon(&what, async {

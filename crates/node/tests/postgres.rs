@@ -148,8 +148,8 @@ async fn another_node_projects_when_the_one_that_did_is_gone() {
     shut_down(nodes).await;
 }
 
-/// Whoever has one trustee's role on the database can write this row, and it would keep
-/// the record, and all that waits for it, where they are.
+/// Anybody with one trustee's database role can write this row, and it would block the
+/// audit record and everything that waits for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_contradicts_the_log_stops_nothing() {
     let database = Postgres::shared().database();

@@ -85,8 +85,8 @@ fn backed_up(cluster: &Cluster, file: &str) -> PathBuf {
     backup
 }
 
-/// The log as a store whose nodes have confirmed "kept" and "lost" shows it after it
-/// was put back to where it had only the first.
+/// A cluster that has confirmed "kept" and "lost", and whose store was then restored from a
+/// copy that had only the first.
 async fn with_an_older_log() -> Cluster {
     let mut cluster = with_a_file(3, 2);
     let nodes = cluster.start_all().await;
@@ -192,7 +192,7 @@ async fn a_log_that_t_nodes_hold_replaces_another_that_one_has_begun() {
     assert_eq!(payments(&cluster).await, 3);
 }
 
-/// How old a vote may be that the log still takes: short, for a test waits for it.
+/// The age up to which the log accepts a vote. It is short because a test waits for it.
 const VOTE_TIMEOUT_MS: u64 = 10_000;
 const SKEW_MS: u64 = 5_000;
 const WINDOW_MS: u64 = VOTE_TIMEOUT_MS + 2 * SKEW_MS;

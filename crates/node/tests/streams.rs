@@ -36,7 +36,7 @@ fn votes(statements: impl IntoIterator<Item = SignedStatement>) -> frame::Body {
     })
 }
 
-/// Waits for a goodbye; an end without one is no reason.
+/// Waits for a goodbye. A stream that ends without one gives no reason.
 async fn goodbye(session: &mut RawSession) -> GoodbyeReason {
     let said = session.receive_until(|body| match body {
         frame::Body::Goodbye(goodbye) => Some(goodbye.reason()),
@@ -45,7 +45,7 @@ async fn goodbye(session: &mut RawSession) -> GoodbyeReason {
     said.await.unwrap()
 }
 
-/// Greets in vain: the other end's hello may come before its goodbye.
+/// Greets and expects a refusal. The peer's hello may arrive before its goodbye.
 async fn not_greeted(
     session: &mut RawSession,
     cluster: &Cluster,
@@ -58,7 +58,7 @@ async fn not_greeted(
     }
 }
 
-/// Waits until `node`'s log shows that `by` accuses the liar; gives of what.
+/// Waits until `node`'s log shows that `by` accuses the liar, and returns the kind.
 async fn accused(node: &NodeHandle, liar: &NodeId, by: &NodeId) -> AccusationKind {
     let (liar, by) = (liar.clone(), by.clone());
     let look = move |engine: &quorate_engine::Engine| {

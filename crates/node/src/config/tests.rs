@@ -21,7 +21,7 @@ fn failure(result: Result<Config, ConfigError>) -> String {
     result.expect_err("must be refused").to_string()
 }
 
-/// The key stands for another one, beside which it may not be set.
+/// Whether the key is an alternative to another key, so that both cannot be set.
 fn stands_for_another(key: &str) -> bool {
     if key.ends_with("signer_url") || key == "wallet" {
         return true;
@@ -638,7 +638,7 @@ fn what_kubernetes_says_of_its_services_is_no_key() {
         ("QUORATE_STORAGE_PORT", "tcp://10.0.0.8:2379"),
     ]);
     assert!(links.is_ok(), "{links:?}");
-    // Nor is it what somebody means who looks for the port.
+    // A variable that an operator set in order to choose the port is still an error.
     let meant = failure(with_environment(&[("QUORATE_NODE_PORT", "9000")]));
     assert!(meant.contains("there is no key port"), "{meant}");
 }

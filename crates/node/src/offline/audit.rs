@@ -54,7 +54,8 @@ const PASSES: usize = 20;
 pub struct Checked {
     /// The record and the log.
     pub report: Report,
-    /// The log and the chain; none when there is no chain to look at from here.
+    /// The comparison of the log with the chain. `None` if this machine has no access to the
+    /// chain.
     pub chain: Option<ChainCheck>,
 }
 

@@ -79,7 +79,7 @@ impl Certificates {
         let (tls, outward) = (self.tls.clone(), self.outward.clone());
         let changed =
             move || tls.has_changed() || outward.is_some_and(|outward| outward.has_changed());
-        // One that cannot look cannot read either, and says so then.
+        // If the check fails, the reload fails too and reports the error.
         tokio::task::spawn_blocking(changed).await.unwrap_or(true)
     }
 }

@@ -33,7 +33,7 @@ use crate::shared::status::ApiError;
 /// Between two heartbeats, and two calls to one address.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Between two looks for whom to call.
+/// How often the node checks which peers it has to dial.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// How long a peer may take to show its key.

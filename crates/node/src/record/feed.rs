@@ -81,8 +81,8 @@ impl Feed {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        // Every change below is a push: a panic between two leaves nothing half done
-        // that a reader could see as believed.
+        // Every change is a push, so a panic leaves no partial state that a reader could take
+        // for an applied entry.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -56,7 +56,7 @@ const TRAILS: Duration = Duration::from_secs(3 * STRETCH);
 const LEAST_PAUSE_MS: u64 = 500;
 const SPREAD_MS: u64 = 500;
 
-/// How often whoever has the lease archives.
+/// How often the holder of the lease archives old rows.
 const ARCHIVE_EVERY: Duration = Duration::from_secs(3600);
 
 /// How long it may take to archive some, and to quarantine a fork.
@@ -217,7 +217,7 @@ struct Projector {
     collector: Collector,
     /// The store was once seen to be a projection of this node's log.
     agreed: bool,
-    /// Where the store stands, as far as is known.
+    /// The last known position of the audit store.
     cursor: Option<Mark>,
     /// The last revision at which rows were quarantined that contradicted the log.
     put_right: Option<u64>,
@@ -293,7 +293,7 @@ impl Projector {
                     revision,
                 };
                 self.audit.note(reached, known);
-                // Entries that were just read are believed.
+                // The feed returns only applied entries, so this mark exists.
                 self.cursor = self.feed.mark(revision).map(|mark| Mark {
                     fork: from.fork,
                     ..mark

@@ -29,7 +29,7 @@ use crate::record::journal::{JournalError, column, from_sql, to_sql};
 /// The version of the tables.
 const SCHEMA: i64 = 4;
 
-/// The first version that has segments behind its entries.
+/// The first version in which segments follow the entries.
 const WITH_SEGMENTS: i64 = 3;
 
 /// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
@@ -256,7 +256,7 @@ impl Replica {
             "INSERT INTO given_up SELECT ?1, revision, time_ms, op FROM entries WHERE revision > ?2",
             params![to_sql(at_ms)?, after],
         )?;
-        // Their mentions may stay: one too many only has a block read in vain.
+        // Their mentions may stay, because an extra one only causes a needless read of a block.
         transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])?;
         transaction.commit()?;
         self.whole

@@ -72,7 +72,7 @@ impl SeenAudit {
         self.store.as_ref()
     }
 
-    /// Where the store stands, and of which log.
+    /// The store's revision, and which log it is a projection of.
     pub(crate) async fn mark(&self) -> Result<Mark, AuditError> {
         let known = self.known();
         let mark = self.store.mark().await?;
@@ -80,7 +80,7 @@ impl SeenAudit {
         Ok(mark)
     }
 
-    /// The revision at which the store stands.
+    /// The store's revision.
     pub(crate) async fn cursor(&self) -> Result<u64, AuditError> {
         self.mark().await.map(|mark| mark.revision)
     }
@@ -99,7 +99,7 @@ impl SeenAudit {
         let before = seen.stands;
         let cursor = at.revision;
         if at.fork < seen.reached.fork && at.fork == known.fork {
-            // A look from before the fork was lost.
+            // This answer dates from before the fork was lost.
             return;
         }
         if at.fork > seen.reached.fork {
@@ -272,14 +272,14 @@ mod tests {
         audit.note(at(1), audit.known());
         assert!(matches!(ask().await, AuditAnswer::Unavailable(_)));
         assert_eq!(meter.counts().alerts, 2);
-        // A look from before the store went on is no rollback.
+        // An answer from before the store advanced is not a rollback.
         audit.note(at(3), at(3));
         audit.note(at(9), at(3));
         audit.note(at(3), at(3));
         assert_eq!(meter.counts().alerts, 2);
         assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
 
-        // It lost a fork: it stands before, and that is right.
+        // The store lost a fork, so a lower revision is correct.
         let lost = |revision| Reached { fork: 1, revision };
         audit.note(lost(2), audit.known());
         assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));

@@ -78,7 +78,7 @@ pub(crate) enum Message {
     /// Segments from this number on, and when they were read. The reply says how far the engine
     /// has come.
     Segments(u64, Vec<Vec<u8>>, Arrival, oneshot::Sender<Pulse>),
-    /// A look at the engine.
+    /// A read-only query of the engine.
     Look(Look),
     /// Say goodbye on all streams.
     Goodbye(oneshot::Sender<()>),

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
 use crate::watch::alerts::{Alerts, Name};
 
-/// The pause between two looks.
+/// The pause between two checks.
 const EVERY: Duration = Duration::from_secs(2);
 
 /// The most blocks that one check reads. A node that falls further behind skips blocks and

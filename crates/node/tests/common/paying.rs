@@ -66,7 +66,7 @@ pub fn payment(tx_id: &str, to: ChainAddress, wei: u128) -> SubmitRequest {
     }
 }
 
-/// Somebody who is paid under this name, and by nobody else.
+/// A payee that only payments under this name go to.
 pub fn payee(name: &str) -> ChainAddress {
     ChainAddress::try_from(&keccak(&[name.as_bytes()])[12..]).unwrap()
 }

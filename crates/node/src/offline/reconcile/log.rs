@@ -58,7 +58,8 @@ impl Side {
     }
 }
 
-/// Compares what `stores` hold behind the entries of an earlier version, which `log` has read.
+/// Compares the segments that follow the entries of an earlier version, which `log` has
+/// read.
 pub(super) async fn compare(stores: &Stores, log: &Log) -> Result<Compared, ReconcileError> {
     let state = log.state();
     let verifier = stores.verifier.as_ref();
@@ -151,9 +152,8 @@ fn contradictions(
     conflicts
 }
 
-/// Whether two logs that gave a nonce to the same transaction still hold, or have left
-/// behind, the same for it. What was reserved is not known of a ballot that was
-/// collected: how it ended is compared then.
+/// Whether two logs that gave a nonce to the same transaction hold the same reservation for
+/// it. A collected ballot's reservation is unknown, so its final state is compared instead.
 fn is_reserved_alike(believed: &LogState, state: &LogState, tx_id: &TxId, nonce: u64) -> bool {
     let (Some(was), Some(now)) = (believed.ballot(tx_id), state.ballot(tx_id)) else {
         return true;

@@ -74,7 +74,7 @@ pub struct Reconciliation {
     pub seen: u64,
     /// The last revision of the node's own log: the same.
     pub kept: u64,
-    /// Where the store's log ended before anything was put back.
+    /// Where the store's log ended before anything was restored.
     pub found: u64,
     /// Up to this revision, the store has the same entries as the node.
     pub same: u64,
@@ -84,7 +84,7 @@ pub struct Reconciliation {
     pub others: u64,
     /// Human-readable reasons why accepting the loss would be dangerous.
     pub conflicts: Vec<String>,
-    /// Where the audit store stands, or why that is not known.
+    /// The revision of the audit store, or why it is unknown.
     pub audit: Result<u64, String>,
     /// Rows of the audit store that are not as the log says.
     pub audit_findings: Vec<Finding>,
@@ -115,7 +115,7 @@ pub enum ReconcileError {
     /// The log's store.
     #[error("the store of the replicated log: {0}")]
     Store(#[from] StoreError),
-    /// What the store has lost could not be put back.
+    /// The segments that the store has lost could not be restored.
     #[error("cannot restore the segments that the store has lost: {0}")]
     PutBack(String),
     /// The log that earlier versions have kept.

@@ -149,7 +149,7 @@ impl Admission {
         }
     }
 
-    /// The same behind a network that can be cut.
+    /// Adds a simulated network that can cut peers off.
     pub(crate) fn behind(self, network: Option<Network>) -> Self {
         Self { network, ..self }
     }
@@ -251,8 +251,8 @@ mod tests {
         let (to_b, to_a) = (a.dialled.enter(&id("b")), b.dialled.enter(&id("a")));
         assert!(to_b.is_some() && to_a.is_some());
         assert!(a.goes_first(&id("b")) && !b.goes_first(&id("a")));
-        // With a stream that stands, a new one takes its place: the peer may have
-        // restarted, and the old one not have ended yet.
+        // A new stream replaces an established one, because the peer may have restarted before
+        // the old stream has ended.
         a.roster.connected([id("b")].iter());
         assert!(!a.goes_first(&id("b")));
         a.roster.connected([].iter());

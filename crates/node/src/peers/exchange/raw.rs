@@ -146,11 +146,11 @@ impl RawSession {
         }
     }
 
-    /// Greets as a member does: challenges, answers the challenge, and reads the
-    /// other end's hello. Gives the hello that was sent, for who wants to replay it.
+    /// Performs a member's handshake: sends a challenge, answers the peer's challenge, and
+    /// reads the peer's hello. Returns the hello that was sent, so that a test can replay it.
     ///
     /// # Errors
-    /// [`RawError`] when the other end does not play along.
+    /// [`RawError`] if the peer does not complete the handshake.
     pub async fn greet(
         &mut self,
         rules: &Rules,

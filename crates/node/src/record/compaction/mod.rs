@@ -26,7 +26,7 @@ const MOST_STORED: u64 = 512 * 1024 * 1024;
 /// Between two compactions.
 const EVERY: Duration = Duration::from_secs(30);
 
-/// Between two looks whether t members hold the log.
+/// How often to check whether t members hold the log yet.
 const SOON: Duration = Duration::from_secs(1);
 
 /// Removes old segments from the store once t members hold them, for as long as the node

@@ -166,7 +166,7 @@ fn what_was_seen_of_the_audit_store_never_falls() {
         (seen(0, 5), seen(0, 5)),
         (seen(0, 3), seen(0, 5)),
         (seen(0, 9), seen(0, 9)),
-        // A fork was lost: what was seen of it is no measure any more.
+        // After a fork was lost, revisions seen on that fork no longer count.
         (seen(1, 2), seen(1, 2)),
         (seen(1, 1), seen(1, 2)),
         // A backup from before that, which has caught up.

@@ -17,7 +17,7 @@ use crate::shared::clock::Clock;
 use crate::shared::mailbox::Mailbox;
 use crate::watch::alerts::Alerts;
 
-/// A node's view of a store that only says where the log ends; none: it is away.
+/// A store that only reports where the log ends. `None` means that it is unavailable.
 #[derive(Default)]
 struct Log {
     head: Mutex<Option<u64>>,
@@ -235,7 +235,7 @@ async fn who_does_not_come_to_believe_the_logs_log_leaves_the_record_to_others()
     b.state.set(Some(3));
     b.believes([2, 3]);
     b.leads_soon().await;
-    // What it believes it may project, and when it believes all it may lead again.
+    // It may project what it has applied, and may hold the lease again once it has caught up.
     b.projector.give_back().await;
     a.believes(4..=9);
     a.leads_soon().await;

@@ -85,7 +85,7 @@ mod tests {
         let path = dir.path().join("board.db");
         let store = Embedded::open(path, &CLUSTER, Options::default()).unwrap();
         let log = |numbers: std::ops::RangeInclusive<u64>| numbers.map(text).collect::<Vec<_>>();
-        // All of it, what comes behind a gap, and what is missing at the end.
+        // The whole log, the segments after a gap, and the segments missing at the end.
         assert_eq!(put_back(&store, journal.clone(), 0).await.unwrap(), 9);
         assert_eq!(put_back(&store, journal.clone(), 0).await.unwrap(), 0);
         assert_eq!(store.read(1).await.unwrap(), log(1..=9));

@@ -150,7 +150,7 @@ impl NodeHandle {
         self.running.registry.connections()
     }
 
-    /// Connections that it refused, by a stable word for why.
+    /// The number of refused connections, by reason.
     pub fn refused_connections(&self) -> BTreeMap<&'static str, u64> {
         self.running.doors.refused()
     }
@@ -252,7 +252,7 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
     running.ending.cancel();
     let farewell = async {
         let _ = running.mailbox.ask(Message::Goodbye).await;
-        // Who still waits hears that the node stops.
+        // Clients that still wait are told that the node is stopping.
         let _ = running.mailbox.send(Message::Stop).await;
         running.drained.cancelled().await;
         running.served.cancelled().await;

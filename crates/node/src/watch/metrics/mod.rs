@@ -177,7 +177,7 @@ impl Meter {
         self.exporter.export()
     }
 
-    /// A member's name as a label; [`NO_MEMBER`] for whoever is none.
+    /// A member's name as a label, or [`NO_MEMBER`] for any other node.
     pub(crate) fn member(&self, node_id: &str) -> Value {
         match self.members().contains(node_id) {
             true => Value::Owned(node_id.to_owned()),

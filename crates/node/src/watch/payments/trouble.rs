@@ -45,7 +45,7 @@ pub(crate) const KINDS: [TroubleKind; 13] = [
     TroubleKind::WalletShared,
 ];
 
-/// A row of the table: the trouble's word, its alert, and its cause in `/ready`.
+/// A row of the table: the problem's name, its alert, and its cause in `/ready`.
 fn row(kind: TroubleKind) -> (&'static str, Name, Option<Cause>) {
     use TroubleKind as T;
     match kind {
@@ -85,7 +85,7 @@ fn row(kind: TroubleKind) -> (&'static str, Name, Option<Cause>) {
     }
 }
 
-/// The word that metrics and answers have for it.
+/// The problem's name in metrics and responses.
 pub(crate) fn word(kind: TroubleKind) -> &'static str {
     row(kind).0
 }
@@ -98,7 +98,7 @@ pub(crate) fn causes(report: &Report) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// The troubles that do not keep this node from being ready, each with its word.
+/// The problems that do not make this node unready, each with its name.
 pub(crate) fn warnings(report: Report) -> impl Iterator<Item = (&'static str, String)> {
     report.troubles.into_iter().filter_map(|trouble| {
         let (word, _, cause) = row(trouble.kind);

@@ -35,7 +35,7 @@ impl Traces {
         self.questions.insert(ticket, question);
     }
 
-    /// This node puts a batch behind the log's head.
+    /// This node appends a batch to the log.
     pub(crate) fn writes(&mut self, ticket: Ticket, batch: &LogBatch) {
         let lock = Stage::SubmissionLock.name();
         let mut moves = BTreeSet::new();
@@ -180,7 +180,7 @@ impl Traces {
     /// The chain is asked.
     pub(crate) fn asks_chain(&mut self, ticket: Ticket, ask: &ChainAsk, state: &LogState) {
         let (tx_id, step) = match ask {
-            // Every node looks, all the time.
+            // Not traced, because every node polls the chain all the time.
             ChainAsk::Look { .. } => return,
             ChainAsk::Prepare { reservation, .. } => {
                 let Some(tx_id) = state.reserved_for(reservation.nonce).cloned() else {
@@ -238,7 +238,7 @@ impl Traces {
         }
     }
 
-    /// The chain's word is in the log.
+    /// The result on the chain is recorded in the log.
     pub(super) fn end_submission(&mut self, tx_id: &TxId, state: &'static str) {
         let until = self.handled.ended;
         let Some(ballot) = self.ballots.get_mut(tx_id) else {

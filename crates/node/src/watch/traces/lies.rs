@@ -20,8 +20,8 @@ use super::state::Reading;
 use super::vote::{shown, votes_of};
 use super::{CLOSED, LIES, Traces};
 
-/// A stream that was closed this long before its peer is known as a liar was closed
-/// for it.
+/// A stream that was closed at most this long before its peer's misbehaviour became known
+/// is attributed to that misbehaviour.
 const CLOSED_FOR_IT: Duration = Duration::from_secs(10);
 
 impl Traces {

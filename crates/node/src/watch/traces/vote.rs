@@ -99,7 +99,7 @@ impl Traces {
         }
     }
 
-    /// A stream to a peer stands.
+    /// A stream to a peer was established.
     pub(crate) fn stream_up(&mut self, stream: StreamId, peer: &NodeId) {
         self.streams.insert(stream, peer.clone());
     }
@@ -146,7 +146,7 @@ impl Traces {
         let members = self.rules.total();
         let ballot = self.ballot(tx_id);
         let known = ballot.has(voter, choice) || ballot.track(voter, choice).is_some();
-        // What is in the log is no invention.
+        // A vote from the log is genuine, so the limit does not apply.
         if known || (way != Way::Log && !ballot.has_room(members)) {
             return false;
         }

@@ -5,7 +5,8 @@ use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
 use crate::offline::reconcile::log::*;
 use crate::offline::reconcile::script::Script;
 
-/// What `now` says otherwise than what was believed; these had left that log.
+/// The conflicts between `now` and the applied log, from which the given ballots were
+/// collected.
 fn said<'a>(
     believed: &Script,
     left: impl IntoIterator<Item = &'a TxId>,
@@ -84,7 +85,7 @@ fn another_end_is_a_conflict_on_whichever_side_it_was_collected() {
             "{was_left} {is_left}"
         );
     }
-    // It is no end any more.
+    // The ballot is no longer final.
     let (believed, tx_id) = lead(Confirmed, true);
     let mut now = Script::new();
     now.submitted("a", 1);
