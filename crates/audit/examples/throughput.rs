@@ -1,5 +1,5 @@
-//! How many entries of the log each audit store projects in a second, in
-//! batches as a node makes them, and how many questions of engines it answers.
+//! Measures the throughput of each audit store: how many entries of the replicated log it projects
+//! per second, in batches like those of a node, and how many engine requests it answers.
 //!
 //! ```text
 //! cargo run --release -p quorate-audit --example throughput [seconds per line]

@@ -1,6 +1,7 @@
-//! What is old enough for the archive. Archiving moves rows to tables beside, so that
-//! those in daily use stay small; nothing is lost, and how a transaction ended stays
-//! in `submission_keys` for good.
+//! Defines which rows are old enough to be archived.
+//!
+//! Archiving moves rows to separate tables, so that the tables in daily use stay small. Nothing is
+//! lost, and the final state of a transaction stays in `submission_keys` permanently.
 
 use std::ops::AddAssign;
 
@@ -12,18 +13,19 @@ const SUBMISSION_DAYS: u64 = 30;
 /// Votes stay 90 days.
 const VOTE_DAYS: u64 = 90;
 
-/// Times before which rows are archived, in milliseconds since the Unix epoch.
+/// The cut-off times for archiving, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Horizon {
-    /// Submissions that were confirmed before.
+    /// Submissions that were confirmed before this time are archived.
     pub confirmed_before_ms: u64,
-    /// Votes that were recorded before, of transactions that ended or expired before.
+    /// Votes that were recorded before this time are archived, if their transaction also ended or
+    /// expired before this time.
     pub voted_before_ms: u64,
 }
 
 impl Horizon {
-    /// At a time, in milliseconds since the Unix epoch: 30 days for submissions, 90 for
-    /// votes.
+    /// Returns the cut-off times as of `now_ms`: 30 days earlier for submissions, and 90 days
+    /// earlier for votes.
     pub fn at(now_ms: u64) -> Self {
         let before = |days| now_ms.saturating_sub(days * DAY_MS);
         Self {
@@ -33,7 +35,7 @@ impl Horizon {
     }
 }
 
-/// How many rows.
+/// The number of rows that were archived, or that can be archived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Archived {
     /// Of `blockchain_submissions`.
@@ -49,10 +51,11 @@ impl AddAssign for Archived {
     }
 }
 
-/// Says in SQL which submissions are old; `before` is the parameter that says when. One
-/// whose place in the archive is taken stays where it is.
+/// Returns the SQL clause that selects old submissions. `before` names the SQL parameter that holds
+/// the cut-off time. A row is skipped if the archive already has a row with the same key.
 pub(crate) fn old_submissions(before: &str) -> String {
-    // With `=` SQLite would go by the index of states, through all that were ever confirmed.
+    // With `=` instead of `LIKE`, SQLite would use the index on `state` and scan every confirmed
+    // row.
     format!(
         "FROM blockchain_submissions AS old WHERE state LIKE 'CONFIRMED' AND confirmed_at < {before}
          AND NOT EXISTS (SELECT 1 FROM blockchain_submissions_archive AS archived
@@ -62,10 +65,10 @@ pub(crate) fn old_submissions(before: &str) -> String {
     )
 }
 
-/// Says in SQL which votes are old, as [`old_submissions`]: of transactions that ended
-/// long ago, too, or that expired and were not heard of since. A ballot that expired may
-/// have opened again and ended just now; then the trustee of an expired vote may still
-/// vote late, under the same key.
+/// Like [`old_submissions`], but for votes. The transaction must also have ended before the cut-off
+/// time, or have expired with no vote since. This matters because an expired ballot may have
+/// reopened and ended recently. The trustee of an expired vote can then still vote late, and that
+/// vote has the same primary key.
 pub(crate) fn old_votes(before: &str) -> String {
     format!(
         "FROM vote_history AS old WHERE received_at < {before}
@@ -81,8 +84,8 @@ pub(crate) fn old_votes(before: &str) -> String {
     )
 }
 
-/// Selects the transactions of the first `limit` of such rows. In the order of their `time`,
-/// whose index then leads to them past all that are young.
+/// Selects the transactions of the first `limit` old rows. Ordering by the `time` column lets the
+/// database use its index and skip all recent rows.
 pub(crate) fn oldest(old: &str, time: &str, limit: &str) -> String {
     format!(
         "SELECT DISTINCT tx_id FROM (SELECT tx_id {old} ORDER BY {time} LIMIT {limit}) AS oldest"

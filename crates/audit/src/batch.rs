@@ -1,4 +1,4 @@
-//! Entries of the log that are projected in one SQL transaction.
+//! Groups entries of the replicated log into a batch that is projected in one SQL transaction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ struct Carried {
 pub(crate) struct Marked {
     pub(crate) revision: u64,
     pub(crate) digest: [u8; 32],
-    /// The transactions that it is about, parted by spaces.
+    /// The IDs of the transactions that the entry affects, separated by spaces.
     pub(crate) tx_ids: String,
     /// Milliseconds since the Unix epoch.
     pub(crate) time_ms: u64,
@@ -53,11 +53,11 @@ pub(crate) struct Marked {
     pub(crate) operation: Arc<[u8]>,
 }
 
-/// Revision, time and operation as a row of `projected_entries` has them; an older version
-/// kept only the first.
+/// The revision, time and operation of a row of `projected_entries`. Older versions of the software
+/// stored only the revision.
 pub(crate) type Row = (u64, Option<u64>, Option<Vec<u8>>);
 
-/// The entries of such rows, without events, as far as they follow `after` without a gap.
+/// Decodes rows into entries without events. Stops at the first gap after revision `after`.
 pub(crate) fn in_order(after: u64, rows: Vec<Row>) -> Result<Vec<BoardEntry>, AuditError> {
     let mut entries = Vec::with_capacity(rows.len());
     for ((revision, time_ms, operation), next) in rows.into_iter().zip(after + 1..) {
@@ -65,7 +65,9 @@ pub(crate) fn in_order(after: u64, rows: Vec<Row>) -> Result<Vec<BoardEntry>, Au
             break;
         };
         let op = BoardOp::decode(&*operation).map_err(|error| {
-            AuditError::Corrupt(format!("entry {revision} of the log: {error}"))
+            AuditError::Corrupt(format!(
+                "cannot decode entry {revision} of the replicated log: {error}"
+            ))
         })?;
         entries.push(BoardEntry {
             revision,
@@ -78,11 +80,11 @@ pub(crate) fn in_order(after: u64, rows: Vec<Row>) -> Result<Vec<BoardEntry>, Au
 }
 
 impl Batch {
-    /// What entries after revision `from` change.
+    /// Computes the changes made by the entries that follow revision `from`.
     ///
     /// # Errors
-    /// [`AuditError::Gap`] unless they follow it without a gap;
-    /// [`AuditError::Contradiction`] when one is not an entry that a log can make.
+    /// [`AuditError::Gap`] if a revision is missing, or [`AuditError::Contradiction`] if an entry
+    /// is malformed.
     pub(crate) fn new(
         from: u64,
         entries: &[BoardEntry],
@@ -105,8 +107,8 @@ impl Batch {
         Ok(Self { entries, reached })
     }
 
-    /// The entries as they are kept, with the digests over the log up to each, from the
-    /// digest before the first one on; none when that is not known.
+    /// Returns the rows to store for these entries, each with the digest of the log up to that
+    /// entry. `before` is the digest before the first entry. Returns no rows if it is unknown.
     pub(crate) fn marked(&self, before: Option<[u8; 32]>) -> Vec<Marked> {
         let Some(mut digest) = before else {
             return Vec::new();
@@ -132,10 +134,10 @@ impl Batch {
         all.filter_map(Change::tx_id).cloned().collect()
     }
 
-    /// Carries everything out on a page that has their rows.
+    /// Applies all changes to a page on which the affected rows are loaded.
     ///
     /// # Errors
-    /// [`AuditError::Contradiction`]; the page is of no use then.
+    /// [`AuditError::Contradiction`]. The caller must then discard the page.
     pub(crate) fn carry_out(self, page: &mut Page) -> Result<(), AuditError> {
         for entry in self.entries {
             let revision = entry.revision;

@@ -1,5 +1,7 @@
-//! What an entry of the log changes in the tables. Pure, and the same for
-//! every backend: a backend only carries changes out.
+//! Translates an entry of the replicated log into changes to the audit tables.
+//!
+//! This module does no I/O and is shared by all backends, so a backend only has to apply the
+//! changes.
 
 use prost::Message;
 use quorate_protocol::detector::accused_vote;
@@ -17,11 +19,11 @@ use crate::evidence;
 use crate::lineage::Lineage;
 use crate::rows::{ProofKind, SubmissionState};
 
-/// One change to the tables, at a time given beside it.
+/// One change to the tables. The time of the change is passed separately.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Change {
-    /// `vote_history` gets a row; a vote that is there stays, unless its ballot
-    /// expired. `node_reputation` counts it.
+    /// Adds a row to `vote_history` and counts it in `node_reputation`. An existing vote is kept,
+    /// unless its ballot expired.
     Vote {
         tx_id: TxId,
         node_id: NodeId,
@@ -30,13 +32,13 @@ pub(crate) enum Change {
         late: bool,
         vote: SignedStatement,
     },
-    /// The votes of the ballot so far are of a ballot that expired.
+    /// Marks the ballot's existing votes as expired.
     Expired { tx_id: TxId },
     /// `decisions` gets its row: t votes for the value.
     Threshold { tx_id: TxId, value: Value },
     /// The row in `decisions` goes: votes were struck.
     BelowThreshold { tx_id: TxId },
-    /// `blockchain_submissions` gets its row, or the row another reservation.
+    /// Adds a row to `blockchain_submissions`, or gives the existing row a new reservation.
     Reserved {
         tx_id: TxId,
         value: Value,
@@ -51,7 +53,7 @@ pub(crate) enum Change {
         tx_hash: Vec<u8>,
         block_number: u64,
     },
-    /// The submission came to an end, for good as far as anybody knows.
+    /// The submission reached a final state. Only a reorganisation of the chain can undo it.
     Ended { tx_id: TxId, state: SubmissionState },
     /// The end of a submission was undone by the chain.
     Undone { tx_id: TxId },
@@ -91,11 +93,11 @@ pub(crate) enum Change {
     },
     /// `node_reputation` gets a score, in thousandths.
     Reputation { node_id: NodeId, thousandths: u32 },
-    /// The log heard of a member.
+    /// The member was seen in the replicated log.
     Heard { node_id: NodeId },
-    /// FAILED before it had a nonce, so there is no submission.
+    /// The ballot became FAILED before it had a nonce, so there is no submission.
     Superseded { tx_id: TxId, value: Option<Value> },
-    /// A key counts from now on.
+    /// A new vote key takes effect.
     Joined { node_id: NodeId, peer_id: PeerId },
 }
 
@@ -131,10 +133,10 @@ pub(crate) struct Key {
     pub(crate) public_key: Vec<u8>,
 }
 
-/// What an entry changes, in order.
+/// Returns the changes that an entry makes, in order.
 ///
 /// # Errors
-/// [`AuditError::Contradiction`] when it is not an entry that a log can make.
+/// [`AuditError::Contradiction`] if the entry is malformed.
 pub(crate) fn changes(entry: &BoardEntry, lineage: &Lineage) -> Result<Vec<Change>, AuditError> {
     let mut changes = Vec::new();
     for event in &entry.events {
@@ -155,7 +157,7 @@ fn of_event(
     lineage: &Lineage,
     out: &mut Vec<Change>,
 ) -> Result<(), Wrong> {
-    let tx_id = || TxId::new(&event.tx_id).map_err(|_| "names no transaction");
+    let tx_id = || TxId::new(&event.tx_id).map_err(|_| "has no valid tx_id");
     let some_tx = || match event.tx_id.as_str() {
         "" => Ok(None),
         _ => tx_id().map(Some),
@@ -169,7 +171,7 @@ fn of_event(
                 tx_id: tx_id()?,
                 key: key_of(&vote, &node_id, lineage),
                 node_id,
-                choice: Choice::try_from(choice).map_err(|_| "has a bad choice")?,
+                choice: Choice::try_from(choice).map_err(|_| "has an invalid choice")?,
                 late: recorded.late,
                 vote,
             });
@@ -219,7 +221,7 @@ fn of_event(
                 proof: Proof { kind }.encode_to_vec(),
             });
         }
-        // What else an observation can say shows in the move that goes with it.
+        // The other outcomes are recorded through the state change that accompanies them.
         Event::Concluded(concluded) => match concluded.outcome() {
             ChainOutcome::Confirmed | ChainOutcome::Reverted | ChainOutcome::Cancelled => {
                 out.push(Change::Seen {
@@ -263,7 +265,7 @@ fn of_event(
             let peer_id = culprit(lie, &node_id, lineage);
             let proof_kind = match proof.kind.as_ref().ok_or("lacks its proof")? {
                 BanKind::Misbehaviour(it) => {
-                    // As a rule the violation was found before.
+                    // Usually the violation is already recorded, and is then not added again.
                     out.push(Change::Violation {
                         peer_id,
                         node_id: node_id.clone(),
@@ -306,22 +308,22 @@ fn of_event(
         Event::RulesChanged(changed) => {
             let digest = changed.digest[..]
                 .try_into()
-                .map_err(|_| "has a bad digest")?;
+                .map_err(|_| "has an invalid rules digest")?;
             for node_id in &changed.joined {
                 let node_id = node(node_id)?;
                 let peer_id = lineage
                     .member(&digest, &node_id)
                     .ok_or("names unknown rules")?
                     .peer_id;
-                // New keys answer for nothing that the old ones did.
+                // A new key does not inherit the ban of the old key.
                 out.push(Change::Unbanned {
                     node_id: node_id.clone(),
                 });
                 out.push(Change::Joined { node_id, peer_id });
             }
         }
-        // Leases are advice; giving up shows in how the submission ends; what the log
-        // forgets, the audit keeps.
+        // These events change no row. Leases are only advisory, and giving up shows in the
+        // submission's final state. The audit record keeps ballots that the log state has dropped.
         Event::GivenUp(_)
         | Event::LeaseChanged(_)
         | Event::Collected(_)
@@ -338,7 +340,7 @@ fn moved(
     out: &mut Vec<Change>,
 ) -> Result<(), Wrong> {
     match to {
-        BallotState::Unspecified => return Err("moves a ballot nowhere"),
+        BallotState::Unspecified => return Err("moves a ballot to an unspecified state"),
         BallotState::Collecting if from == BallotState::ThresholdReached => {
             out.push(Change::BelowThreshold { tx_id });
         }
@@ -390,15 +392,15 @@ fn is_counted(kind: ViolationType) -> bool {
 }
 
 fn node(text: &str) -> Result<NodeId, Wrong> {
-    NodeId::new(text).map_err(|_| "names no member")
+    NodeId::new(text).map_err(|_| "has no valid node_id")
 }
 
 fn value_of(choice: &wire::Choice) -> Result<Value, Wrong> {
-    Value::try_from(choice).map_err(|_| "has a bad value")
+    Value::try_from(choice).map_err(|_| "has an invalid value")
 }
 
-/// The key that signed a vote. Rules that the store does not know are no reason to
-/// stop: the vote itself is kept.
+/// Returns the key that signed a vote, or `None` if the store does not know the vote's rules. The
+/// vote itself is stored in either case.
 fn key_of(vote: &SignedStatement, node_id: &NodeId, lineage: &Lineage) -> Option<Key> {
     let (header, _) = parse::<VoteBody>(&vote.statement).ok()?;
     let member = lineage.member(&header.rules_digest, node_id)?;
@@ -408,7 +410,7 @@ fn key_of(vote: &SignedStatement, node_id: &NodeId, lineage: &Lineage) -> Option
     })
 }
 
-/// The key that has signed a lie; without one, the member's latest.
+/// Returns the key that signed the misbehaviour, or else the member's latest key.
 fn culprit(
     lie: Option<&wire::Misbehaviour>,
     node_id: &NodeId,

@@ -1,4 +1,4 @@
-//! Finds where a store's projection and the log diverge.
+//! Finds the revision at which an audit store's projection and the replicated log diverge.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,14 @@ use crate::store::AuditStore;
 /// Digests read at once.
 const CHUNK: u32 = 4096;
 
-/// Finds out whether a store is a projection of another log than the one that `log`
-/// gives, some entries after a revision, none at its end; they must be entries that the
-/// caller believes. None when what was projected is in the log. Holds all rows that the
-/// log gives in memory.
+/// Checks whether the store was projected from a different fork than the current log.
+///
+/// `log` returns some entries after a given revision, and no entries at the end of the log. The
+/// caller must have verified these entries. The result is `None` if everything that was projected
+/// is in the log. All rows derived from the log are held in memory.
 ///
 /// # Errors
-/// [`VerifyError`] when it cannot be told.
+/// [`VerifyError`] if the comparison cannot be completed.
 pub async fn find<Read>(
     store: &dyn AuditStore,
     mut log: impl FnMut(u64) -> Read,
@@ -46,13 +47,15 @@ where
     }))
 }
 
-/// After [`crate::AuditError::Contradiction`]: what the log says of the transactions of `next`,
-/// the entries that could not be projected, where the store stands. The log must be the
-/// one that the store is a projection of; `log` as for [`find`]. None when the store has
-/// gone on meanwhile.
+/// Computes the correct rows after a projection failed with [`crate::AuditError::Contradiction`].
+///
+/// `next` holds the entries that could not be projected. The result holds the rows that the log
+/// gives for their transactions at the store's current revision. `log` works as in [`find`], and
+/// must be the log from which the store was projected. The result is `None` if the store's cursor
+/// has moved in the meantime.
 ///
 /// # Errors
-/// [`VerifyError`] when it cannot be told.
+/// [`VerifyError`] if the comparison cannot be completed.
 pub async fn contradicted<Read>(
     store: &dyn AuditStore,
     next: &[BoardEntry],
@@ -81,8 +84,8 @@ where
     }))
 }
 
-/// The rows that the log gives up to a place in it, and the first reservation of each
-/// transaction after that.
+/// Returns the rows derived from the log up to `last`, and the first reservation of each
+/// transaction after `last`.
 async fn given<Read>(
     lineage: &Lineage,
     last: &Mark,
@@ -126,8 +129,8 @@ where
     Ok((page, ahead))
 }
 
-/// The last revision that the store's fork and the log have both, unless that is where
-/// the store stands or the log ends.
+/// Returns the last revision that the store's fork and the log share. Returns `None` if they agree
+/// up to the store's cursor or up to the end of the log.
 async fn last_common<Read>(
     store: &dyn AuditStore,
     lineage: &Lineage,
@@ -156,7 +159,7 @@ where
                     .await?
                     .into_iter()
                     .collect();
-                // Those that are missing up to the last one are not known at all.
+                // The store has no digest for any revision that is missing from this chunk.
                 asked = known
                     .last_key_value()
                     .map_or(u64::MAX, |(revision, _)| *revision);

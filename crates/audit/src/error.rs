@@ -1,93 +1,106 @@
-//! What can go wrong.
+//! Defines the errors of the audit store and of its verification.
 
 use quorate_protocol::ClusterId;
 
-/// Why the audit store did not do what it was asked.
+/// The reason why a call to the audit store failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditError {
-    /// Somebody else projected meanwhile; nothing was written. Read the log on from
-    /// here.
-    #[error("the audit cursor stands at revision {found}, not where the projection began")]
+    /// Another node projected entries in the meantime, so nothing was written. Continue reading the
+    /// log from `found`.
+    #[error("the audit cursor moved to revision {found} after this projection began")]
     CursorMoved {
-        /// Where it stands.
+        /// The current revision of the cursor.
         found: u64,
     },
-    /// The log is not the one that the store is a projection of; nothing was written.
-    /// What was projected and is not in the log has to be quarantined first.
+    /// The store was projected from a different fork of the log, so nothing was written. The rows
+    /// of that fork must be quarantined first.
     #[error(
-        "the audit record is of another log than the cluster's: they part at revision {revision} or before"
+        "the audit record was built from a different fork than the cluster's replicated log: they \
+         diverge at or before revision {revision}"
     )]
     OtherFork {
-        /// Where the store stands.
+        /// The store's current revision.
         revision: u64,
     },
     /// The entries are not the ones that follow the cursor; nothing was written.
     #[error("entry {found} does not follow revision {revision}")]
     Gap {
-        /// The revision before it.
+        /// The preceding revision.
         revision: u64,
-        /// The entry's.
+        /// The revision of the entry.
         found: u64,
     },
-    /// The log and the rows contradict each other; nothing was written. Somebody wrote
-    /// to the store past all nodes, or an engine for a reservation that the log has lost:
-    /// see [`contradicted`](crate::divergence::contradicted).
-    #[error("the audit record contradicts the log: {0}; quorate audit verify names the rows")]
+    /// The log and the stored rows contradict each other, so nothing was written. Either somebody
+    /// wrote to the database directly, or an engine wrote a row for a reservation that the log has
+    /// since lost. See [`contradicted`](crate::divergence::contradicted).
+    #[error(
+        "the audit record contradicts the log: {0}; run `quorate audit verify` to list the \
+         affected rows"
+    )]
     Contradiction(String),
-    /// The store is another cluster's.
-    #[error("the audit store belongs to cluster {found}, not to {own}: give this cluster its own")]
+    /// The store belongs to another cluster.
+    #[error(
+        "the audit store belongs to cluster {found}, not to {own}: configure a separate database \
+         for this cluster"
+    )]
     OtherCluster {
-        /// The store's.
+        /// The cluster ID in the store.
         found: String,
-        /// This node's.
+        /// The cluster ID of this node.
         own: ClusterId,
     },
     /// A newer version of the software made the tables.
-    #[error("the audit store has schema version {found}; this software knows {known}: upgrade it")]
+    #[error(
+        "the audit store has schema version {found}, but this version of quorate supports only \
+         versions up to {known}: upgrade quorate"
+    )]
     NewerSchema {
-        /// The store's.
+        /// The schema version of the store.
         found: u32,
-        /// The newest known here.
+        /// The newest schema version that this software supports.
         known: u32,
     },
     /// The tables are older than this software needs, and this role may not change
     /// them.
     #[error(
-        "the audit store has schema version {found}, and {known} is needed: let its owner run quorate audit migrate --node-role ROLE, with the role of this node's URL"
+        "the audit store has schema version {found}, but version {known} is required: as the \
+         owner of the tables, run `quorate audit migrate --node-role ROLE`, where ROLE is the \
+         database role in this node's postgres_url"
     )]
     OldSchema {
-        /// The store's; 0 for none.
+        /// The schema version of the store, or 0 if it has no tables.
         found: u32,
-        /// The one needed.
+        /// The required schema version.
         known: u32,
     },
-    /// How to reach the store is not said right.
+    /// The connection settings are invalid.
     #[error("{0}")]
     Settings(String),
-    /// A row holds what it must not.
-    #[error("the audit store holds a bad row: {0}")]
+    /// A row holds an invalid value.
+    #[error("the audit store contains an invalid row: {0}")]
     Corrupt(String),
-    /// The store answers, and will not do it, however often it is asked: the role may
-    /// not, or the database is not there. Somebody has to mend that.
-    #[error("the audit store refuses: {0}")]
+    /// The store rejected the request, for example because the role lacks a privilege or the
+    /// database does not exist. Retrying does not help until an operator fixes the cause.
+    #[error("the audit store refused the request: {0}")]
     Refused(String),
-    /// The store is away or busy; unknown whether it took effect. Ask again.
-    #[error("the audit store is away: {0}")]
+    /// The store is unreachable or busy. The call may or may not have taken effect. Retry it.
+    #[error("the audit store is unavailable: {0}")]
     Unavailable(String),
 }
 
-/// Why nothing can be said.
+/// The reason why the audit store could not be compared with the log.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// The audit store.
+    /// A call to the audit store failed.
     #[error(transparent)]
     Audit(#[from] AuditError),
     /// The log cannot be read.
-    #[error("the log: {0}")]
+    #[error("cannot read the replicated log: {0}")]
     Log(String),
-    /// The store has seen more of the log than there is.
+    /// The store's cursor is past the end of the log.
     #[error(
-        "the audit store stands at revision {cursor}, and the log ends at {head}: the log is an older one, or another"
+        "the audit store is at revision {cursor}, but the replicated log ends at {head}: the log \
+         is an older copy or a different log"
     )]
     LogEnds {
         /// The store's cursor.
@@ -97,7 +110,8 @@ pub enum VerifyError {
     },
     /// What the store has projected is not in the log.
     #[error(
-        "the audit store stands at revision {cursor} of a fork that the log does not have: a node that runs quarantines that; repeat it then"
+        "the audit store is at revision {cursor} of a fork that the replicated log no longer has: \
+         wait until a running node has quarantined the rows of that fork, then try again"
     )]
     OtherFork {
         /// The store's cursor.

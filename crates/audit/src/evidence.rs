@@ -1,5 +1,7 @@
-//! Evidence as JSON: readable where it lies, and with the bytes that a third party can
-//! check.
+//! Encodes the evidence of a violation as JSON.
+//!
+//! The JSON has human-readable fields for someone who queries the database, and the signed bytes
+//! that a third party needs to verify the evidence.
 
 use prost::Message;
 use quorate_protocol::TxId;
@@ -60,7 +62,7 @@ pub(crate) fn accused(accusations: &[SignedStatement], lineage: &Lineage) -> Val
     })
 }
 
-/// What every reader of the log can count.
+/// Returns the evidence for a violation that anyone can confirm by counting in the log.
 pub(crate) fn counted(kind: ViolationType) -> Value {
     let what = match kind {
         ViolationType::SilentFailure => "no vote at the deadline",
@@ -70,9 +72,10 @@ pub(crate) fn counted(kind: ViolationType) -> Value {
     json!({ "counted": what })
 }
 
-/// Whether the proof in some evidence is the one that the log gives, or the same on a
-/// shorter chain of the same rules documents: that of a store which knew no more of
-/// them. How a change of rules was justified is not compared: that has many proofs.
+/// Returns whether the stored proof matches the proof derived from the log. A shorter chain of the
+/// same rules documents also matches, because the store may have known fewer documents when it
+/// wrote the row. The proofs of the rule changes themselves are not compared, because one change
+/// can have many valid proofs.
 pub(crate) fn is_same_proof(found: &Value, expected: &Value) -> bool {
     let (found, expected) = match (found.get("proof"), expected.get("proof")) {
         (found, expected) if found == expected => return true,

@@ -1,6 +1,8 @@
-//! What an engine is answered: the fences of a submission. Pure, and the same for
-//! every backend: a backend finds the rows, keeps everybody else from them meanwhile,
-//! and writes what is to be written.
+//! Decides how the audit store answers an engine that is about to send a submission.
+//!
+//! The answers enforce the uniqueness constraints that prevent a second payment: one row per
+//! transaction, and one transaction per account and nonce. This module does no I/O and is shared by
+//! all backends. A backend locks and reads the rows, and then writes the result.
 
 use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
 use quorate_protocol::wire::Reservation;
@@ -8,7 +10,7 @@ use quorate_protocol::{TxId, Value};
 
 use crate::rows::{SubmissionRow, SubmissionState};
 
-/// The rows that tell the answer.
+/// The stored rows on which the answer depends.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     /// The submission.
@@ -17,33 +19,37 @@ pub(crate) struct Found {
     pub(crate) archived: bool,
     /// How the transaction ended.
     pub(crate) final_state: Option<SubmissionState>,
-    /// Whose the (account, nonce) of the reservation is; for [`AuditAsk::Pending`].
+    /// The transaction that holds the reservation's account and nonce. Used for
+    /// [`AuditAsk::Pending`].
     pub(crate) holder: Option<TxId>,
     /// The bytes of the variant with the same hash; for [`AuditAsk::Variant`].
     pub(crate) variant: Option<Vec<u8>>,
-    /// What a fork that the log has lost says of the transaction.
+    /// The transaction's submissions in forks that the log has lost.
     pub(crate) lost: Vec<LostSubmission>,
 }
 
-/// A submission of a lost fork, which is not the one of the log. What it reserved may
-/// have been sent.
+/// A submission from a lost fork that differs from the submission in the current log. It may
+/// already have been sent to the chain.
 #[derive(Debug)]
 pub(crate) struct LostSubmission {
     pub(crate) state: SubmissionState,
     /// Account and nonce; none for an aborted ballot.
     pub(crate) place: Option<(String, u64)>,
-    /// Another transaction was confirmed there: the chain takes no second one.
+    /// Another transaction was confirmed at that nonce, so this submission can no longer execute.
     pub(crate) taken: bool,
 }
 
 impl LostSubmission {
-    /// Why nothing may be sent for the transaction at this place, if nothing may. At
-    /// the place that it had, the chain takes one transaction and no second one.
+    /// Returns a conflict if the transaction must not be sent with this account and nonce. Sending
+    /// with the same nonce as in the lost fork is safe, because the chain executes only one
+    /// transaction per nonce.
     fn forbids(&self, tx_id: &TxId, account: &str, nonce: u64) -> Option<AuditAnswer> {
         let state = self.state.as_str();
         let Some((lost_account, lost)) = &self.place else {
             return Some(AuditAnswer::Conflict(format!(
-                "{tx_id} ended as {state} in a fork that the log has lost: nothing is sent for it; use another tx_id"
+                "{tx_id} ended as {state} in a fork that the log has lost, so it will not be \
+                 sent; check that it was not paid before you use another tx_id for the same \
+                 payment"
             )));
         };
         if (lost_account.as_str(), *lost) == (account, nonce) {
@@ -56,17 +62,18 @@ impl LostSubmission {
             SubmissionState::Pending | SubmissionState::Failed if self.taken => None,
             SubmissionState::Pending | SubmissionState::Failed => {
                 Some(AuditAnswer::Conflict(format!(
-                    "{had}, and may have been sent with that: it waits until another transaction is confirmed there: see docs/audit.md"
+                    "{had}; it may have been sent with the earlier nonce, so it waits until \
+                     another transaction is confirmed at that nonce (see docs/audit.md)"
                 )))
             }
             _ => Some(AuditAnswer::Conflict(format!(
-                "{had}, where it ended as {state}: nothing is sent for it again"
+                "{had}, where it ended as {state}, so it will not be sent again"
             ))),
         }
     }
 }
 
-/// What is to be written, in one transaction with what was found.
+/// The rows to write, in the same SQL transaction in which [`Found`] was read.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Write {
     /// The row as it shall be.
@@ -86,7 +93,7 @@ pub(crate) struct VariantRow {
     pub(crate) signed_at_ms: u64,
 }
 
-/// The answer, and what makes it true: to be given once that is durable.
+/// The answer, and the write that must be durable before the answer is returned.
 pub(crate) type Ruling = (AuditAnswer, Option<Write>);
 
 /// The transaction of a question.
@@ -151,14 +158,16 @@ fn pending(
         return match (same_account, same_nonce) {
             (true, true) if same_rest => (AuditAnswer::Done, None),
             (true, true) => conflict(format!("{tx_id} has a row with another value or payload")),
-            // Only the log can say that the first nonce was taken by somebody else.
+            // Only the log can establish that another transaction took the first nonce.
             (true, false) if later => unavailable(format!(
-                "the row of {tx_id} still has nonce {}: the reservation made anew is not projected yet",
+                "the row of {tx_id} still has nonce {}, because the new reservation is not \
+                 projected yet",
                 row.nonce.unwrap_or_default()
             )),
-            // Who asks has not heard of the reservation made anew, and will.
+            // The caller has not read the new reservation from the log yet, but it will.
             (true, false) if pending && same_rest => unavailable(format!(
-                "the row of {tx_id} has nonce {} already, not {nonce}: read the log again",
+                "the row of {tx_id} already has nonce {}, not {nonce}: this node must catch up \
+                 with the replicated log",
                 row.nonce.unwrap_or_default()
             )),
             _ => conflict(format!(
@@ -174,7 +183,9 @@ fn pending(
     }
     if let Some(holder) = found.holder {
         let Reservation { account, nonce, .. } = reservation;
-        return conflict(format!("nonce {nonce} of account {account} is {holder}'s"));
+        return conflict(format!(
+            "nonce {nonce} of account {account} is already reserved for {holder}"
+        ));
     }
     let row = SubmissionRow {
         tx_id,
@@ -205,7 +216,8 @@ fn variant(
         None => return no_row(&tx_id),
         Some(now) if now != nonce => {
             return unavailable(format!(
-                "the row of {tx_id} has nonce {now}, not {nonce}: read the log again"
+                "the row of {tx_id} has nonce {now}, not {nonce}: this node or the audit record \
+                 must catch up with the replicated log"
             ));
         }
         Some(_) => {}
@@ -220,7 +232,7 @@ fn variant(
         Some(raw) if raw == prepared.raw => return (AuditAnswer::Done, None),
         Some(_) => {
             return conflict(format!(
-                "{tx_id} has a variant of the same hash with other bytes"
+                "{tx_id} already has a signed variant with the same hash but different bytes"
             ));
         }
         None => {}
@@ -250,7 +262,9 @@ fn done(row: SubmissionRow, variant: Option<VariantRow>) -> Ruling {
 }
 
 fn no_row(tx_id: &TxId) -> Ruling {
-    conflict(format!("{tx_id} has no PENDING row: it comes first"))
+    conflict(format!(
+        "{tx_id} has no PENDING row, which must be written first"
+    ))
 }
 
 fn conflict(why: String) -> Ruling {

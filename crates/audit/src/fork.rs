@@ -1,10 +1,12 @@
-//! When the log went on without its latest fork: it was put back to an older copy,
-//! and others wrote on (`quorate reconcile --accept-loss`). What was projected of the
-//! lost fork is then quarantined, never deleted, and the log is projected on from where
-//! the two part.
+//! Describes forks that the replicated log has lost, and the rows that were quarantined as a
+//! result.
 //!
-//! What is quarantined still counts at the fences of a submission, for what was
-//! reserved in a lost fork may have been sent, and the chain forgets nothing.
+//! The log loses a fork when it is restored from an older copy and the nodes continue from there
+//! (`quorate reconcile --accept-loss`). Rows projected from the lost fork are quarantined, never
+//! deleted. The projection then resumes at the revision where the two forks diverge.
+//!
+//! Quarantined rows still count for the uniqueness constraints on submissions, because a
+//! transaction that was reserved in the lost fork may already have been sent to the chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,14 +27,15 @@ pub struct LostFork {
     pub id: u64,
     /// When its rows were quarantined: milliseconds since the Unix epoch.
     pub found_at_ms: u64,
-    /// The last revision that the log has, too.
+    /// The last revision that this fork shares with the log.
     pub parted_at: u64,
     /// The last revision of it that was projected.
     pub reached: u64,
 }
 
 impl LostFork {
-    /// Whether the log has all of it: then only rows were quarantined that contradicted it.
+    /// Returns whether the log still has the whole fork. If so, only rows that contradicted the log
+    /// were quarantined.
     pub fn is_whole(&self) -> bool {
         self.parted_at == self.reached
     }
@@ -53,15 +56,15 @@ pub struct LostRow {
     pub state: Option<SubmissionState>,
     /// Account and nonce of a reservation that the log does not have.
     pub place: Option<(String, u64)>,
-    /// The row as it was, with bytes in hexadecimal; none where it lies in its table
-    /// still.
+    /// The row's former content, with bytes in hexadecimal. `None` if the row is still in its
+    /// table.
     pub row: Option<serde_json::Value>,
 }
 
-/// Where a store's fork and the log part, and what the store showed there.
+/// The revision at which a store's fork and the log diverge, and the correct rows at that revision.
 ///
-/// They may part nowhere, and rows contradict the log all the same: then it says what the
-/// log gives where the store stands.
+/// Rows can also contradict the log although nothing diverged. This type then holds the rows that
+/// the log gives at the store's current revision.
 #[derive(Debug)]
 pub struct Divergence {
     /// Where the store stands.
@@ -81,14 +84,14 @@ pub struct Divergence {
 pub(crate) struct Contradicted {
     /// The transactions that they are about.
     pub(crate) tx_ids: BTreeSet<TxId>,
-    /// The store has the log from its first entry on: so how a submission ended, which
-    /// only a projection writes, is of no other log that it may have been filled from.
+    /// The store was projected from the log's first entry onwards. Only a projection writes final
+    /// states, so in that case no final state can come from a different log.
     pub(crate) knows_all: bool,
 }
 
 impl Divergence {
-    /// The fork that is lost by it. Its number is the next one that is free: `taken` are
-    /// those in `lost_pasts` after the last that the store knows of, ascending.
+    /// Returns the fork that this divergence loses, with the next free number. `taken` lists, in
+    /// ascending order, the numbers in `lost_pasts` above the store's own count of lost forks.
     pub(crate) fn fork(&self, taken: &[u64], now_ms: u64) -> LostFork {
         let next = self.found.fork + 1;
         let forged = taken.iter().zip(next..).take_while(|(id, at)| *id == at);
@@ -106,10 +109,10 @@ impl Divergence {
     }
 }
 
-/// What was lost, fork by fork, as a store keeps it.
+/// The lost forks and quarantined rows that a store holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// Every past that was lost, oldest first.
+    /// Every lost fork, oldest first.
     pub forks: Vec<LostFork>,
     /// What was quarantined, in that order.
     pub rows: Vec<LostRow>,
@@ -122,7 +125,8 @@ impl Losses {
         rows.filter_map(|row| row.key.parse().ok()).collect()
     }
 
-    /// The numbers of those that are of no past: somebody put them in.
+    /// Returns the numbers of quarantined violations that no lost fork explains. Somebody inserted
+    /// these rows directly.
     pub(crate) fn put_in(&self) -> BTreeSet<u64> {
         let forks = self.forks.iter().filter(|fork| fork.is_whole());
         let forks: BTreeSet<_> = forks.map(|fork| fork.id).collect();
@@ -138,7 +142,7 @@ impl Losses {
             .collect()
     }
 
-    /// Submissions and ends that the log has lost: what people have to look at.
+    /// Returns the quarantined submissions and final states, which an operator must review.
     pub fn submissions(&self) -> impl Iterator<Item = &LostRow> {
         let tables = [SUBMISSIONS, KEYS];
         self.rows
@@ -147,8 +151,8 @@ impl Losses {
     }
 }
 
-/// Says in SQL, as both databases understand it, that a row of a table which is numbered by
-/// its column id is of a lost fork.
+/// Returns an SQL condition, valid in both databases, that is true if a row of `table` belongs to a
+/// lost fork. The table must have an `id` column.
 pub(crate) fn is_lost(table: &str) -> String {
     format!(
         "EXISTS (SELECT 1 FROM lost_rows WHERE lost_rows.of_table = '{table}'
@@ -156,7 +160,7 @@ pub(crate) fn is_lost(table: &str) -> String {
     )
 }
 
-/// Asks in SQL for all such rows that are of no lost fork.
+/// Returns an SQL query for all rows of `table` that do not belong to a lost fork.
 pub(crate) fn all_but_lost(table: &str) -> String {
     format!(
         "SELECT * FROM {table} WHERE NOT {} ORDER BY id",
@@ -164,8 +168,8 @@ pub(crate) fn all_but_lost(table: &str) -> String {
     )
 }
 
-/// Asks in SQL for what lost forks say of a transaction's submission; `tx_id` is the
-/// parameter that names it.
+/// Returns an SQL query for a transaction's submissions in lost forks. `tx_id` names the SQL
+/// parameter that holds the transaction's ID.
 pub(crate) fn submissions_of(tx_id: &str) -> String {
     format!(
         "SELECT state, account, nonce, EXISTS (

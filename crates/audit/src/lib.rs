@@ -1,9 +1,13 @@
-//! The audit store: the durable SQL record of what the cluster did. Two things write
-//! to it: the submission fences that an engine asks for before it sends anything
-//! ([`AuditStore::ask`]), and the projection of the log
-//! ([`AuditStore::project`]), whose rows and reached revision go into one SQL
-//! transaction, so that a stopped database loses nothing and a restart repeats
-//! nothing.
+//! The audit store keeps a durable SQL record of what the cluster did, in SQLite ([`SqliteAudit`])
+//! or PostgreSQL ([`PostgresAudit`]).
+//!
+//! The store is written in two main ways:
+//!
+//! - [`AuditStore::project`] turns entries of the replicated log into rows. The rows and the
+//!   revision reached are committed in one SQL transaction, so a database outage loses nothing and
+//!   a restart repeats nothing.
+//! - [`AuditStore::ask`] lets an engine record a submission before sending it to the ledger.
+//!   Uniqueness constraints on these rows guard against a second payment.
 
 pub mod archive;
 mod batch;

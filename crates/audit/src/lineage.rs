@@ -1,5 +1,7 @@
-//! The rules that a store needs to know: whose keys are whose, and what a third party
-//! needs to check a proof.
+//! Gives the audit store access to the cluster's rules of all epochs.
+//!
+//! The store needs the rules to map keys to members, and to build proofs that a third party can
+//! verify.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -7,7 +9,7 @@ use quorate_protocol::rules::Member;
 use quorate_protocol::wire::RulesChain;
 use quorate_protocol::{ClusterId, NodeId, PeerId, Rules, RulesDigest};
 
-/// The latest rules that are known, with those before them. Copies learn together.
+/// The latest known rules and all earlier rules. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Lineage(Arc<RwLock<Arc<Rules>>>);
 
@@ -19,7 +21,7 @@ impl Lineage {
             .clone()
     }
 
-    /// Whoever derives entries tells their rules here before it hands them over.
+    /// Records newer rules. Call this before passing the store any entries that depend on them.
     pub fn learn(&self, rules: &Arc<Rules>) {
         let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if known.find(&rules.digest()).is_none() {
@@ -50,7 +52,8 @@ impl Lineage {
             .cloned()
     }
 
-    /// Whether a key was a member's in some epoch. None: that it had no key then.
+    /// Returns whether the key belonged to this member in any epoch. For a `peer_id` of `None`,
+    /// returns whether the node was absent from the genesis rules.
     pub(crate) fn had_key(&self, node_id: &NodeId, peer_id: Option<&PeerId>) -> bool {
         let had = |rules: &Arc<Rules>| rules.member(node_id).map(|it| &it.peer_id) == peer_id;
         match peer_id {
@@ -59,7 +62,7 @@ impl Lineage {
         }
     }
 
-    /// The chain up to the rules with this digest; whole when they are unknown.
+    /// Returns the chain of rules up to this digest, or the whole chain if the digest is unknown.
     pub(crate) fn chain_to(&self, digest: Option<RulesDigest>) -> RulesChain {
         let rules = self.rules();
         digest

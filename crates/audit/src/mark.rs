@@ -1,25 +1,26 @@
-//! Of which log the store is a projection: a digest over each entry and all before it.
-//! Two logs with the same digest at a revision are the same up to there; so a store
-//! can tell whether the log that it is to go on with is the one it knows.
+//! Identifies the log from which a store was projected, by a running digest over all entries.
+//!
+//! Two logs that have the same digest at a revision are identical up to that revision. A store uses
+//! this to check that new entries continue the log that it has projected so far.
 
 pub use quorate_protocol::log::{first, next};
 
 use crate::error::AuditError;
 
-/// A place in a log.
+/// A position in the replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// How many forks were lost before: see `lost_pasts`.
     pub fork: u64,
     /// The revision; 0 before the first entry.
     pub revision: u64,
-    /// Over everything up to that revision; none where that is not known: the store was
-    /// filled by a version that kept no digests.
+    /// The digest of all entries up to that revision. `None` if the store was filled by an older
+    /// version that kept no digests.
     pub digest: Option<[u8; 32]>,
 }
 
 impl Mark {
-    /// A revision of whose fork nothing is said.
+    /// Returns a position with an unknown digest.
     pub fn at(revision: u64) -> Self {
         Self {
             fork: 0,
@@ -36,11 +37,12 @@ impl Mark {
         }
     }
 
-    /// The digest at which a projection goes on from this, where the store stands.
+    /// Checks that a projection which starts at `from` continues from this position of the store,
+    /// and returns the digest to continue with.
     ///
     /// # Errors
-    /// [`AuditError::CursorMoved`] when it does not go on from here;
-    /// [`AuditError::OtherFork`] when what it goes on with has another fork.
+    /// [`AuditError::CursorMoved`] if the revisions differ, or [`AuditError::OtherFork`] if the
+    /// digests differ.
     pub(crate) fn followed_by(&self, from: &Self) -> Result<Option<[u8; 32]>, AuditError> {
         if self.revision != from.revision {
             let found = self.revision;
@@ -53,8 +55,8 @@ impl Mark {
         Ok(self.digest.or(from.digest))
     }
 
-    /// Whether these are marks of two different logs at one revision. What is not known
-    /// contradicts nothing.
+    /// Returns whether the two positions have the same revision but different digests. An unknown
+    /// digest never counts as different.
     pub fn contradicts(&self, other: &Self) -> bool {
         let both = self.digest.zip(other.digest);
         self.revision == other.revision && both.is_some_and(|(one, other)| one != other)

@@ -1,8 +1,11 @@
-//! The rows that a batch of changes touches: as they were read, and as the changes
-//! leave them. Pure, and the same for every backend: a backend reads the rows, and
-//! writes those that changed. So no rule stands twice, in two dialects of SQL, and an empty
-//! page with the whole log on it is what `quorate audit verify` expects. Nobody may touch the
-//! rows meanwhile: SQLite has one writer, PostgreSQL takes advisory locks in one order.
+//! Holds the rows that a batch touches in memory, and applies the batch's changes to them.
+//!
+//! This module does no I/O and is shared by all backends, so no rule has to be written in two SQL
+//! dialects. A backend loads the rows into a page and writes back those that changed. Applying the
+//! whole log to an empty page gives the rows that `quorate audit verify` expects.
+//!
+//! Nothing else may change the rows between loading and writing. SQLite has a single writer, and
+//! the PostgreSQL backend takes advisory locks in a fixed order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,14 +113,14 @@ pub(crate) struct KeyRow {
     pub(crate) at_ms: u64,
 }
 
-/// Rows of all tables. Those that a batch can touch must have been loaded: of the
-/// transactions that its changes name everything, of the members all.
+/// Rows from all tables. Before applying a batch, load all rows of the transactions that it
+/// affects, and the rows of all members.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) submissions: Table<TxId, SubmissionRow>,
     /// Rows of `blockchain_submissions_archive`.
     pub(crate) archive: Table<TxId, SubmissionRow>,
-    /// Needs not be loaded, but to be quarantined.
+    /// These rows only need to be loaded for a quarantine.
     pub(crate) keys: Table<TxId, KeyRow>,
     pub(crate) votes: BTreeMap<TxId, Table<NodeId, VoteRow>>,
     pub(crate) decisions: Table<TxId, DecisionRow>,
@@ -158,14 +161,13 @@ impl Page {
         }
     }
 
-    /// The page of a new store, which needs no loading: carry a whole log out on it,
-    /// and it holds what a store must show.
+    /// Returns the page of an empty store. After the whole log is applied to it, the page holds the
+    /// rows that a store must have.
     pub(crate) fn of_new_store(cluster_id: ClusterId) -> Self {
         Self::new(Head::before_all(cluster_id))
     }
 
-    /// A violation of one of the transactions, which the store has, and not of a lost
-    /// past.
+    /// Loads a stored violation of one of the transactions. Do not load violations of lost forks.
     pub(crate) fn load_violation(
         &mut self,
         tx_id: TxId,
@@ -193,13 +195,12 @@ impl Page {
         votes.load(vote.node_id.clone(), vote);
     }
 
-    /// Carries a change out that was made at a time (milliseconds since the Unix
-    /// epoch).
+    /// Applies a change that happened at `at`, in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// What contradicts the rows; the page is of no use then.
+    /// A description of how the change contradicts the rows. The caller must then discard the page.
     pub(crate) fn carry_out(&mut self, change: Change, at: u64) -> Result<(), Wrong> {
-        // What no column can hold is its end.
+        // Clamp the time to the latest value that a column can hold.
         let at = at.min(time::LAST_MS);
         match change {
             Change::Vote { .. } => self.voted(change, at),
@@ -330,8 +331,9 @@ impl Page {
         }
     }
 
-    /// Writes how the votes came out: for the value with t votes, whose they are
-    /// (without those struck for a double vote); without one, whoever voted.
+    /// Writes the ballot's row in `decisions`. If a value has t votes, the participants are the
+    /// members that voted for it, except those struck for double voting. Otherwise they are all
+    /// members that voted.
     fn came_out(&mut self, tx_id: &TxId, value: Option<Value>) {
         let votes = self.votes.get(tx_id);
         let counted: Vec<_> = votes
@@ -393,11 +395,14 @@ impl Page {
             let same_rest = (&found.payload, &found.value) == (&row.payload, &row.value);
             if found.state != SubmissionState::Pending {
                 let state = found.state.as_str();
-                return Err(format!("{tx_id} is reserved, and its row is {state}"));
+                return Err(format!(
+                    "the log reserves a nonce for {tx_id}, but its row is already {state}"
+                ));
             }
             if same_place && !same_rest {
                 return Err(format!(
-                    "the row of {tx_id} has the reserved account and nonce, and another value or payload"
+                    "the row of {tx_id} has the reserved account and nonce, but a different value \
+                     or payload"
                 ));
             }
             row.tx_hash = found.tx_hash.clone().filter(|_| same_place);
@@ -422,9 +427,7 @@ impl Page {
             None if tx_id.is_rules() => {}
             None => {
                 let state = state.as_str();
-                return Err(format!(
-                    "{tx_id} ended as {state}, and has no row that is PENDING"
-                ));
+                return Err(format!("{tx_id} ended as {state}, but has no PENDING row"));
             }
         }
         self.keep_key(tx_id, state, at);
@@ -434,7 +437,7 @@ impl Page {
     fn undone(&mut self, tx_id: TxId) -> Result<(), Wrong> {
         if self.archive.row(&tx_id).is_some() {
             if self.submissions.row(&tx_id).is_some() {
-                return Err(format!("{tx_id} has a row, and one in the archive too"));
+                return Err(format!("{tx_id} has both a live row and an archived row"));
             }
             if let Some(row) = self.archive.remove(tx_id.clone()) {
                 self.submissions.put(tx_id.clone(), row);
@@ -458,7 +461,9 @@ impl Page {
     ) -> Result<(), Wrong> {
         if let Some(found) = self.submissions.row(&tx_id) {
             let (state, found) = (state.as_str(), found.state.as_str());
-            return Err(format!("{tx_id} ended as {state}, and has a row: {found}"));
+            return Err(format!(
+                "{tx_id} ended as {state}, but already has a row in state {found}"
+            ));
         }
         let row = SubmissionRow {
             tx_id: tx_id.clone(),

@@ -1,7 +1,9 @@
-//! What of a store's rows is of a lost fork, and how the rows were before. Pure, and
-//! the same for every backend: a backend reads the rows, and writes what changed. Rows do not
-//! know which entry made them, so none is undone: they are compared with a page that has the
-//! log up to the fork.
+//! Works out which of a store's rows belong to a lost fork, and restores the rows to their earlier
+//! values.
+//!
+//! Rows do not record which entry wrote them, so entries cannot be undone one by one. Instead, the
+//! rows are compared with a page built from the log up to the fork. This module does no I/O and is
+//! shared by all backends. A backend reads the rows and writes those that changed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,12 +24,12 @@ use crate::rows::{
 use crate::seal::{Head, canonical};
 use crate::time;
 
-/// The rows that a lost fork can have touched. Violations, bans and accusations are all
-/// that are not quarantined yet, by their numbers.
+/// The stored rows that a lost fork may have changed. Includes all violations, bans and accusations
+/// that are not quarantined yet, in order of their numbers.
 pub(crate) struct Shown {
     /// The transactions that it is about.
     pub(crate) tx_ids: BTreeSet<TxId>,
-    /// Of those everything, and how they ended.
+    /// All rows of those transactions, including their final states.
     pub(crate) page: Page,
     pub(crate) violations: Vec<ViolationRow>,
     pub(crate) bans: Vec<(u64, BanRow)>,
@@ -40,11 +42,13 @@ pub(crate) fn looked_at(divergence: &Divergence) -> Option<SubmissionState> {
     lost.then_some(SubmissionState::Pending)
 }
 
-/// The transactions that a lost fork can have touched: those of its entries, parted by
-/// spaces as `projected_entries` has them, and those that engines wrote before the
-/// projection came to them. Where only rows contradict the log: those of the entries
-/// that they refuse, and those whose submission is not as the log says, for it may have
-/// the account and nonce of another.
+/// Returns the transactions that a lost fork may have changed. These are the transactions of its
+/// entries (separated by spaces, as in `projected_entries`), and those that engines wrote ahead of
+/// the projection.
+///
+/// If no fork was lost and rows only contradict the log, returns the transactions of the rejected
+/// entries and every transaction whose submission differs from the log. Such a row may occupy the
+/// account and nonce of another transaction.
 pub(crate) fn touched(
     divergence: &Divergence,
     entries: &[String],
@@ -78,8 +82,8 @@ pub(crate) struct Quarantined {
 }
 
 impl Shown {
-    /// Brings the page back to what the store showed where the forks part, and gives
-    /// what is not of that, but of the lost `past`.
+    /// Restores the page to its state at the revision where the forks diverge, and returns the rows
+    /// that belong to the lost `fork`.
     pub(crate) fn quarantine(&mut self, divergence: &Divergence, fork: &LostFork) -> Quarantined {
         let mut quarantined = Quarantined::default();
         self.submissions(divergence, &mut quarantined);
@@ -98,8 +102,8 @@ impl Shown {
         quarantined
     }
 
-    /// A row stays that the log gives, before or after the parting. An engine's own
-    /// columns (attempts, and the hash of what it signed) stay with the reservation.
+    /// Keeps each row that the log explains, before or after the divergence. The columns that an
+    /// engine writes (the attempts and the hash of what it signed) stay with the reservation.
     fn submissions(&mut self, divergence: &Divergence, quarantined: &mut Quarantined) {
         let page = &mut self.page;
         let live = page.submissions.rows().map(|row| (row.clone(), true));
@@ -110,7 +114,7 @@ impl Shown {
             let ahead = divergence.ahead.get(&tx_id);
             let expected = divergence.page.submissions.row(&tx_id);
             let is_right = |row: &SubmissionRow| expected.is_some_and(|it| says_the_same(row, it));
-            // One is enough.
+            // A live row is a duplicate if the archive has the correct row.
             let doubled = live && page.archive.row(&tx_id).is_some_and(is_right);
             if is_right(&found) && !doubled {
                 continue;
@@ -152,7 +156,7 @@ impl Shown {
                 None => {}
             }
         }
-        // Somebody took it away.
+        // Restore rows that somebody deleted.
         for tx_id in &self.tx_ids {
             let there = page.submissions.row(tx_id).or(page.archive.row(tx_id));
             if let (None, Some(expected)) = (there, divergence.page.submissions.row(tx_id)) {
@@ -161,8 +165,7 @@ impl Shown {
         }
     }
 
-    /// What has ended once is never forgotten: its row stays. Only where the log says
-    /// of it something else, it says that.
+    /// A final state is never deleted. It is only replaced if the log gives a different one.
     fn keys(&mut self, divergence: &Divergence, quarantined: &mut Quarantined) {
         let expected = &divergence.page;
         let found: Vec<_> = self.page.keys.rows().cloned().collect();
@@ -171,7 +174,7 @@ impl Shown {
             if expected.is_some_and(|expected| expected.final_state == found.final_state) {
                 continue;
             }
-            // No fork that was lost explains it: it stays, and is found wrong.
+            // No lost fork explains this row. It stays, and verification will report it.
             if expected.is_none() && divergence.contradicted.is_some() {
                 continue;
             }
@@ -250,8 +253,8 @@ impl Shown {
         }
     }
 
-    /// Violations that stand where the next ones belong: nobody may delete them, so the
-    /// next ones come behind them.
+    /// Skips inserted violations that occupy the next numbers. Nodes may not delete them, so new
+    /// violations are numbered after them.
     fn in_the_way(&mut self, quarantined: &mut Quarantined) {
         let head = &mut self.page.head;
         for found in &self.violations {
@@ -269,7 +272,7 @@ impl Shown {
         }
     }
 
-    /// What no node may delete stays in its table, and is said to be lost.
+    /// Marks as lost the rows that nodes may not delete. These rows stay in their tables.
     fn in_their_tables(&self, expected: &Page, quarantined: &mut Quarantined) {
         let mut wanted = Wanted::of(expected.violations.iter().map(|row| (said(row), ())));
         for found in &self.violations {
@@ -327,8 +330,9 @@ impl<K: Ord, V> Wanted<K, V> {
 }
 
 impl Contradicted {
-    /// Whether something may have been sent as a row says that contradicts the log, so
-    /// that it counts at the fences. An engine writes PENDING, and a hash before it sends.
+    /// Returns whether a row that contradicts the log may describe a transaction that was sent, and
+    /// must therefore still count for the uniqueness constraints. An engine writes a PENDING row,
+    /// and adds a hash before it sends.
     fn counts(&self, row: &SubmissionRow) -> bool {
         match row.state {
             SubmissionState::Pending => row.tx_hash.is_some(),
@@ -357,9 +361,9 @@ fn of_tx(table: &str, tx_id: &TxId, row: Json) -> LostRow {
     }
 }
 
-type Place<'a> = (&'a Option<String>, Option<u64>, &'a Option<Vec<u8>>);
+type ReservedColumns<'a> = (&'a Option<String>, Option<u64>, &'a Option<Vec<u8>>);
 
-fn place_of(row: &SubmissionRow) -> Place<'_> {
+fn place_of(row: &SubmissionRow) -> ReservedColumns<'_> {
     (&row.account, row.nonce, &row.payload)
 }
 
@@ -369,9 +373,8 @@ fn is_at(row: &SubmissionRow, reservation: &Reservation) -> bool {
         && row.payload.as_ref() == Some(&reservation.payload)
 }
 
-/// Whether a row says of its submission what the log does: not by what an engine
-/// writes beside the log (attempts, and the hash of what was signed, before the chain
-/// has it).
+/// Returns whether a row matches the log's submission. Ignores the columns that an engine writes
+/// outside the log: the attempts, and the hash while the submission is pending.
 pub(crate) fn says_the_same(found: &SubmissionRow, expected: &SubmissionRow) -> bool {
     let pending = expected.state == SubmissionState::Pending;
     let told = SubmissionRow {
@@ -385,8 +388,8 @@ pub(crate) fn says_the_same(found: &SubmissionRow, expected: &SubmissionRow) -> 
     told == *expected
 }
 
-/// What the log says of a violation. Not key and proof: which rules documents the store
-/// knew when it wrote the row is not in the log.
+/// Returns the parts of a violation that the log determines. The key and the proof are left out,
+/// because they depend on which rules documents the store knew when it wrote the row.
 pub(crate) fn said(row: &ViolationRow) -> impl Ord + use<> {
     let mut evidence = String::new();
     match row.evidence.as_object() {

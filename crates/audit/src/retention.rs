@@ -1,4 +1,4 @@
-//! Moves what is old into the archive, a batch at a time.
+//! Moves old rows to the archive in small batches, so that the projection never waits long.
 
 use crate::archive::{Archived, Horizon};
 use crate::error::AuditError;
@@ -7,7 +7,8 @@ use crate::store::AuditStore;
 /// Transactions archived in one SQL transaction, so that a projection never waits long.
 const BATCH: u32 = 500;
 
-/// Archives some of what is beyond the horizon; none when there is no more.
+/// Archives one batch of rows that are older than the horizon. Returns zero counts when no such
+/// rows remain.
 ///
 /// # Errors
 /// [`AuditError::Unavailable`].
@@ -18,10 +19,10 @@ pub async fn archive_some(
     store.archive(horizon, BATCH).await
 }
 
-/// Archives everything beyond the horizon, some at a time.
+/// Archives all rows that are older than the horizon, one batch at a time.
 ///
 /// # Errors
-/// [`AuditError::Unavailable`]; what was archived until then is.
+/// [`AuditError::Unavailable`]. Batches that were already archived stay archived.
 pub async fn archive_all(store: &dyn AuditStore, horizon: Horizon) -> Result<Archived, AuditError> {
     let mut sum = Archived::default();
     loop {

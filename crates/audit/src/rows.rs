@@ -1,4 +1,4 @@
-//! What the tables hold, as Rust types. The same for every backend.
+//! Defines the rows of the audit tables as Rust types, which all backends share.
 
 use quorate_protocol::wire::{
     AccusationKind, BallotState, BanProof, SignedStatement, ViolationType,
@@ -113,7 +113,7 @@ pub struct SubmissionCounts {
     pub archived: u64,
 }
 
-/// How sure a third party can be of a violation.
+/// How a third party can confirm a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProofKind {
     /// Signed statements of the liar itself prove it.
@@ -152,20 +152,20 @@ pub struct ViolationRow {
     pub id: u64,
     /// BLAKE3-256 of the member's vote key; none when the store does not know it.
     pub peer_id: Option<PeerId>,
-    /// Whose.
+    /// The member that committed the violation.
     pub node_id: NodeId,
     /// In which ballot, if in one.
     pub tx_id: Option<TxId>,
-    /// Which.
+    /// The type of the violation.
     pub violation_type: ViolationType,
-    /// How sure.
+    /// How the violation can be confirmed.
     pub proof_kind: ProofKind,
     /// The evidence. Where a third party can check it, `proof` is the hexadecimal form of
     /// a `quorate.v1.Proof`, which `quorate verify` reads.
     pub evidence: serde_json::Value,
     /// When the log saw it: milliseconds since the Unix epoch.
     pub detected_at_ms: u64,
-    /// Over the row before and this one; see [`seal`](crate::seal).
+    /// The hash over the previous row's hash and this row. See [`seal`](crate::seal).
     pub hash: [u8; 32],
 }
 
@@ -174,7 +174,7 @@ pub struct ViolationRow {
 pub struct VoteRow {
     /// The transaction.
     pub tx_id: TxId,
-    /// Whose.
+    /// The member that voted.
     pub node_id: NodeId,
     /// BLAKE3-256 of its vote key; none when the store does not know the member.
     pub peer_id: Option<PeerId>,
@@ -182,7 +182,7 @@ pub struct VoteRow {
     pub public_key: Option<Vec<u8>>,
     /// What it says.
     pub choice: Choice,
-    /// It came after the point of no return or the end.
+    /// The vote arrived after the ballot was submitted or had ended.
     pub late: bool,
     /// Its ballot expired since; if that opens again, the trustee votes anew.
     pub expired: bool,
@@ -199,7 +199,7 @@ pub struct DecisionRow {
     pub tx_id: TxId,
     /// The value with t votes, if there was one.
     pub value: Option<Value>,
-    /// Whose votes made it; without a value, whoever voted.
+    /// The members that voted for the value. Without a value, all members that voted.
     pub participating_nodes: Vec<NodeId>,
     /// All votes recorded when the ballot came out.
     pub total_votes: u32,
@@ -249,9 +249,9 @@ impl ReputationRow {
 pub struct AccusationRow {
     /// Who is accused.
     pub accused: NodeId,
-    /// By whom.
+    /// The accusing member.
     pub by: NodeId,
-    /// Of what.
+    /// What the member is accused of.
     pub kind: AccusationKind,
     /// In which ballot, if in one.
     pub tx_id: Option<TxId>,
@@ -266,11 +266,11 @@ pub struct AccusationRow {
 pub struct BanRow {
     /// BLAKE3-256 of the member's vote key; none when the store does not know it.
     pub peer_id: Option<PeerId>,
-    /// Who.
+    /// The banned member.
     pub node_id: NodeId,
-    /// For what.
+    /// The violation that caused the ban.
     pub violation_type: ViolationType,
-    /// How sure.
+    /// How the violation can be confirmed.
     pub proof_kind: ProofKind,
     /// The proof, as the log has it.
     pub proof: BanProof,
@@ -280,7 +280,7 @@ pub struct BanRow {
     pub lifted_at_ms: Option<u64>,
 }
 
-/// Which rows to read; everything that is set must fit.
+/// Selects rows. A row must match every field that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Of this transaction.

@@ -1,9 +1,9 @@
-//! The seals of `byzantine_violations`: each row holds a hash over the row before and
-//! its own content, so that no row can be edited, taken out or put in between without
-//! all later seals being wrong. The same for every backend.
+//! Links the rows of `byzantine_violations` into a hash chain, in the same way for every backend.
 //!
-//! Who may write everything can make new seals too; but not the log, with
-//! which [`verify`](crate::verify) compares the rows.
+//! Each row holds a seal, which is a hash over the previous seal and the row's own content.
+//! Editing, removing or inserting a row therefore breaks the chain. Someone with full write access
+//! can recompute the seals, but cannot forge the replicated log, with which
+//! [`verify`](crate::verify) compares the rows.
 
 use quorate_protocol::ClusterId;
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The trait that every audit store implements.
+//! Defines [`AuditStore`], the trait that every backend implements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,23 +24,25 @@ use crate::seal::Head;
 /// handles (in many processes) may share one store.
 #[async_trait]
 pub trait AuditStore: Send + Sync + 'static {
-    /// Answers an engine: the fences of a submission. What is answered
-    /// [`AuditAnswer::Done`] is durable.
+    /// Answers an engine's request about a submission, and enforces the uniqueness constraints. A
+    /// write is durable before [`AuditAnswer::Done`] is returned.
     ///
-    /// A PENDING row for a tx_id that has one with *another* nonce of the same account
-    /// is answered [`AuditAnswer::Unavailable`]. With a lower one: a reservation made
-    /// anew takes effect here once the log says so, and not by anybody's asking.
-    /// With a higher one: who asks has not read as far as the log says.
+    /// A request for a PENDING row gets [`AuditAnswer::Unavailable`] if the tx_id already has a row
+    /// with a *different* nonce of the same account. If the stored nonce is lower, the new
+    /// reservation takes effect only when it is projected from the log. If the stored nonce is
+    /// higher, the caller has not caught up with the log yet.
     async fn ask(&self, ask: AuditAsk) -> AuditAnswer {
         let answer = self.ask_all(vec![ask]).await.pop();
-        answer.unwrap_or_else(|| AuditAnswer::Unavailable("it gave no answer".into()))
+        answer.unwrap_or_else(|| {
+            AuditAnswer::Unavailable("the audit store returned no answer".into())
+        })
     }
 
     /// [`Self::ask`] for each in turn, with one commit for all where that is possible.
     async fn ask_all(&self, asks: Vec<AuditAsk>) -> Vec<AuditAnswer>;
 
-    /// Where the projection stands: the revision reached, 0 before the first, and of
-    /// which log.
+    /// Returns the position that the projection has reached. The revision is 0 before the first
+    /// entry.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`].
@@ -54,52 +56,50 @@ pub trait AuditStore: Send + Sync + 'static {
         self.mark().await.map(|mark| mark.revision)
     }
 
-    /// The digests over the projected log up to each revision after `after`, ascending,
-    /// at most `limit`. The first that are known may come later.
+    /// Returns at most `limit` digests of the projected log for revisions after `after`, in
+    /// ascending order. The store may have no digests for the earliest revisions.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`].
     async fn digests(&self, after: u64, limit: u32) -> Result<Vec<(u64, [u8; 32])>, AuditError>;
 
-    /// The projected log after revision `after`, in order, without events, at most `limit`
-    /// entries. It begins with the first entry, or is empty: nothing comes after an entry
-    /// that a version projected which kept none.
+    /// Returns at most `limit` projected entries after revision `after`, in order and without their
+    /// events. Older versions of the software did not store entries. The result stops at the first
+    /// entry that is not stored, and is empty if the store lacks the log's first entry.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
     async fn log(&self, after: u64, limit: u32) -> Result<Vec<BoardEntry>, AuditError>;
 
-    /// Takes the lease on the projection for `ttl` from now, or prolongs it; false while
-    /// somebody else has it. Advice that spares work, never a right: the cursor is
-    /// compared all the same. The time is the store's.
+    /// Acquires or renews the projection lease for `ttl`, measured by the store's clock. Returns
+    /// false while another node holds the lease. The lease only avoids duplicate work. Correctness
+    /// depends on the cursor, which every projection checks.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`].
     async fn lease(&self, holder: &NodeId, ttl: Duration) -> Result<bool, AuditError>;
 
-    /// Writes what the entries after `from` mean, and the revision reached, in one SQL
-    /// transaction; gives that revision. The entries must be ones that the caller
-    /// believes.
+    /// Projects the entries that follow `from` and advances the cursor, in one SQL transaction.
+    /// Returns the revision reached. The caller must have verified the entries.
     ///
     /// # Errors
-    /// [`AuditError::CursorMoved`] unless the cursor stands at the revision of `from`;
-    /// [`AuditError::OtherFork`] when what was projected up to there is known, and is
-    /// another log;
-    /// [`AuditError::Gap`] unless the entries follow it without a gap;
-    /// [`AuditError::Contradiction`] when a fence refuses them;
-    /// [`AuditError::Unavailable`].
+    /// - [`AuditError::CursorMoved`] if the cursor is not at the revision of `from`.
+    /// - [`AuditError::OtherFork`] if the store's digest shows that it holds a different fork.
+    /// - [`AuditError::Gap`] if a revision is missing from the entries.
+    /// - [`AuditError::Contradiction`] if the entries conflict with stored rows.
+    /// - [`AuditError::Unavailable`] if the store cannot be reached.
     async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError>;
 
-    /// Quarantines what was projected of a fork that the log has lost, or what
-    /// contradicts the log, in one SQL transaction: then the store stands where the forks
-    /// part. Nothing is deleted: rows are moved to `lost_rows`, or named there; how
-    /// transactions ended, signed variants and violations stay where they are. It may take
-    /// minutes.
+    /// Quarantines the rows of a lost fork, or rows that contradict the log, in one SQL
+    /// transaction. Afterwards the cursor is at the revision where the forks diverge.
+    ///
+    /// Nothing is deleted. Rows are moved to `lost_rows` or listed there. Final states, signed
+    /// variants and violations stay in their tables. The call may take minutes.
     ///
     /// # Errors
-    /// [`AuditError::CursorMoved`] unless the store stands where it was when
-    /// [`find`](crate::divergence::find) or [`contradicted`](crate::divergence::contradicted)
-    /// looked at it; [`AuditError::Unavailable`].
+    /// [`AuditError::CursorMoved`] if the cursor has moved since [`find`](crate::divergence::find)
+    /// or [`contradicted`](crate::divergence::contradicted) read it, or
+    /// [`AuditError::Unavailable`].
     async fn quarantine(&self, divergence: Arc<Divergence>) -> Result<LostFork, AuditError>;
 
     /// What was quarantined.
@@ -108,14 +108,14 @@ pub trait AuditStore: Send + Sync + 'static {
     /// [`AuditError::Unavailable`] or [`AuditError::Corrupt`].
     async fn losses(&self) -> Result<Losses, AuditError>;
 
-    /// How many rows lie beyond the horizon and are not archived.
+    /// Counts the rows that are older than the horizon and not archived yet.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`].
     async fn archivable(&self, horizon: Horizon) -> Result<Archived, AuditError>;
 
-    /// Archives rows beyond the horizon, of at most `limit` transactions, in one SQL
-    /// transaction. Nothing archived: nothing is left.
+    /// Archives rows that are older than the horizon, for at most `limit` transactions, in one SQL
+    /// transaction. Zero counts mean that nothing is left to archive.
     ///
     /// # Errors
     /// [`AuditError::Unavailable`].
@@ -213,7 +213,7 @@ pub trait AuditStore: Send + Sync + 'static {
         limit: u32,
     ) -> Result<Vec<(TxId, BallotState)>, AuditError>;
 
-    /// Whose keys are whose.
+    /// Returns the rules that map keys to members.
     fn lineage(&self) -> &Lineage;
 
     /// Which backend this is: "sqlite", "postgres".

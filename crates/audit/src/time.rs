@@ -1,5 +1,7 @@
-//! UTC times as text: `2026-11-21T12:59:00.123Z`, which sorts, compares with a date
-//! alone, and means the same to SQLite's date functions and to PostgreSQL.
+//! Formats and parses UTC times such as `2026-11-21T12:59:00.123Z`.
+//!
+//! This format sorts correctly as text, can be compared with a plain date, and means the same to
+//! SQLite's date functions and to PostgreSQL.
 
 /// 9999-12-31T23:59:59.999Z, the last time that has four digits of a year.
 pub(crate) const LAST_MS: u64 = 253_402_300_799_999;

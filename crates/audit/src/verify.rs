@@ -1,7 +1,9 @@
-//! Does the audit store say what the log says? Who may write to the database
-//! can edit, remove and invent rows; here that comes out: the violations are sealed
-//! one by the other ([`seal`](mod@crate::seal)), and they, the decisions, the
-//! certificates and the submissions are compared with what the log gives.
+//! Verifies that the audit store matches the replicated log.
+//!
+//! Anyone with write access to the database can edit, remove or insert rows. To detect this, the
+//! verification checks the hash chain of the violations ([`seal`](mod@crate::seal)). It also
+//! compares the violations, decisions, certificates and submissions with the rows derived from the
+//! log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -49,7 +51,7 @@ impl FindingKind {
     }
 }
 
-/// One row that is not as it must be.
+/// A row that differs from the log or breaks the hash chain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// What is wrong.
@@ -59,7 +61,7 @@ pub struct Finding {
     /// The row: its tx_id, or for a violation its number. For rows that are missing one
     /// after the other, "2 to 4".
     pub row: String,
-    /// More about it, for people.
+    /// A human-readable explanation.
     pub why: String,
 }
 
@@ -92,20 +94,22 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// What was quarantined because the log has lost it: not wrong, and not in the log.
     pub losses: Losses,
-    /// The violations that were not compared with the log, by their numbers: `losses`
-    /// names them. Whoever may quarantine a fork can name what he likes.
+    /// The numbers of the violations that were not compared with the log, because `losses` lists
+    /// them. Note that any role that may quarantine a fork can add any row to that list.
     pub exempt: BTreeSet<u64>,
 }
 
-/// So often rows that differ are looked at again while the projection goes on.
+/// The maximum number of passes over differing rows while the projection is advancing.
 const PASSES: usize = 20;
 
-/// Compares a store with the log, of which `log` gives some entries after a
-/// revision, none at its end. They must be entries that the caller believes. While
-/// somebody projects, what differs is looked at again.
+/// Compares a store with the replicated log.
+///
+/// `log` returns some entries after a given revision, and no entries at the end of the log. The
+/// caller must have verified these entries. If a node projects during the comparison, rows that
+/// differ are checked again.
 ///
 /// # Errors
-/// [`VerifyError`] when it cannot be told.
+/// [`VerifyError`] if the comparison cannot be completed.
 pub async fn verify(
     store: &dyn AuditStore,
     lineage: &Lineage,
@@ -142,11 +146,13 @@ pub async fn verify(
             .await?;
         lost_forks(&mark, &losses, &mut findings);
         for id in losses.put_in() {
-            let why = "it stood where the next one belonged, and no node may take it away";
+            let why = "the row took the number of the next violation, and nodes are not allowed \
+                       to delete it";
             findings.add(FindingKind::Inserted, VIOLATIONS, &id, why);
         }
         if let Some(revision) = expected.other_entry {
-            let why = "the log that is kept there is another from here on: who has lost its own copy cannot start from it";
+            let why = "the stored copy of the log differs from this revision on, so a node that \
+                       lost its own copy cannot recover from it";
             findings.add(FindingKind::Edited, ENTRIES, &revision, why);
         }
         let mut findings = findings.into_vec();
@@ -214,8 +220,8 @@ struct Expected {
 }
 
 impl Expected {
-    /// Looks whether the store keeps these entries as they are, if it keeps any: one that
-    /// an older version has begun does not.
+    /// Compares these entries with the store's copy of the log. A store that was created by an
+    /// older version has no copy, and is not checked.
     async fn hold_against(
         &mut self,
         entries: &[BoardEntry],
@@ -261,7 +267,7 @@ impl Expected {
             store.head().await?,
             store.violations(&Filter::default()).await?,
         );
-        // A forged number may be below zero where it lies; here it is none.
+        // A forged number may be negative in the database, so sort again by the unsigned value.
         rows.sort_by_key(|row| row.id);
         let gaps = out.seals(Head::before_all(lineage.cluster_id()), head, &rows);
         out.violations(
@@ -317,14 +323,20 @@ impl Expected {
                         FindingKind::Inserted,
                         KEYS,
                         &tx_id,
-                        format!("it says {found}, and the log knows no end"),
+                        format!(
+                            "the row says {found}, but the log has no final state for this \
+                             transaction"
+                        ),
                     ),
                     Some(expected) if expected.ballot_state() == state => {}
                     Some(expected) => out.add(
                         FindingKind::Edited,
                         KEYS,
                         &tx_id,
-                        format!("it says {found}, and the log {}", expected.as_str()),
+                        format!(
+                            "the row says {found}, but the log says {}",
+                            expected.as_str()
+                        ),
                     ),
                 }
             }
@@ -340,8 +352,8 @@ impl Expected {
 const LOST_PASTS: &str = "lost_pasts";
 const ENTRIES: &str = "projected_entries";
 
-/// By kind, table and row, with more about each. A row that is wrong in one way is one
-/// finding: what the seals show, the log may show again.
+/// The explanations of the findings, by kind, table and row. A fault that both the hash chain and
+/// the log reveal is reported once.
 #[derive(Default)]
 struct Findings(BTreeMap<(FindingKind, &'static str, String), String>);
 
@@ -377,26 +389,25 @@ impl Findings {
             gaps.extend(self.missing(VIOLATIONS, before.id, row.id.saturating_sub(1)));
             let follows = before.id.checked_add(1) == Some(row.id);
             if follows && row.hash != seal(&before.hash, row) {
-                let why = "its hash is not over the row before and this one";
+                let why = "its hash does not match its content and the previous row";
                 self.add(FindingKind::Edited, VIOLATIONS, &row.id, why);
             }
             if row.id > last.id {
-                let why = format!("the projection wrote {} rows", last.id);
+                let why = format!("the projection wrote only {} rows", last.id);
                 self.add(FindingKind::Inserted, VIOLATIONS, &row.id, why);
             }
             (before.id, before.hash) = (row.id, row.hash);
         }
         gaps.extend(self.missing(VIOLATIONS, before.id, last.id));
         if before.id == last.id && before.hash != last.hash {
-            let why = "its hash is not the one that the projection kept";
+            let why = "its hash differs from the hash that the projection recorded";
             self.add(FindingKind::Edited, VIOLATIONS, &last.id, why);
         }
         gaps
     }
 
-    /// Rows with the numbers after `before` up to `last` are not there. One finding,
-    /// however many they are: one forged number can make them more than any memory
-    /// holds.
+    /// Reports the rows numbered `before + 1` to `last` as missing. The range is a single finding,
+    /// because one forged number could otherwise create more findings than fit in memory.
     fn missing(&mut self, table: &'static str, before: u64, last: u64) -> Option<Gap> {
         let first = before.checked_add(1).filter(|first| *first <= last)?;
         if first == last {
@@ -410,8 +421,8 @@ impl Findings {
         Some(first..=last)
     }
 
-    /// Compares with the log, number by number: those of lost forks have theirs. What
-    /// lies in a gap was told with it.
+    /// Compares the violations with the log in order of their numbers, skipping the numbers of lost
+    /// forks. Rows within a gap were already reported with the gap.
     fn violations(
         &mut self,
         expected: &[ViolationRow],
@@ -427,18 +438,21 @@ impl Findings {
             match found.remove(&id) {
                 None if is_in(gaps, id) => {}
                 None => {
-                    let why = format!("the log has it, against {}", row.node_id);
+                    let why = format!("the log has this violation by {}", row.node_id);
                     self.add(FindingKind::Removed, VIOLATIONS, &id, why);
                 }
                 Some(found) if says_the_same(found, row, lineage) => {}
                 Some(_) => {
-                    let why = format!("the log says something else, against {}", row.node_id);
+                    let why = format!(
+                        "the row differs from the log, which has a violation by {}",
+                        row.node_id
+                    );
                     self.add(FindingKind::Edited, VIOLATIONS, &id, why);
                 }
             }
         }
         for (id, row) in found {
-            let why = format!("the log has none, against {}", row.node_id);
+            let why = format!("the log has no such violation by {}", row.node_id);
             self.add(FindingKind::Inserted, VIOLATIONS, &id, why);
         }
     }
@@ -452,11 +466,11 @@ impl Findings {
         let (expected, found) = match (expected, found) {
             (None, None) => return,
             (Some(_), None) => {
-                let why = "the log gives a decision";
+                let why = "the log has a decision for this transaction";
                 return self.add(FindingKind::Removed, DECISIONS, tx_id, why);
             }
             (None, Some(_)) => {
-                let why = "the log gives no decision";
+                let why = "the log has no decision for this transaction";
                 return self.add(FindingKind::Inserted, DECISIONS, tx_id, why);
             }
             (Some(expected), Some(found)) => (expected, found),
@@ -479,8 +493,8 @@ impl Findings {
         self.columns(DECISIONS, tx_id, &wrong);
     }
 
-    /// Not by what an engine writes beside the log: attempts, and the hash of what was
-    /// signed, before the chain has it.
+    /// Compares a submission with the log. Ignores the columns that an engine writes outside the
+    /// log: the attempts, and the hash while the submission is pending.
     fn submission(
         &mut self,
         tx_id: &TxId,
@@ -490,11 +504,11 @@ impl Findings {
         let (expected, found) = match (expected, found) {
             (None, None) => return,
             (Some(_), None) => {
-                let why = "the log gives a submission or an end";
+                let why = "the log has a submission or a final state for this transaction";
                 return self.add(FindingKind::Removed, SUBMISSIONS, tx_id, why);
             }
             (None, Some(_)) => {
-                let why = "no reservation and no end in the log explains it";
+                let why = "the log has no reservation or final state for this transaction";
                 return self.add(FindingKind::Inserted, SUBMISSIONS, tx_id, why);
             }
             (Some(expected), Some(found)) => (expected, found),
@@ -522,7 +536,7 @@ impl Findings {
 
     fn columns(&mut self, table: &'static str, tx_id: &TxId, wrong: &[&'static str]) {
         if !wrong.is_empty() {
-            let why = format!("not as the log says: {}", wrong.join(", "));
+            let why = format!("these columns differ from the log: {}", wrong.join(", "));
             self.add(FindingKind::Edited, table, tx_id, why);
         }
     }

@@ -1,4 +1,4 @@
-//! Moves old rows to the archive.
+//! Moves old rows to the archive tables in PostgreSQL.
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
 
@@ -28,8 +28,8 @@ pub(super) async fn archive(
     horizon: Horizon,
     limit: u32,
 ) -> Result<Archived, AuditError> {
-    // Somebody else may take what was selected: then it is looked for more, until there
-    // is none.
+    // Another node may archive the selected rows first. In that case, select again until no old
+    // rows remain.
     loop {
         let all = begin(client).await?;
         let submissions = Old {
@@ -52,8 +52,7 @@ pub(super) async fn archive(
         let of_votes = votes.tx_ids(&all, limit).await?;
         let tx_ids = of_submissions.iter().chain(&of_votes);
         let tx_ids: Vec<_> = tx_ids.map(String::as_str).collect();
-        // Whoever has one of these rows in his hands writes it first; then it is looked
-        // at again.
+        // Wait for other writers of these rows. The move then checks again that each row is old.
         lock(&all, &tx_ids).await?;
         let archived = Archived {
             submissions: submissions.moved(&all, &of_submissions).await?,
@@ -88,7 +87,7 @@ impl Old {
         rows.iter().map(|row| query::get(row, "tx_id")).collect()
     }
 
-    /// Moves them, and gives how many rows: only what the archive took goes.
+    /// Moves the rows and returns their number. Only rows that the archive accepted are deleted.
     async fn moved(&self, all: &Transaction<'_>, tx_ids: &[String]) -> Result<u64, AuditError> {
         let Self {
             table,

@@ -1,25 +1,28 @@
-//! A breaker: when the database has failed several times in a row, nobody waits for it
-//! any more, but for one caller from time to time who tries. Pure: times are arguments.
+//! Implements a circuit breaker for the database.
+//!
+//! After several consecutive failures, calls fail at once instead of waiting for a timeout. From
+//! time to time one call is let through to test whether the database is back. The breaker reads no
+//! clock: callers pass the time.
 
 use std::time::{Duration, Instant};
 
 /// Failures in a row after which it opens.
 const FAILURES: u32 = 3;
 
-/// How long it stays open at first; twice as long after each vain try.
+/// How long the breaker stays open at first. The pause doubles after each failed trial.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 
-/// And at most.
+/// The upper limit of the pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// What a breaker lets through.
+/// The state of the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakerState {
-    /// Everything: the database answers.
+    /// The database responds, and all calls go through.
     Closed,
-    /// Nothing: it does not answer.
+    /// The database does not respond, and all calls fail at once.
     Open,
-    /// One call, to see whether it answers again.
+    /// One trial call goes through to test whether the database responds again.
     Trying,
 }
 
@@ -28,7 +31,7 @@ pub(super) struct Breaker {
     state: BreakerState,
     failures: u32,
     pause: Duration,
-    /// When the next call may try; when the one that tries must be back.
+    /// When open, the time of the next trial. During a trial, the deadline of that trial.
     until: Option<Instant>,
 }
 
@@ -46,8 +49,9 @@ impl Breaker {
         self.state
     }
 
-    /// Whether a call may go on; it then tells with [`Self::came_back`] within `limit`
-    /// how it went. Who does not (it was given up) is not waited for longer.
+    /// Returns whether a call may proceed. The caller must report the result with
+    /// [`Self::came_back`] within `limit`. After that, the breaker assumes that a trial call was
+    /// cancelled and allows another.
     pub(super) fn lets_through(&mut self, now: Instant, limit: Duration) -> bool {
         let over = self.until.is_none_or(|until| now >= until);
         match self.state {
@@ -61,8 +65,7 @@ impl Breaker {
         }
     }
 
-    /// A call came back: whether the database answered it. Gives the new state if that
-    /// is another than before.
+    /// Records whether the database answered a call. Returns the new state if the state changed.
     pub(super) fn came_back(&mut self, answered: bool, now: Instant) -> Option<BreakerState> {
         let before = self.state;
         if answered {

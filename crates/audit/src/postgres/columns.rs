@@ -1,4 +1,4 @@
-//! Rust types as columns hold them, and back.
+//! Converts between Rust types and PostgreSQL column values.
 
 use std::error::Error;
 

@@ -1,4 +1,4 @@
-//! Answers an engine's questions about submissions, many in one transaction.
+//! Answers an engine's requests about submissions on PostgreSQL, many in one SQL transaction.
 
 use std::collections::{HashMap, HashSet};
 
@@ -42,7 +42,7 @@ pub(super) async fn answer_all(
         };
         match answered {
             Ok(some) => answers.extend(some),
-            // One by one it shows whose fault that is.
+            // Retry the requests one at a time to find the request that violates a constraint.
             Err(AuditError::Contradiction(_)) if count > 1 => {
                 most = 1;
                 continue;
@@ -128,7 +128,8 @@ async fn found(
     Ok(found)
 }
 
-/// Who asks for a nonce that is taken, and whose that is.
+/// For each request whose nonce is taken, returns the requesting transaction and the transaction
+/// that holds the nonce.
 async fn holders(
     client: &impl GenericClient,
     asks: &[AuditAsk],
@@ -182,8 +183,8 @@ async fn stored(
     many(client, sql, &[&tx_ids, &hashes], read).await
 }
 
-/// The variants for each question's nonce, if the row has that now: those for a nonce that
-/// somebody else took are kept and of no use.
+/// Returns the signed variants for each request's nonce, if the row still has that nonce. Variants
+/// for a nonce that another transaction took stay stored but are not returned.
 async fn variants(client: &mut Client, asks: &[AuditAsk]) -> Result<Vec<AuditAnswer>, AuditError> {
     let sql = "SELECT tx_id, nonce, attempt, tx_hash, raw FROM submission_variants AS variant
                WHERE tx_id = ANY($1) AND (account, nonce) = (

@@ -1,4 +1,4 @@
-//! The way to the server: address, TLS, pool, and how long to wait.
+//! Manages the connections to PostgreSQL: the URL, TLS, the connection pool and the timeouts.
 
 use std::fmt;
 use std::path::Path;
@@ -21,22 +21,22 @@ use crate::error::AuditError;
 /// How long a new connection may take, and waiting for a free one.
 const CONNECT: Duration = Duration::from_secs(3);
 
-/// How long the server works on one statement, or waits for a lock. Less than
-/// [`LIMIT`]: then it is the server who gives up, and the connection stays good.
+/// The server-side timeout for one statement or lock. It is shorter than [`LIMIT`], so that the
+/// server gives up first and the connection stays usable.
 const STATEMENT_MS: u32 = 8_000;
 
-/// How long a call takes at most, connecting included; but for the one that brings its
-/// own limit.
+/// The default timeout of a call, including the time to connect.
 pub(super) const LIMIT: Duration = Duration::from_secs(10);
 
 /// How soon an idle connection notices that its server is gone for good.
 const IDLE: Duration = Duration::from_secs(15);
 
-/// What a URL must look like; never shown with the one that was given, which may hold
-/// a password.
-const SHAPE: &str = "postgres_url is not a URL like postgresql://user:password@host:5432/database (in a password write @ as %40, : as %3A, / as %2F, ? as %3F)";
+/// The error for an invalid URL. It never includes the URL, which may contain a password.
+const SHAPE: &str = "postgres_url is not a valid URL of the form \
+    postgresql://user:password@host:5432/database (in a password, write @ as %40, : as %3A, / as \
+    %2F and ? as %3F)";
 
-/// What libpq takes in a URL, and this client does not.
+/// URL parameters that libpq supports but this client does not.
 const LIBPQ_ONLY: [&str; 10] = [
     "sslrootcert",
     "sslcert",
@@ -84,12 +84,16 @@ impl Link {
             }
             None if config.get_ssl_mode() == SslMode::Require => {
                 return Err(AuditError::Settings(
-                    "postgres_url asks for TLS, and whom to trust is not said: set postgres_ca_path to the PEM file of the CA that signed the server's certificate".to_owned(),
+                    "postgres_url requires TLS, but no CA is configured: set postgres_ca_path to \
+                     the PEM file of the CA that signed the server's certificate"
+                        .to_owned(),
                 ));
             }
             None => {
                 if !is_local(&config) {
-                    tracing::warn!(server = %name, "audit.no_tls: set postgres_ca_path, or everybody on the way reads the password's exchange and every row");
+                    tracing::warn!(server = %name, "audit.no_tls: the connection to PostgreSQL is \
+                        not encrypted, so anyone on the network path can read the password \
+                        exchange and every row; set postgres_ca_path");
                 }
                 config.ssl_mode(SslMode::Disable);
                 Manager::from_config(config, NoTls, manager)
@@ -122,8 +126,8 @@ impl Link {
         self.with_breaker(|breaker| breaker.state())
     }
 
-    /// Works with a connection. Comes back within the limit; at once while the breaker
-    /// is open.
+    /// Runs `work` with a pooled connection. Returns within `limit`, and fails at once while the
+    /// circuit breaker is open.
     pub(super) async fn run_within<T>(
         &self,
         limit: Duration,
@@ -131,7 +135,7 @@ impl Link {
     ) -> Result<T, AuditError> {
         if !self.with_breaker(|breaker| breaker.lets_through(Instant::now(), LIMIT)) {
             return Err(AuditError::Unavailable(format!(
-                "{self} did not answer of late; it is tried again soon"
+                "{self} did not answer recent requests; the connection will be retried shortly"
             )));
         }
         let done = self.attempt(limit, work).await;
@@ -192,9 +196,8 @@ impl Link {
     }
 }
 
-/// A connection at work. One whose work is not done, because it failed or because its
-/// caller has given it up, is closed: who knows what it is still busy with, and the next
-/// caller would wait for that.
+/// A connection in use. If the work fails or is cancelled, the connection is closed instead of
+/// returned to the pool. It may still be running a statement, which would block the next caller.
 struct Busy(Option<Client>);
 
 impl Drop for Busy {
@@ -212,13 +215,13 @@ impl fmt::Display for Link {
     }
 }
 
-/// Reads a URL as libpq takes it. With `postgres_ca_path` a server is always verified in
-/// full, which libpq has names for.
+/// Parses a libpq-style URL. With `postgres_ca_path` the server is always fully verified, so
+/// libpq's `verify-ca` and `verify-full` are treated like `require`.
 fn read(url: &str) -> Result<tokio_postgres::Config, AuditError> {
     let url = url
         .replace("sslmode=verify-full", "sslmode=require")
         .replace("sslmode=verify-ca", "sslmode=require");
-    // Only what is known to be a parameter may be shown: any other part may be a password's.
+    // Show only known parameter names, because any other part of the URL may belong to a password.
     let parameters = url
         .rsplit_once('?')
         .map_or("", |(_, parameters)| parameters);
@@ -228,7 +231,10 @@ fn read(url: &str) -> Result<tokio_postgres::Config, AuditError> {
     let not_taken = { names }.find(|name| LIBPQ_ONLY.contains(name));
     url.parse().map_err(|_| {
         AuditError::Settings(match not_taken {
-            Some(name) => format!("postgres_url: leave {name} out, which is not taken here; the CA of the server's certificate belongs into postgres_ca_path"),
+            Some(name) => format!(
+                "postgres_url: remove the unsupported parameter {name}; to name the CA of the \
+                 server's certificate, set postgres_ca_path"
+            ),
             None => SHAPE.to_owned(),
         })
     })
@@ -278,8 +284,8 @@ fn connector(ca_path: &Path) -> Result<MakeRustlsConnect, AuditError> {
     Ok(MakeRustlsConnect::new(config))
 }
 
-/// What a new session is told. A server may be set to say "committed" before it is on
-/// the disk; here that is not good enough.
+/// Returns the settings for a new session. A server may be configured to report a commit before it
+/// is on disk, so the session turns synchronous commits back on.
 fn session() -> String {
     format!(
         "SET statement_timeout = {STATEMENT_MS}; SET lock_timeout = {STATEMENT_MS};
@@ -290,7 +296,7 @@ fn session() -> String {
     )
 }
 
-/// An error with what lies behind it: its own text is often no more than "db error".
+/// Formats an error with its causes, because the error's own text is often just "db error".
 pub(super) fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

@@ -1,4 +1,4 @@
-//! Quarantines a lost fork, and reads what was quarantined.
+//! Quarantines the rows of a lost fork in PostgreSQL, and reads quarantined rows.
 
 use std::time::Duration;
 
@@ -23,11 +23,10 @@ use crate::seal::Head;
 /// How long it may take: there may be a hundred thousand rows.
 pub(super) const LIMIT: Duration = Duration::from_secs(540);
 
-/// How long it waits for who has rows or the cursor in his hands: longer than any other
-/// call takes.
+/// How long to wait for locks on the rows or the cursor. This is longer than any other call takes.
 const LOCK_MS: u128 = 2 * link::LIMIT.as_millis();
 
-/// Quarantines what is of the fork that parts there, in one transaction.
+/// Quarantines the rows of the fork that `divergence` describes, in one SQL transaction.
 pub(super) async fn quarantine(
     client: &mut Client,
     divergence: &Divergence,

@@ -1,7 +1,8 @@
-//! The audit store on PostgreSQL, which the nodes of many machines share. Every answer
-//! is on the server's disk before it is given. While the server is away, every call
-//! says so within a bounded time, and after a few at once (see [`BreakerState`]); what
-//! was to be projected is projected when it is back.
+//! Implements the audit store on PostgreSQL, which nodes on different machines can share.
+//!
+//! Every write is on the server's disk before the call returns. While the server is unavailable,
+//! calls fail within a bounded time, and after a few failures they fail at once (see
+//! [`BreakerState`]). The projection catches up when the server is back.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -46,16 +47,16 @@ mod write;
 
 pub use breaker::BreakerState;
 
-/// How to reach the server, beside the URL.
+/// Connection options in addition to the URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// PEM file of the CA that signed the server's certificate: then TLS 1.3 is used,
-    /// and nothing else will do. None: no TLS, for a server on the same machine.
+    /// The PEM file of the CA that signed the server's certificate. If set, TLS 1.3 is required.
+    /// `None` disables TLS, which is meant for a server on the same machine.
     pub ca_path: Option<PathBuf>,
-    /// Connections at most.
+    /// The maximum number of connections.
     pub connections: NonZeroUsize,
-    /// Only a server that takes writes will do: of several in the URL the one that does, and
-    /// one that no longer does is left.
+    /// Requires a server that accepts writes. If the URL lists several servers, the writable one is
+    /// used, and the connection to a server that becomes read-only is dropped.
     pub writes: bool,
 }
 
@@ -80,15 +81,15 @@ struct Shared {
     link: link::Link,
     writes: bool,
     lineage: Lineage,
-    /// The tables are there, and they are this cluster's: as far as the last answers
-    /// show, for somebody may drop them and make an empty database in their place.
+    /// Whether the tables exist and belong to this cluster. Some errors reset this flag, because
+    /// the database may have been replaced with an empty one.
     prepared: AtomicBool,
 }
 
 impl PostgresAudit {
-    /// Makes a handle, and connects to nothing yet: a node starts without its audit
-    /// store, and takes votes. The first call that reaches the server prepares the
-    /// store as [`Self::open`] does. To be used inside of one Tokio runtime.
+    /// Creates a handle without connecting, so that a node can start and accept votes while its
+    /// audit store is unavailable. The first call that reaches the server prepares the store as
+    /// [`Self::open`] does. Use the handle within a single Tokio runtime.
     ///
     /// # Errors
     /// [`AuditError::Settings`].
@@ -107,9 +108,8 @@ impl PostgresAudit {
         })
     }
 
-    /// Opens the store: makes its tables, or brings them to the newest version, and
-    /// binds it to the cluster. `lineage` tells whose keys are whose: the genesis as
-    /// `Arc<Rules>`, or a [`Lineage`] of several epochs.
+    /// Opens the store, creates or migrates its tables, and binds it to the cluster. `lineage` maps
+    /// keys to members. Pass the genesis as `Arc<Rules>`, or a [`Lineage`] of several epochs.
     ///
     /// # Errors
     /// [`AuditError::Settings`], [`AuditError::OtherCluster`],
@@ -125,13 +125,14 @@ impl PostgresAudit {
         Ok(store)
     }
 
-    /// Makes the tables as the role of the URL, who will own them, and lets the role
-    /// `node_role` do what a node does: no more, so it can neither change nor delete a
-    /// violation. Roles that nodes have used until now may go on, whether they are named or
-    /// not. Gives the version of the tables.
+    /// Creates or migrates the tables as the URL's role, which will own them, and returns the
+    /// schema version.
+    ///
+    /// Grants `node_role` only the privileges that a node needs, so that it cannot change or delete
+    /// a violation. Roles that nodes already use keep their access, even if they are not named.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// The same as [`Self::open`].
     pub async fn migrate(
         url: &str,
         node_role: Option<&str>,
@@ -196,12 +197,13 @@ impl PostgresAudit {
     }
 }
 
-/// What the server says when it cannot or will not.
+/// Classifies a PostgreSQL error as temporary (`Unavailable`) or permanent (`Refused`).
 fn away(error: tokio_postgres::Error) -> AuditError {
     let mut why = link::causes(&error);
     if error.code().is_some_and(is_of_another_session) {
         why = format!(
-            "{why} (PgBouncer in transaction mode mixes sessions up: let postgres_url name a pool in session mode, or the server itself)"
+            "{why} (this happens with PgBouncer in transaction mode, which is not supported: \
+             point postgres_url at a pool in session mode, or at the server itself)"
         );
     }
     match error.code().is_none_or(passes) {
@@ -210,9 +212,9 @@ fn away(error: tokio_postgres::Error) -> AuditError {
     }
 }
 
-/// Whether the trouble passes by itself: of the connection (08), a standby that was
-/// not yet promoted (25006), another session's statement, a lost race (40), no room
-/// (53), a lock (55), the operator (57), the system (58).
+/// Returns whether an error is temporary: a connection failure (08), a standby that is not yet
+/// promoted (25006), another session's prepared statement, a rollback after a conflict (40),
+/// insufficient resources (53), a lock (55), operator intervention (57) or a system error (58).
 fn passes(code: &SqlState) -> bool {
     let classes = ["08", "40", "53", "55", "57", "58"];
     let of = |class: &&str| code.code().starts_with(*class);
@@ -221,7 +223,8 @@ fn passes(code: &SqlState) -> bool {
         || is_of_another_session(code)
 }
 
-/// Whether a statement that this session has prepared is not there, or one that it has not.
+/// Returns whether the server lacks a statement that this session prepared, or has a statement that
+/// this session did not prepare.
 fn is_of_another_session(code: &SqlState) -> bool {
     [
         SqlState::INVALID_SQL_STATEMENT_NAME,
@@ -230,8 +233,7 @@ fn is_of_another_session(code: &SqlState) -> bool {
     .contains(code)
 }
 
-/// Whether a constraint of the tables refused (class 23): then it is no passing
-/// trouble.
+/// Returns whether the error is a constraint violation (class 23), which a retry cannot fix.
 fn is_constraint(error: &tokio_postgres::Error) -> bool {
     error
         .code()

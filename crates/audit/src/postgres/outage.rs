@@ -1,5 +1,5 @@
-//! Tests that stop and kill the server while somebody projects and somebody asks: in
-//! the end everything is there, and once.
+//! Stops and kills the server while one task projects the log and another records submissions. The
+//! test checks that every row exists exactly once in the end.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -156,7 +156,7 @@ async fn after_stops_and_kills_everything_is_there_once() {
     for longest in [projecting.await.unwrap(), asking.await.unwrap()] {
         assert!(longest.0 < BOUND, "a call took {:?}", longest.0);
     }
-    // Who had nothing left to do when the server went has not asked it since.
+    // A task that had already finished when the server stopped has not contacted the server since.
     while store.cursor().await.is_err() {
         a_moment().await;
     }

@@ -1,4 +1,4 @@
-//! Reads rows.
+//! Reads rows from the audit tables in PostgreSQL.
 
 use deadpool_postgres::GenericClient;
 use prost::Message;
@@ -76,7 +76,7 @@ pub(super) async fn takes_writes(client: &impl GenericClient) -> Result<(), Audi
     match row.get(0) {
         false => Ok(()),
         true => Err(AuditError::Unavailable(
-            "it can only be read: it is a standby, or default_transaction_read_only is on"
+            "the server is read-only: it is a standby, or default_transaction_read_only is on"
                 .to_owned(),
         )),
     }
@@ -432,7 +432,7 @@ pub(super) fn named<T>(
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<T, AuditError> {
     let text: &str = get(row, column)?;
-    parse(text).ok_or_else(|| corrupt(column, format!("{text:?} is none")))
+    parse(text).ok_or_else(|| corrupt(column, format!("{text:?} is not a valid value")))
 }
 
 fn node(row: &Row, column: &str) -> Result<NodeId, AuditError> {

@@ -1,4 +1,4 @@
-//! The tables, as versioned migrations; and what a node's role may do with them.
+//! Defines the PostgreSQL tables as versioned migrations, and the privileges of a node's role.
 
 use tokio_postgres::Transaction;
 use tokio_postgres::error::SqlState;
@@ -21,8 +21,8 @@ const MIGRATIONS: &[&str] = &[
 /// made, so that of many processes that start at once one makes them.
 const LOCK: i64 = 0x0051_756f_7261_7465;
 
-/// What a role may do that projects and answers engines. Not among it: to change or
-/// delete a violation, an accusation or a signed variant, and to make tables.
+/// The privileges of a node's role. The role cannot create tables, and cannot change or delete a
+/// violation, an accusation or a signed variant.
 const GRANTS: &[(&str, &str)] = &[
     ("audit_schema", "SELECT"),
     ("audit_cursor", "SELECT, INSERT, UPDATE"),
@@ -118,7 +118,7 @@ pub(super) async fn add_unversioned(all: &Transaction<'_>) -> Result<bool, Audit
 }
 
 async fn version(all: &Transaction<'_>) -> Result<u32, AuditError> {
-    // Not by to_regclass: that remembers from before the lock that there is none.
+    // Do not use to_regclass here. It caches from before the lock that the table does not exist.
     let sql = "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_class
                    WHERE relname = 'audit_schema' AND pg_table_is_visible(oid))";
     let there: bool = all.query_one(sql, &[]).await.map_err(away)?.get(0);
@@ -140,8 +140,8 @@ pub(super) async fn grant(all: &Transaction<'_>, role: &str) -> Result<(), Audit
     allow(all, role).await
 }
 
-/// Lets every role do what a node does that may write violations already: tables that are
-/// new are nobody's but the owner's, and who makes them may not know the nodes' role.
+/// Grants a node's privileges to every role that may already insert violations. Only the owner can
+/// access new tables, and the operator who migrates may not know the nodes' role.
 pub(super) async fn grant_again(all: &Transaction<'_>) -> Result<(), AuditError> {
     let sql = "SELECT DISTINCT role.rolname::text AS role
                FROM pg_catalog.pg_class AS it
@@ -170,8 +170,8 @@ fn quoted(role: &str) -> String {
     format!("\"{}\"", role.replace('"', "\"\""))
 }
 
-/// Binds the store to the cluster and gives every member its row. Writes only what is
-/// not there: whoever may only read can open a store that is in use.
+/// Binds the store to the cluster and creates a row for every member. Only missing rows are
+/// written, so a read-only role can open a store that is already in use.
 pub(super) async fn enrol(all: &Transaction<'_>, lineage: &Lineage) -> Result<(), AuditError> {
     let own = lineage.cluster_id();
     let cluster = "SELECT cluster_id FROM audit_cursor";

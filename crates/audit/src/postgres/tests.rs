@@ -1,5 +1,6 @@
-//! PostgreSQL passes the suite on a real server, makes its tables once, gives a node's
-//! role no more than it needs, and is away for a bounded time.
+//! Runs the conformance suite against a real PostgreSQL server. Further tests check that the tables
+//! are created once, that a node's role has only the privileges it needs, and that calls fail
+//! within a bounded time during an outage.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -10,19 +11,19 @@ use quorate_testkit::{Cluster, tx};
 
 use super::*;
 use crate::suite::script::Script;
-use crate::suite::{Builder, Place, run_all};
+use crate::suite::{AuditFixture, Builder, run_all};
 
 struct Databases;
 
 #[async_trait]
 impl Builder for Databases {
-    async fn place(&self) -> Box<dyn Place> {
+    async fn place(&self) -> Box<dyn AuditFixture> {
         Box::new(Postgres::shared().database())
     }
 }
 
 #[async_trait]
-impl Place for Database {
+impl AuditFixture for Database {
     async fn open(&self, rules: Arc<Rules>) -> Result<Arc<dyn AuditStore>, AuditError> {
         Ok(Arc::new(open(&self.url(), rules).await?))
     }
@@ -152,7 +153,7 @@ async fn a_nodes_role_can_neither_change_nor_delete_a_violation() {
     }
     struct AsRole(Database, String);
     #[async_trait]
-    impl Place for AsRole {
+    impl AuditFixture for AsRole {
         async fn open(&self, rules: Arc<Rules>) -> Result<Arc<dyn AuditStore>, AuditError> {
             Ok(Arc::new(open(&self.0.url_as(&self.1), rules).await?))
         }
@@ -160,13 +161,13 @@ async fn a_nodes_role_can_neither_change_nor_delete_a_violation() {
             self.0.sql(statement).map(drop)
         }
         async fn unlock(&self) {
-            Place::unlock(&self.0).await;
+            AuditFixture::unlock(&self.0).await;
         }
     }
     struct Roles(String);
     #[async_trait]
     impl Builder for Roles {
-        async fn place(&self) -> Box<dyn Place> {
+        async fn place(&self) -> Box<dyn AuditFixture> {
             let database = Postgres::shared().database();
             let (url, options) = (database.url(), Options::default());
             let migrated = PostgresAudit::migrate(&url, Some(&self.0), &options).await;
@@ -271,8 +272,7 @@ async fn a_large_fork_is_quarantined() {
         .unwrap();
 }
 
-/// Who gives a call up leaves the server busy with it: the next caller gets another
-/// connection.
+/// A cancelled call may leave the server busy, so the next caller gets another connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_was_given_up_keeps_nobody_waiting() {
     let database = Postgres::shared().database();
@@ -371,7 +371,7 @@ async fn a_server_that_is_away_is_not_waited_for() {
             let AuditAnswer::Unavailable(why) = store.ask(ask.clone()).await else {
                 panic!("it answered");
             };
-            refused += usize::from(why.contains("did not answer of late"));
+            refused += usize::from(why.contains("did not answer recent requests"));
         }
     }
 }
@@ -417,12 +417,12 @@ async fn a_server_that_can_only_be_read_is_named_and_left() {
             Ok(_) => assert!(begun.elapsed() < Duration::from_secs(60), "it never hears"),
         }
     };
-    assert!(why.contains("can only be read"), "{why}");
+    assert!(why.contains("the server is read-only"), "{why}");
     let store = open(&both, rules())
         .await
         .expect("the other one takes writes");
     assert_eq!(store.cursor().await.unwrap(), 0);
-    // Who writes nothing may read there.
+    // A handle that does not write may use a read-only server.
     let options = Options {
         writes: false,
         ..Options::default()

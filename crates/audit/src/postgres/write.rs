@@ -1,5 +1,5 @@
-//! Projects the log, and writes rows: a transaction at a time, the
-//! rows of one table in one statement.
+//! Projects the replicated log into PostgreSQL. Each batch is one SQL transaction, with one
+//! statement for all rows written to a table.
 
 use std::collections::BTreeMap;
 
@@ -66,8 +66,8 @@ pub(super) async fn project(
     Ok(reached)
 }
 
-/// Takes the lease on the projection or prolongs it, unless somebody else has it. One
-/// that lasts longer than anybody asks for is of a clock that ran ahead.
+/// Acquires or renews the projection lease, unless another node holds it. A lease that ends further
+/// in the future than `ttl` allows was written while the clock ran ahead, and is ignored.
 pub(super) async fn lease(
     client: &Client,
     holder: &str,
@@ -85,40 +85,38 @@ pub(super) async fn lease(
     rows.map(|rows| rows > 0).map_err(away)
 }
 
-/// A transaction whose statements each see what was committed before them: so what is
-/// read after [`lock`] is what is there.
+/// Begins a READ COMMITTED transaction, so that reads after [`lock`] see the current rows.
 pub(super) async fn begin(client: &mut Client) -> Result<Transaction<'_>, AuditError> {
     let level = tokio_postgres::IsolationLevel::ReadCommitted;
     let begun = client.build_transaction().isolation_level(level).start();
     begun.await.map_err(away)
 }
 
-/// Half of an advisory lock's number: ours.
+/// The first half of the key of each per-transaction advisory lock.
 const LOCK_CLASS: i32 = 0x5175_6f72;
 
-/// The advisory lock that whoever has some transactions shares with the others, and that
-/// whoever wants all has alone.
+/// An advisory lock that is held in shared mode to lock some transactions, and in exclusive mode to
+/// lock all transactions.
 const LOCK_ALL: i64 = 0x0051_756f_7261_7466;
 
-/// Keeps everybody else from the rows of all transactions until this one ends. The server
-/// has no room for a lock for each of a hundred thousand.
+/// Locks the rows of all transactions until this SQL transaction ends. The server's lock table is
+/// too small for a hundred thousand separate locks.
 pub(super) async fn lock_all(all: &Transaction<'_>) -> Result<(), AuditError> {
     let sql = "SELECT pg_advisory_xact_lock($1)";
     run(all, sql, &[&LOCK_ALL]).await.map_err(away)
 }
 
-/// Waits for whoever has all rows, and reads by keys from here on: a plan that was made while a
-/// table was small would read all of it, until the server analyses it.
+/// Waits for any holder of the exclusive lock, and forces index scans from here on. A plan that was
+/// made while a table was small would otherwise scan the whole table until the server analyses it.
 pub(super) async fn by_keys(all: &Transaction<'_>) -> Result<(), AuditError> {
-    // Without the last one a scan that cannot be avoided looks dear enough to be compiled.
+    // With JIT on, an unavoidable sequential scan would look costly enough to be compiled.
     let sql = "SELECT pg_advisory_xact_lock_shared($1),
                    set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true)";
     run(all, sql, &[&LOCK_ALL]).await.map_err(away)
 }
 
-/// Keeps everybody else from the rows of these transactions, those too that are not
-/// there yet, until this one ends. In one order for all, so that nobody waits in a
-/// circle.
+/// Locks the rows of these transactions, including rows that do not exist yet, until this SQL
+/// transaction ends. All callers lock in the same order, which prevents deadlocks.
 pub(super) async fn lock(all: &Transaction<'_>, tx_ids: &[&str]) -> Result<(), AuditError> {
     by_keys(all).await?;
     let number = |tx_id: &&str| {

@@ -1,4 +1,4 @@
-//! Moves old rows to the archive.
+//! Moves old rows to the archive tables in SQLite.
 
 use rusqlite::{Connection, Transaction, params};
 
@@ -69,7 +69,7 @@ fn moved(
     (before, limit): (u64, u32),
 ) -> Result<u64, AuditError> {
     let rows: Vec<i64> = query::many(all, next, params![Utc(before), limit], |row| row.get(0))?;
-    // Row by row: only what the archive took may go.
+    // Move one row at a time, so that only rows that the archive accepted are deleted.
     let copy = format!(
         "INSERT INTO {table}_archive ({columns}) SELECT {columns} FROM {table} WHERE rowid = ?1
          ON CONFLICT DO NOTHING"

@@ -1,4 +1,4 @@
-//! Rust types as columns hold them, and back.
+//! Converts between Rust types and SQLite column values.
 
 use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value, words};
 use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
@@ -40,7 +40,7 @@ impl FromSql for Utc {
         let text = value.as_str()?;
         time::from_text(text)
             .map(Self)
-            .ok_or_else(|| bad("not a time", text))
+            .ok_or_else(|| bad("not a valid time", text))
     }
 }
 
@@ -59,27 +59,27 @@ macro_rules! named {
     };
 }
 
-named!(TxId, |text| TxId::new(text).ok(), "not a tx_id");
-named!(NodeId, |text| NodeId::new(text).ok(), "not a node_id");
+named!(TxId, |text| TxId::new(text).ok(), "not a valid tx_id");
+named!(NodeId, |text| NodeId::new(text).ok(), "not a valid node_id");
 named!(
     crate::rows::SubmissionState,
     crate::rows::SubmissionState::parse,
-    "not a state"
+    "not a valid state"
 );
 named!(
     crate::rows::ProofKind,
     crate::rows::ProofKind::parse,
-    "not a proof kind"
+    "not a valid proof kind"
 );
 named!(
     quorate_protocol::wire::ViolationType,
     words::violation_of,
-    "not a violation type"
+    "not a valid violation type"
 );
 named!(
     quorate_protocol::wire::AccusationKind,
     words::accusation_of,
-    "not an accusation kind"
+    "not a valid accusation kind"
 );
 
 /// A peer id, 32 bytes.

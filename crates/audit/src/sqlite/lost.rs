@@ -1,4 +1,4 @@
-//! Quarantines a lost fork, and reads what was quarantined.
+//! Quarantines the rows of a lost fork in SQLite, and reads quarantined rows.
 
 use quorate_protocol::TxId;
 use rusqlite::{Connection, Row, Transaction, params};
@@ -15,7 +15,7 @@ use crate::fork::{
 use crate::quarantine::{Quarantined, Shown, looked_at, touched};
 use crate::rows::SubmissionState;
 
-/// Quarantines what is of the fork that parts there, in one transaction.
+/// Quarantines the rows of the fork that `divergence` describes, in one SQL transaction.
 pub(super) fn quarantine(
     connection: &mut Connection,
     divergence: &Divergence,

@@ -1,7 +1,7 @@
-//! The audit store on one SQLite file, which the nodes and processes of one machine
-//! may share. Every answer is on the disk before it is given (write-ahead log,
-//! `synchronous = FULL`). Each handle has one connection; it is used on threads where
-//! blocking is allowed, by one task at a time.
+//! Implements the audit store on one SQLite file, which the processes of one machine can share.
+//!
+//! Every write is on disk before the call returns (write-ahead log, `synchronous = FULL`). Each
+//! handle has one connection, which one task at a time uses on a blocking thread.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,16 +46,16 @@ pub struct SqliteAudit {
     connection: Arc<Mutex<Connection>>,
     lineage: Arc<Lineage>,
     path: PathBuf,
-    /// Told of every change carried out, before the transaction ends.
+    /// A test hook that is called at each stage of a projection.
     #[cfg(test)]
-    step: Option<Arc<dyn Fn(write::Step) + Send + Sync>>,
+    step: Option<Arc<dyn Fn(write::ProjectionStage) + Send + Sync>>,
 }
 
 impl SqliteAudit {
-    /// Opens the store at `path`, and makes it if there is none. `lineage` tells whose
-    /// keys are whose: the genesis as `Arc<Rules>`, or a [`Lineage`] of several epochs.
+    /// Opens or creates the store at `path`. `lineage` maps keys to members. Pass the genesis as
+    /// `Arc<Rules>`, or a [`Lineage`] of several epochs.
     ///
-    /// Blocks on the disk: in async code, call it where blocking is allowed.
+    /// This function blocks on disk I/O, so async code must call it on a blocking thread.
     ///
     /// # Errors
     /// [`AuditError::OtherCluster`], [`AuditError::NewerSchema`], or
@@ -77,13 +77,13 @@ impl SqliteAudit {
         })
     }
 
-    /// Where the store lies.
+    /// Returns the path of the database file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Works with the connection where blocking is allowed. What has begun is finished
-    /// even if nobody waits for it any more.
+    /// Runs `work` with the connection on a blocking thread. Once started, the work completes even
+    /// if the caller is cancelled.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Connection) -> Result<T, AuditError> + Send + 'static,
@@ -168,7 +168,7 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
     all.commit().map_err(away)
 }
 
-/// What SQLite says when it cannot, or will not for a reason that passes.
+/// Classifies an SQLite error as `Corrupt` (an invalid column value) or `Unavailable`.
 fn away(error: rusqlite::Error) -> AuditError {
     use rusqlite::Error::{FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType};
     match error {
@@ -179,7 +179,7 @@ fn away(error: rusqlite::Error) -> AuditError {
     }
 }
 
-/// Whether a constraint of the tables refused: then it is no passing trouble.
+/// Returns whether the error is a constraint violation, which a retry cannot fix.
 fn is_constraint(error: &rusqlite::Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation)
 }
@@ -230,7 +230,7 @@ impl AuditStore for SqliteAudit {
         #[cfg(test)]
         let step = self.step.clone();
         self.run(move |connection| {
-            let told = |_step: write::Step| {
+            let told = |_step: write::ProjectionStage| {
                 #[cfg(test)]
                 step.iter().for_each(|step| step(_step));
             };

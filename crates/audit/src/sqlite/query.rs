@@ -1,4 +1,4 @@
-//! Reads rows.
+//! Reads rows from the audit tables in SQLite.
 
 use std::collections::BTreeSet;
 
@@ -95,8 +95,8 @@ pub(super) fn found(connection: &Connection, ask: &AuditAsk) -> Result<Found, Au
     Ok(found)
 }
 
-/// The variants for a nonce, if the row has that now: those for a nonce that somebody
-/// else took are kept and of no use.
+/// Returns the signed variants for a nonce, if the row still has that nonce. Variants for a nonce
+/// that another transaction took stay stored but are not returned.
 pub(super) fn variants(
     connection: &Connection,
     tx_id: &TxId,

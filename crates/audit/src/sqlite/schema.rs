@@ -1,13 +1,13 @@
-//! The tables, as versioned migrations.
+//! Defines the SQLite tables as versioned migrations.
 //!
-//! Three kinds of column look different from PostgreSQL's and mean the same:
-//! - A `u64` (`NUMERIC(20,0)` there) is TEXT of exactly 20 decimal digits, for
-//!   SQLite's own integers end at 2^63 - 1 and its NUMERIC turns larger ones into
-//!   floating point. So every number is kept exactly, and `=`, `<`, `ORDER BY`, `max`
-//!   and UNIQUE are right. By hand: `WHERE value = printf('%020d', 42)`, and
-//!   `ltrim(value, '0')` to read it.
-//! - A time is TEXT in UTC, `2026-11-21T12:59:00.123Z`.
-//! - JSON is TEXT that was checked to be JSON.
+//! Three column types differ from PostgreSQL's but have the same meaning:
+//!
+//! - A `u64` (`NUMERIC(20,0)` in PostgreSQL) is TEXT of exactly 20 decimal digits, because SQLite's
+//!   integers end at 2^63 - 1 and its NUMERIC turns larger numbers into floating point. The text is
+//!   exact, and `=`, `<`, `ORDER BY`, `max` and UNIQUE work correctly on it. In manual queries, use
+//!   `WHERE value = printf('%020d', 42)` to match and `ltrim(value, '0')` to read.
+//! - A time is TEXT in UTC, such as `2026-11-21T12:59:00.123Z`.
+//! - JSON is TEXT that is checked to be valid JSON.
 
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 

@@ -1,4 +1,5 @@
-//! SQLite passes the suite, survives a kill anywhere, and keeps its columns in order.
+//! Runs the conformance suite against SQLite. Further tests check that the store survives a kill at
+//! any point, and that it handles its column types correctly.
 
 use std::env;
 use std::process::{Command, Stdio};
@@ -12,9 +13,9 @@ use quorate_testkit::{Cluster, NOW, number, tx};
 use tempfile::TempDir;
 
 use super::columns::Wide;
-use super::write::Step;
+use super::write::ProjectionStage;
 use super::*;
-use crate::suite::{Builder, Place, run_all};
+use crate::suite::{AuditFixture, Builder, run_all};
 
 struct Files;
 
@@ -22,13 +23,13 @@ struct File(TempDir);
 
 #[async_trait]
 impl Builder for Files {
-    async fn place(&self) -> Box<dyn Place> {
+    async fn place(&self) -> Box<dyn AuditFixture> {
         Box::new(File(tempfile::tempdir().unwrap()))
     }
 }
 
 #[async_trait]
-impl Place for File {
+impl AuditFixture for File {
     async fn open(&self, rules: Arc<Rules>) -> Result<Arc<dyn AuditStore>, AuditError> {
         Ok(Arc::new(SqliteAudit::open(
             self.0.path().join("audit.db"),
@@ -90,9 +91,9 @@ fn child_that_is_killed() {
     let Ok(order) = env::var(CHILD) else { return };
     let (path, step) = order.rsplit_once('@').unwrap();
     let step = match step {
-        "moved" => Step::CursorMoved,
-        "committed" => Step::Committed,
-        count => Step::Written(count.parse().unwrap()),
+        "moved" => ProjectionStage::CursorMoved,
+        "committed" => ProjectionStage::Committed,
+        count => ProjectionStage::Written(count.parse().unwrap()),
     };
     let cluster = Cluster::new(5, 4);
     let mut store = SqliteAudit::open(path, Arc::clone(cluster.rules())).unwrap();

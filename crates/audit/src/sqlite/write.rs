@@ -1,4 +1,5 @@
-//! Projects the log, answers engines, and writes rows: a transaction at a time.
+//! Projects the replicated log into SQLite and answers engines' requests. Each call is one SQL
+//! transaction.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::rows::{ReputationRow, SubmissionRow, ViolationRow, VoteRow};
 /// How far a projection is, for tests that stop it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(test), allow(dead_code))]
-pub(super) enum Step {
+pub(super) enum ProjectionStage {
     /// So many rows were written; nothing is durable.
     Written(usize),
     /// The cursor was moved; nothing is durable.
@@ -38,7 +39,7 @@ pub(super) fn project(
     lineage: &Lineage,
     from: &Mark,
     entries: &[BoardEntry],
-    told: &dyn Fn(Step),
+    told: &dyn Fn(ProjectionStage),
 ) -> Result<u64, AuditError> {
     let batch = Batch::new(from.revision, entries, lineage)?;
     let reached = batch.reached;
@@ -68,14 +69,14 @@ pub(super) fn project(
         ],
     )
     .map_err(away)?;
-    told(Step::CursorMoved);
+    told(ProjectionStage::CursorMoved);
     all.commit().map_err(away)?;
-    told(Step::Committed);
+    told(ProjectionStage::Committed);
     Ok(reached)
 }
 
-/// Takes the lease on the projection or prolongs it, unless somebody else has it. One
-/// that lasts longer than anybody asks for is of a clock that ran ahead.
+/// Acquires or renews the projection lease, unless another node holds it. A lease that ends further
+/// in the future than `ttl` allows was written while the clock ran ahead, and is ignored.
 pub(super) fn lease(
     connection: &Connection,
     holder: &NodeId,
@@ -121,7 +122,7 @@ fn answer(all: &Transaction<'_>, ask: AuditAsk, now_ms: u64) -> Result<AuditAnsw
         return Ok(answer);
     };
     let writer = Writer { all, told: &|_| {} };
-    // One that a constraint refuses takes no other with it.
+    // The savepoint keeps one request's constraint violation from failing the other requests.
     all.execute_batch("SAVEPOINT one").map_err(away)?;
     let mut written = writer.submission(&row);
     if let Some(variant) = variant {
@@ -166,7 +167,7 @@ const FORK: &str = "SELECT past FROM audit_cursor";
 /// Writes rows inside of one transaction.
 pub(super) struct Writer<'a> {
     pub(super) all: &'a Transaction<'a>,
-    pub(super) told: &'a dyn Fn(Step),
+    pub(super) told: &'a dyn Fn(ProjectionStage),
 }
 
 impl Writer<'_> {
@@ -179,7 +180,7 @@ impl Writer<'_> {
         let mut count = 0;
         let mut one = |done: rusqlite::Result<()>| {
             count += 1;
-            (self.told)(Step::Written(count));
+            (self.told)(ProjectionStage::Written(count));
             done
         };
         for (tx_id, node_id) in page.removed_votes() {

@@ -1,4 +1,4 @@
-//! Old rows go to the archive, and nothing is lost by it.
+//! Checks that old rows move to the archive and that archiving loses nothing.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use quorate_testkit::{number, tx};
 use super::projection::project;
 use super::script::Script;
 use super::tampering::check;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::archive::{Archived, Horizon};
 use crate::rows::{Filter, SubmissionState};
 use crate::store::AuditStore;
@@ -44,7 +44,7 @@ async fn archive(store: &dyn AuditStore, now_ms: u64) -> Archived {
     sum
 }
 
-async fn only_what_is_old_and_over_is_archived(place: &dyn Place) {
+async fn only_what_is_old_and_over_is_archived(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let rules = Arc::clone(script.cluster.rules());
     let store = place.open(rules).await.expect("the store opens");
@@ -119,7 +119,7 @@ async fn only_what_is_old_and_over_is_archived(place: &dyn Place) {
 
 /// A ballot that expired opened again and has just ended: its expired votes are as old
 /// as those that are archived, and their trustees may vote late yet.
-async fn a_late_vote_does_not_stop_archiving(place: &dyn Place) {
+async fn a_late_vote_does_not_stop_archiving(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let rules = Arc::clone(script.cluster.rules());
     let store = place.open(rules).await.expect("the store opens");
@@ -164,7 +164,7 @@ async fn a_late_vote_does_not_stop_archiving(place: &dyn Place) {
 }
 
 /// They never end, so no key says when.
-async fn votes_of_ballots_that_expired_are_archived(place: &dyn Place) {
+async fn votes_of_ballots_that_expired_are_archived(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let rules = Arc::clone(script.cluster.rules());
     let store = place.open(rules).await.expect("the store opens");
@@ -186,7 +186,7 @@ async fn votes_of_ballots_that_expired_are_archived(place: &dyn Place) {
 }
 
 /// Nothing archived means that nothing is left, whoever else archives.
-async fn two_who_archive_leave_nothing(place: &dyn Place) {
+async fn two_who_archive_leave_nothing(place: &dyn AuditFixture) {
     const COUNT: u64 = 40;
     let mut script = Script::new();
     let rules = || Arc::clone(Script::new().cluster.rules());

@@ -1,5 +1,5 @@
-//! Somebody wrote rows past all nodes that the log contradicts: they are quarantined, and
-//! the projection goes on.
+//! Checks that rows which were written directly to the database and contradict the log are
+//! quarantined, and that the projection then continues.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::fences::{ask_pending, is_conflict};
 use super::projection::project;
 use super::script::Script;
 use super::tampering::check;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::divergence::contradicted;
 use crate::error::AuditError;
 use crate::rows::SubmissionState;
@@ -26,7 +26,7 @@ pub(super) async fn run_all(builder: &dyn Builder) {
 }
 
 /// `kept` is confirmed at nonce 7, `waits` is reserved at 8.
-async fn filled(place: &dyn Place) -> (Script, Arc<dyn AuditStore>) {
+async fn filled(place: &dyn AuditFixture) -> (Script, Arc<dyn AuditStore>) {
     let mut script = Script::new();
     let rules = Arc::clone(script.cluster.rules());
     let store = place.open(rules).await.expect("the store opens");
@@ -170,7 +170,7 @@ async fn no_row_stops_the_projection(builder: &dyn Builder) {
 
 /// An engine wrote it for a reservation that the log lost before it was projected, and
 /// may have sent it.
-async fn what_may_have_been_sent_still_counts(place: &dyn Place) {
+async fn what_may_have_been_sent_still_counts(place: &dyn AuditFixture) {
     let (mut script, store) = filled(place).await;
     let (sent, next) = (tx("sent"), tx("next"));
     assert_eq!(ask(&*store, &script, &sent, 9).await, AuditAnswer::Done);
@@ -198,7 +198,7 @@ async fn what_may_have_been_sent_still_counts(place: &dyn Place) {
 }
 
 /// A store that was filled before it kept the log may have rows of another one.
-async fn an_end_of_an_unknown_fork_still_counts(place: &dyn Place) {
+async fn an_end_of_an_unknown_fork_still_counts(place: &dyn AuditFixture) {
     let (mut script, store) = filled(place).await;
     for statement in [
         "UPDATE blockchain_submissions SET tx_id = 'next', nonce = '00000000000000000042'

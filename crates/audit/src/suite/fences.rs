@@ -1,4 +1,5 @@
-//! What an engine asks before it sends.
+//! Checks the requests that an engine makes before it sends, and the uniqueness constraints on
+//! them.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use quorate_testkit::{number, tx};
 
 use super::projection::project;
 use super::script::Script;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::mark::Mark;
 use crate::rows::SubmissionState;
 use crate::store::AuditStore;
@@ -26,7 +27,7 @@ pub(super) async fn run_all(builder: &dyn Builder) {
     the_log_and_the_engine_may_write_at_once(&*builder.place().await).await;
 }
 
-async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
+async fn open(place: &dyn AuditFixture, script: &Script) -> Arc<dyn AuditStore> {
     let rules = Arc::clone(script.cluster.rules());
     place.open(rules).await.expect("the store opens")
 }
@@ -102,7 +103,7 @@ async fn questions_together_are_answered_as_one_by_one(builder: &dyn Builder) {
     assert_eq!(together.submissions(None, 9).await.unwrap().len(), 4);
 }
 
-async fn one_row_per_transaction_and_nonce(place: &dyn Place) {
+async fn one_row_per_transaction_and_nonce(place: &dyn AuditFixture) {
     let script = Script::new();
     let store = open(place, &script).await;
     let (a, b, value) = (tx("a"), tx("b"), number(1));
@@ -146,7 +147,7 @@ async fn one_row_per_transaction_and_nonce(place: &dyn Place) {
     assert_eq!(store.decision(&a).await.unwrap(), None);
 }
 
-async fn of_many_who_ask_at_once_one_gets_the_nonce(place: &dyn Place) {
+async fn of_many_who_ask_at_once_one_gets_the_nonce(place: &dyn AuditFixture) {
     let script = Script::new();
     let (one, other) = (open(place, &script).await, open(place, &script).await);
     let value = number(1);
@@ -164,7 +165,7 @@ async fn of_many_who_ask_at_once_one_gets_the_nonce(place: &dyn Place) {
     assert_eq!(one.submissions(None, 100).await.unwrap().len(), 1);
 }
 
-async fn the_log_and_the_engine_write_in_either_order(place: &dyn Place) {
+async fn the_log_and_the_engine_write_in_either_order(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let value = number(1);
@@ -222,7 +223,7 @@ async fn the_log_and_the_engine_write_in_either_order(place: &dyn Place) {
     assert_eq!(store.cursor().await.unwrap(), from);
 }
 
-async fn what_is_over_is_not_submitted(place: &dyn Place) {
+async fn what_is_over_is_not_submitted(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (dead, done, value) = (tx("dead"), tx("done"), number(1));
@@ -274,7 +275,7 @@ async fn what_is_over_is_not_submitted(place: &dyn Place) {
     assert_eq!(rows[0].nonce, Some(7));
 }
 
-async fn a_reservation_made_anew_waits_for_the_log(place: &dyn Place) {
+async fn a_reservation_made_anew_waits_for_the_log(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (a, value) = (tx("a"), number(1));
@@ -303,7 +304,7 @@ async fn a_reservation_made_anew_waits_for_the_log(place: &dyn Place) {
     assert_eq!(answer, AuditAnswer::Done);
     // Whoever lags behind the log is told to read on, until the submission has ended.
     let answer = ask_pending(&*store, &a, &value, &first).await;
-    assert!(waits(&answer, "has nonce 8 already, not 7"), "{answer:?}");
+    assert!(waits(&answer, "already has nonce 8, not 7"), "{answer:?}");
     let answer = ask_pending(&*store, &a, &number(2), &first).await;
     assert!(is_conflict(&answer), "{answer:?}");
     let row = store.submission(&a).await.unwrap().expect("a row");
@@ -335,7 +336,7 @@ async fn a_reservation_made_anew_waits_for_the_log(place: &dyn Place) {
     assert!(is_conflict(&answer), "{answer:?}");
 }
 
-async fn every_variant_is_kept(place: &dyn Place) {
+async fn every_variant_is_kept(place: &dyn AuditFixture) {
     let script = Script::new();
     let store = open(place, &script).await;
     let (a, value) = (tx("a"), number(1));
@@ -381,7 +382,7 @@ async fn every_variant_is_kept(place: &dyn Place) {
     assert_eq!(row.tx_hash, Some(vec![5; 32]));
 }
 
-async fn attempts_only_grow(place: &dyn Place) {
+async fn attempts_only_grow(place: &dyn AuditFixture) {
     let script = Script::new();
     let store = open(place, &script).await;
     let (a, value) = (tx("a"), number(1));
@@ -402,7 +403,7 @@ async fn attempts_only_grow(place: &dyn Place) {
 }
 
 /// Neither loses what the other wrote.
-async fn the_log_and_the_engine_may_write_at_once(place: &dyn Place) {
+async fn the_log_and_the_engine_may_write_at_once(place: &dyn AuditFixture) {
     const COUNT: u64 = 60;
     const ATTEMPTS: u32 = 4;
     let mut script = Script::new();

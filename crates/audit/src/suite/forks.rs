@@ -1,5 +1,6 @@
-//! The log went back to an older copy and on in another way: what was projected of
-//! the lost fork is quarantined, stands in nobody's way, and is not forgotten.
+//! Checks what happens when the log is restored from an older copy and continues differently. The
+//! rows of the lost fork must be quarantined. They must not block the projection, and must still
+//! prevent a second payment.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::fences::{ask_pending, is_conflict};
 use super::projection::project;
 use super::script::Script;
 use super::tampering::check;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::VerifyError;
 use crate::divergence::find;
 use crate::error::AuditError;
@@ -34,7 +35,7 @@ pub(super) async fn run_all(builder: &dyn Builder) {
     what_was_quarantined_stays_as_it_is(&*builder.place().await).await;
 }
 
-async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
+async fn open(place: &dyn AuditFixture, script: &Script) -> Arc<dyn AuditStore> {
     let rules = Arc::clone(script.cluster.rules());
     place.open(rules).await.expect("the store opens")
 }
@@ -117,7 +118,7 @@ fn variant(tx_id: &TxId, nonce: u64) -> AuditAsk {
     }
 }
 
-async fn the_store_knows_of_which_log_it_is(place: &dyn Place) {
+async fn the_store_knows_of_which_log_it_is(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     assert_eq!(store.mark().await.unwrap(), was.mark(0));
@@ -156,7 +157,7 @@ async fn the_store_knows_of_which_log_it_is(place: &dyn Place) {
     assert_eq!(store.mark().await.unwrap(), was.mark(parted + 1));
 }
 
-async fn a_lost_reservation_gives_its_nonce_back(place: &dyn Place) {
+async fn a_lost_reservation_gives_its_nonce_back(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (lost, other, value) = (tx("lost"), tx("other"), number(2));
@@ -287,7 +288,7 @@ async fn rows_are_as_if_the_lost_fork_had_never_been(builder: &dyn Builder) {
 
 /// The transaction was reserved in the lost fork, and the log reserves it at another
 /// nonce. With both it could be paid twice.
-async fn what_was_or_may_have_been_sent_is_not_sent_again(place: &dyn Place) {
+async fn what_was_or_may_have_been_sent_is_not_sent_again(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (twice, other, value) = (tx("twice"), tx("other"), number(2));
@@ -360,7 +361,7 @@ async fn ask_again(
     ask_pending(store, tx_id, &value, &reservation).await
 }
 
-async fn a_reservation_that_both_forks_have_stays(place: &dyn Place) {
+async fn a_reservation_that_both_forks_have_stays(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (a, early, value) = (tx("a"), tx("early"), number(2));
@@ -401,7 +402,7 @@ async fn a_reservation_that_both_forks_have_stays(place: &dyn Place) {
     assert_eq!(ask_again(&*store, &is, &a, 10).await, AuditAnswer::Done);
 }
 
-async fn what_is_over_in_a_lost_fork_stays_over(place: &dyn Place) {
+async fn what_is_over_in_a_lost_fork_stays_over(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (dead, value) = (tx("dead"), number(2));
@@ -421,7 +422,7 @@ async fn what_is_over_in_a_lost_fork_stays_over(place: &dyn Place) {
     assert!(is_conflict(&answer), "{answer:?}");
 }
 
-async fn evidence_stays_and_may_be_found_again(place: &dyn Place) {
+async fn evidence_stays_and_may_be_found_again(place: &dyn AuditFixture) {
     let mut was = common();
     let kind = ViolationType::DoubleVoting;
     let lie = was.double_vote(4, &tx("kept"));
@@ -487,7 +488,7 @@ async fn evidence_stays_and_may_be_found_again(place: &dyn Place) {
 }
 
 /// The second time the first fork comes back: a newer copy was found after all.
-async fn a_fork_may_be_lost_more_than_once(place: &dyn Place) {
+async fn a_fork_may_be_lost_more_than_once(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (a, b, value) = (tx("a"), tx("b"), number(2));
@@ -520,7 +521,7 @@ async fn a_fork_may_be_lost_more_than_once(place: &dyn Place) {
     assert!(is_conflict(&answer), "{answer:?}");
 }
 
-async fn of_two_who_quarantined_one_does(place: &dyn Place) {
+async fn of_two_who_quarantined_one_does(place: &dyn AuditFixture) {
     let mut was = common();
     let (store, other) = (open(place, &was).await, open(place, &was).await);
     let parted = was.head();
@@ -539,7 +540,7 @@ async fn of_two_who_quarantined_one_does(place: &dyn Place) {
     holds(&*store, &is).await;
 }
 
-async fn a_store_from_before_the_digests_goes_on(place: &dyn Place) {
+async fn a_store_from_before_the_digests_goes_on(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     project(&*store, &was).await;
@@ -565,7 +566,7 @@ async fn a_store_from_before_the_digests_goes_on(place: &dyn Place) {
     holds(&*store, &is).await;
 }
 
-async fn what_was_quarantined_stays_as_it_is(place: &dyn Place) {
+async fn what_was_quarantined_stays_as_it_is(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let parted = was.head();
@@ -584,7 +585,7 @@ async fn what_was_quarantined_stays_as_it_is(place: &dyn Place) {
         assert!(refused.contains("insert only"), "{statement}: {refused}");
     }
     holds(&*store, &is).await;
-    // Who takes more than a row away is found out.
+    // Verification also detects that the record of a lost fork is missing.
     place
         .sql("UPDATE audit_cursor SET past = 2")
         .await

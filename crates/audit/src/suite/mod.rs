@@ -1,5 +1,6 @@
-//! The suite that every audit store passes. A backend brings a [`Builder`]; nothing
-//! here knows what kind of SQL lies below.
+//! The conformance suite that every audit store must pass.
+//!
+//! A backend supplies a [`Builder`]. The tests do not depend on the kind of database.
 
 use std::sync::Arc;
 
@@ -22,20 +23,20 @@ mod trail;
 /// Makes stores for the suite.
 #[async_trait]
 pub trait Builder: Send + Sync {
-    /// A fresh place for a store, empty, shared with no other.
-    async fn place(&self) -> Box<dyn Place>;
+    /// Creates an empty database that no other test shares.
+    async fn place(&self) -> Box<dyn AuditFixture>;
 }
 
-/// Where one store lies; it goes with the value.
+/// The database of one test. Dropping the value releases it.
 #[async_trait]
-pub trait Place: Send + Sync {
+pub trait AuditFixture: Send + Sync {
     /// Another handle on the store.
     async fn open(&self, rules: Arc<Rules>) -> Result<Arc<dyn AuditStore>, AuditError>;
 
-    /// Runs one statement of SQL past the store, as somebody who owns the database can.
+    /// Runs one SQL statement directly, as the database's owner could.
     async fn sql(&self, statement: &str) -> Result<(), String>;
 
-    /// Takes away what stops the owner from changing violations, as an owner can.
+    /// Removes the protection against changing violations, as the database's owner could.
     async fn unlock(&self);
 }
 

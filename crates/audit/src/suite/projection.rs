@@ -1,4 +1,4 @@
-//! What the projection writes, and that it writes it once.
+//! Checks which rows the projection writes, and that it writes each row only once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use quorate_protocol::{Choice, TxId, Value};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 
 use super::script::Script;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::error::AuditError;
 use crate::mark::Mark;
 use crate::rows::{Filter, SubmissionState};
@@ -34,7 +34,7 @@ pub(super) async fn run_all(builder: &dyn Builder) {
     the_log_itself_is_kept(&*builder.place().await).await;
 }
 
-async fn the_log_itself_is_kept(place: &dyn Place) {
+async fn the_log_itself_is_kept(place: &dyn AuditFixture) {
     let mut script = Script::new();
     script.decided(&tx("a"), &number(1));
     let store = open(place, &script).await;
@@ -55,7 +55,7 @@ async fn the_log_itself_is_kept(place: &dyn Place) {
     assert_eq!(store.log(1, 9).await.unwrap(), []);
 }
 
-async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
+async fn open(place: &dyn AuditFixture, script: &Script) -> Arc<dyn AuditStore> {
     let rules = Arc::clone(script.cluster.rules());
     place.open(rules).await.expect("the store opens")
 }
@@ -67,7 +67,7 @@ pub(super) async fn project(store: &dyn AuditStore, script: &Script) {
     assert_eq!(reached.expect("projected"), script.head());
 }
 
-async fn a_new_store_knows_the_members(place: &dyn Place) {
+async fn a_new_store_knows_the_members(place: &dyn AuditFixture) {
     let script = Script::new();
     let store = open(place, &script).await;
     assert_eq!(store.cursor().await.unwrap(), 0);
@@ -88,7 +88,7 @@ async fn a_new_store_knows_the_members(place: &dyn Place) {
     assert_eq!(store.project(Mark::at(0), &[]).await.unwrap(), 0);
 }
 
-async fn another_cluster_is_refused(place: &dyn Place) {
+async fn another_cluster_is_refused(place: &dyn AuditFixture) {
     let script = Script::new();
     drop(open(place, &script).await);
     let options = Options {
@@ -106,7 +106,7 @@ async fn another_cluster_is_refused(place: &dyn Place) {
     open(place, &script).await;
 }
 
-async fn votes_are_kept_as_they_were_signed(place: &dyn Place) {
+async fn votes_are_kept_as_they_were_signed(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let choices = [
@@ -158,7 +158,7 @@ async fn votes_are_kept_as_they_were_signed(place: &dyn Place) {
     assert_eq!(rows[4].last_seen_ms, Some(NOW + 5000));
 }
 
-async fn every_number_survives(place: &dyn Place) {
+async fn every_number_survives(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let edge = i64::MAX as u64;
@@ -203,7 +203,7 @@ async fn every_number_survives(place: &dyn Place) {
     }
 }
 
-async fn a_ballot_is_followed_to_its_confirmation(place: &dyn Place) {
+async fn a_ballot_is_followed_to_its_confirmation(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (a, value) = (tx("a"), number(42));
@@ -270,7 +270,7 @@ async fn a_ballot_is_followed_to_its_confirmation(place: &dyn Place) {
     assert_eq!((tx_id, decided, found), (a, value, Some(reservation)));
 }
 
-async fn aborted_ballots_have_a_row(place: &dyn Place) {
+async fn aborted_ballots_have_a_row(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let ends = [
@@ -323,7 +323,7 @@ async fn all_final_states(store: &dyn AuditStore, expected: &[&str]) {
     assert_eq!(names, expected);
 }
 
-async fn an_undone_submission_is_pending_again(place: &dyn Place) {
+async fn an_undone_submission_is_pending_again(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (a, value) = (tx("a"), number(1));
@@ -354,7 +354,7 @@ async fn an_undone_submission_is_pending_again(place: &dyn Place) {
     assert_eq!(ended, Some(BallotState::Failed));
 }
 
-async fn a_change_of_rules_has_no_submission(place: &dyn Place) {
+async fn a_change_of_rules_has_no_submission(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (rules, digest) = (tx("rules:2:1"), data(&[7; 32]));
@@ -367,7 +367,7 @@ async fn a_change_of_rules_has_no_submission(place: &dyn Place) {
     assert_eq!(ended, Some(BallotState::Confirmed));
 }
 
-async fn struck_votes_take_the_decision_back(place: &dyn Place) {
+async fn struck_votes_take_the_decision_back(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let a = tx("a");
@@ -379,7 +379,7 @@ async fn struck_votes_take_the_decision_back(place: &dyn Place) {
     assert_eq!(store.final_state(&a).await.unwrap(), None);
 }
 
-async fn a_ballot_that_expired_may_open_again(place: &dyn Place) {
+async fn a_ballot_that_expired_may_open_again(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let a = tx("a");
@@ -399,7 +399,7 @@ async fn a_ballot_that_expired_may_open_again(place: &dyn Place) {
     assert_eq!(store.reputations().await.unwrap()[0].total_votes, 2);
 }
 
-async fn the_cursor_is_compared(place: &dyn Place) {
+async fn the_cursor_is_compared(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let other = open(place, &script).await;
@@ -444,7 +444,7 @@ async fn the_cursor_is_compared(place: &dyn Place) {
     assert_eq!(store.votes(&Filter::default()).await.unwrap().len(), 3);
 }
 
-async fn a_contradiction_writes_nothing(place: &dyn Place) {
+async fn a_contradiction_writes_nothing(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let a = tx("a");
@@ -471,7 +471,7 @@ async fn a_contradiction_writes_nothing(place: &dyn Place) {
 
 /// Two handles project one log, each in chunks of its own size, each going on from
 /// where the other one got to; every row is there once.
-async fn two_projectors_do_no_harm(place: &dyn Place) {
+async fn two_projectors_do_no_harm(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let ballots = 30;
     for ballot in 0..ballots {
@@ -541,7 +541,7 @@ async fn two_projectors_do_no_harm(place: &dyn Place) {
     assert_eq!(rows.len() as u64, ballots);
 }
 
-async fn one_at_a_time_has_the_lease(place: &dyn Place) {
+async fn one_at_a_time_has_the_lease(place: &dyn AuditFixture) {
     let script = Script::new();
     let (store, other) = (open(place, &script).await, open(place, &script).await);
     let (a, b) = (script.cluster.node_id(0), script.cluster.node_id(1));

@@ -1,5 +1,7 @@
-//! Entries as the state machine makes them, in a line each. The events are written by hand, so
-//! that the suite says what it expects of a store and not what a log does.
+//! Builds log entries like those of the state machine, with one call per entry.
+//!
+//! The events are spelled out explicitly, so that the suite states what it expects of a store
+//! without depending on the state machine.
 
 use prost::Message;
 use quorate_protocol::wire::board_event::Event;

@@ -1,4 +1,4 @@
-//! The entries of a real state machine: the store shows what that knows.
+//! Projects entries from the real state machine, and checks that the store agrees with its state.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::mark::Mark;
 use crate::rows::{Filter, SubmissionState};
 use crate::store::AuditStore;
@@ -23,7 +23,7 @@ pub(super) async fn run_all(builder: &dyn Builder) {
     transactions_are_recorded_once(&*builder.place().await).await;
 }
 
-async fn transactions_are_recorded_once(place: &dyn Place) {
+async fn transactions_are_recorded_once(place: &dyn AuditFixture) {
     let rules = Arc::clone(Cluster::new(5, 4).rules());
     let store = place.open(rules.clone()).await.unwrap();
     let found = |block_number| ChainTransaction {
@@ -244,7 +244,7 @@ impl Log {
     }
 }
 
-async fn the_store_shows_what_the_log_knows(place: &dyn Place) {
+async fn the_store_shows_what_the_log_knows(place: &dyn AuditFixture) {
     let mut log = Log::new(Options::default());
     let rules = Arc::clone(log.cluster.rules());
     let store = place.open(rules).await.expect("the store opens");
@@ -280,7 +280,7 @@ async fn the_store_shows_what_the_log_knows(place: &dyn Place) {
 }
 
 /// Where a liar's votes are struck, it has no part in what the others decide.
-async fn struck_votes_make_no_decision(place: &dyn Place) {
+async fn struck_votes_make_no_decision(place: &dyn AuditFixture) {
     let mut log = Log::new(Options {
         dissent: DissentPolicy::Outvote,
         ..Options::default()

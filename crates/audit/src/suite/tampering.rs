@@ -1,4 +1,4 @@
-//! Rows that somebody edited, removed or put in are found.
+//! Checks that verification finds rows that somebody edited, removed or inserted.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use quorate_testkit::{number, tx};
 
 use super::projection::project;
 use super::script::Script;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::VerifyError;
 use crate::lineage::Lineage;
 use crate::rows::Filter;
@@ -32,7 +32,7 @@ pub(super) async fn check(store: &dyn AuditStore, script: &Script) -> Result<Rep
 }
 
 /// A store with a bit of everything.
-async fn filled(place: &dyn Place) -> (Script, Arc<dyn AuditStore>) {
+async fn filled(place: &dyn AuditFixture) -> (Script, Arc<dyn AuditStore>) {
     let mut script = Script::new();
     let rules = Arc::clone(script.cluster.rules());
     let store = place.open(rules).await.expect("the store opens");
@@ -59,7 +59,7 @@ async fn filled(place: &dyn Place) -> (Script, Arc<dyn AuditStore>) {
     (script, store)
 }
 
-async fn an_honest_store_is_found_honest(place: &dyn Place) {
+async fn an_honest_store_is_found_honest(place: &dyn AuditFixture) {
     let (mut script, store) = filled(place).await;
     let report = check(&*store, &script).await.expect("it can be told");
     assert_eq!(report.findings, []);
@@ -247,7 +247,7 @@ async fn every_tampering_is_found(builder: &dyn Builder) {
     }
 }
 
-async fn a_log_that_is_too_short_is_told(place: &dyn Place) {
+async fn a_log_that_is_too_short_is_told(place: &dyn AuditFixture) {
     let (mut script, store) = filled(place).await;
     let cursor = script.head();
     script.entries.pop();

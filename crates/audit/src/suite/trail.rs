@@ -1,4 +1,4 @@
-//! Violations, accusations, bans and reputations, and that they stay.
+//! Checks that violations, accusations, bans and reputations are recorded and preserved.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use quorate_testkit::{FakeVerifier, number, tx};
 
 use super::projection::project;
 use super::script::Script;
-use super::{Builder, Place};
+use super::{AuditFixture, Builder};
 use crate::rows::{Filter, ProofKind};
 use crate::store::AuditStore;
 
@@ -20,12 +20,12 @@ pub(super) async fn run_all(builder: &dyn Builder) {
     nothing_is_lost_by_a_restart(&*builder.place().await).await;
 }
 
-async fn open(place: &dyn Place, script: &Script) -> Arc<dyn AuditStore> {
+async fn open(place: &dyn AuditFixture, script: &Script) -> Arc<dyn AuditStore> {
     let rules = Arc::clone(script.cluster.rules());
     place.open(rules).await.expect("the store opens")
 }
 
-async fn proven_violations_can_be_checked_by_a_third_party(place: &dyn Place) {
+async fn proven_violations_can_be_checked_by_a_third_party(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (a, kind) = (tx("a"), ViolationType::DoubleVoting);
@@ -88,7 +88,7 @@ async fn proven_violations_can_be_checked_by_a_third_party(place: &dyn Place) {
     assert_eq!(store.bans(None).await.unwrap(), bans);
 }
 
-async fn accusations_and_the_ban_they_make(place: &dyn Place) {
+async fn accusations_and_the_ban_they_make(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let accusations: Vec<_> = (0..4).map(|by| script.accused(by, 4)).collect();
@@ -126,7 +126,7 @@ async fn accusations_and_the_ban_they_make(place: &dyn Place) {
     assert!(matches!(verified.fact, Fact::Accused { node_id, .. } if node_id == accused));
 }
 
-async fn silence_is_counted(place: &dyn Place) {
+async fn silence_is_counted(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     script.violation(3, &tx("a"), ViolationType::SilentFailure, None);
@@ -150,7 +150,7 @@ async fn silence_is_counted(place: &dyn Place) {
     assert_eq!((member.violations_count, member.banned), (3, true));
 }
 
-async fn violations_are_insert_only(place: &dyn Place) {
+async fn violations_are_insert_only(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let lie = script.double_vote(4, &tx("a"));
@@ -172,7 +172,7 @@ async fn violations_are_insert_only(place: &dyn Place) {
         .expect("other tables are open to their owner");
 }
 
-async fn nothing_is_lost_by_a_restart(place: &dyn Place) {
+async fn nothing_is_lost_by_a_restart(place: &dyn AuditFixture) {
     let mut script = Script::new();
     let store = open(place, &script).await;
     let (a, value) = (tx("a"), number(u64::MAX));

@@ -1,4 +1,5 @@
-//! What new seals do not hide: a violation is compared with the log, key and proof too.
+//! Checks that recomputing the seals does not hide tampering, because each violation, including its
+//! key and proof, is also compared with the log.
 
 use quorate_protocol::PeerId;
 use quorate_protocol::wire::{Accusations, ViolationType, ban_proof};
