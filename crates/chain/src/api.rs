@@ -1,4 +1,4 @@
-//! The trait that every chain implements.
+//! Defines [`Chain`], the trait that every chain implements, with its errors and health reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct Block {
 pub struct BlockTransaction {
     /// Its hash.
     pub tx_hash: Vec<u8>,
-    /// Who paid.
+    /// The paying account.
     pub account: String,
     /// The account's nonce.
     pub nonce: u64,
@@ -44,7 +44,9 @@ pub enum ChainError {
     #[error("the chain is unavailable: {0}")]
     Unavailable(String),
     /// It is another chain than the rules name.
-    #[error("this is chain {found:?}, not {expected:?}: check the chain's settings")]
+    #[error(
+        "this is chain {found:?}, but the rules require {expected:?}: check the chain settings"
+    )]
     OtherChain {
         /// The one found.
         found: String,
@@ -52,7 +54,7 @@ pub enum ChainError {
         expected: String,
     },
     /// Somebody tampered with it.
-    #[error("block {block} of the chain is not what it was: {reason}")]
+    #[error("block {block} of the chain has been modified: {reason}")]
     Tampered {
         /// Height of the first bad block.
         block: u64,
@@ -65,12 +67,13 @@ pub enum ChainError {
     /// A setting of the chain cannot be used.
     #[error("{0}")]
     Settings(String),
-    /// The paying account, or what it rests on, is not what it must be: nothing is approved.
-    #[error("the paying account is not as it must be: {0}")]
+    /// The paying account, or a contract that it depends on, does not match the rules. Nothing is
+    /// approved.
+    #[error("the paying account does not match the rules: {0}")]
     Account(String),
 }
 
-/// How a chain is that is reached over a network, and this node's way to it.
+/// The health of a remote chain and of this node's connection to it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
     /// Height of the latest block.
@@ -97,7 +100,7 @@ pub struct Report {
     pub requests: BTreeMap<String, u64>,
 }
 
-/// What speaks against a call that somebody is about to vote for.
+/// A reason not to vote for a call, found by simulating it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// A stable name, such as `WOULD_FAIL`.
@@ -117,21 +120,20 @@ pub struct Wallet {
     pub payments: u64,
 }
 
-/// Something that people should see to.
+/// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     /// What kind of thing.
     pub kind: TroubleKind,
-    /// What is wrong and what to do, for people. No endpoint's path is in it: it may hold a
-    /// key.
+    /// A human-readable description of the problem and its remedy. It never includes an endpoint's
+    /// path, which may hold an API key.
     pub detail: String,
 }
 
-/// What can be wrong with a chain or the way to it.
+/// The kinds of problem with a chain or the connection to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TroubleKind {
-    /// A block that was final is another one now: nothing is observed until people have
-    /// looked.
+    /// A final block was replaced. Nothing is observed until an operator has investigated.
     FinalityBroken,
     /// Owners, code or settings of the paying account are not those of the rules: nothing
     /// is approved.
@@ -163,12 +165,13 @@ pub enum TroubleKind {
 /// A chain, through one endpoint. Every handle may be used by many tasks at once.
 #[async_trait]
 pub trait Chain: Send + Sync + 'static {
-    /// Answers an engine: what is there for (account, nonce), at which depth (1 is the
-    /// head itself); sign without sending; send. Looking needs no key, and neither a
-    /// preparation nor a look changes anything.
+    /// Answers an engine's request. The engine can look up the transaction at an account and nonce,
+    /// with its depth (1 is the latest block), sign without sending, or send. A lookup needs no
+    /// key. Neither a lookup nor signing changes anything.
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer;
 
-    /// [`Self::ask`] for each, in no order; the answers are in that of the questions.
+    /// Runs [`Self::ask`] for each request, in any order. The answers are in the order of the
+    /// requests.
     async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
         futures_util::future::join_all(asks.into_iter().map(|ask| self.ask(ask))).await
     }
@@ -179,17 +182,19 @@ pub trait Chain: Send + Sync + 'static {
     /// [`ChainError::Unavailable`].
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError>;
 
-    /// Signs the Keccak-256 of a message with this trustee's chain key, if the paying
-    /// account is as it must be: 65 bytes.
+    /// Signs the Keccak-256 of a message with this trustee's chain key, and returns the 65-byte
+    /// signature. Signs only if the paying account matches the rules.
     ///
     /// # Errors
-    /// [`ChainError::Key`] when there is none, [`ChainError::Account`], or
-    /// [`ChainError::Unavailable`] while nobody knows.
+    /// [`ChainError::Key`] if there is no key, [`ChainError::Account`] if the account does not
+    /// match, or [`ChainError::Unavailable`] if the account has not been checked yet.
     async fn approve(&self, _message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        Err(ChainError::Key("this chain takes no approvals".into()))
+        Err(ChainError::Key(
+            "this chain does not support approvals".into(),
+        ))
     }
 
-    /// How the chain is and this node's way to it; none for one that is a file.
+    /// Returns the health of the chain and of the connection to it, or `None` for a local file.
     fn report(&self) -> Option<Report> {
         None
     }
@@ -210,7 +215,9 @@ pub trait Chain: Send + Sync + 'static {
     /// # Errors
     /// [`ChainError::Unavailable`] when no endpoint simulates it.
     async fn simulate(&self, _call: &Call) -> Result<Option<Doubt>, ChainError> {
-        Err(ChainError::Settings("this chain takes no calls".into()))
+        Err(ChainError::Settings(
+            "this chain does not support contract calls".into(),
+        ))
     }
 
     /// The gas limit with which any wallet can send an approval to the paying account.
@@ -218,7 +225,9 @@ pub trait Chain: Send + Sync + 'static {
     /// # Errors
     /// [`ChainError::Unavailable`] when it cannot be measured.
     async fn gas_to_send(&self, _approval: &Delivery) -> Result<u64, ChainError> {
-        Err(ChainError::Settings("this chain takes no approvals".into()))
+        Err(ChainError::Settings(
+            "this chain does not support approvals".into(),
+        ))
     }
 
     /// Says who must own the paying account from now on.
@@ -233,7 +242,8 @@ pub trait Chain: Send + Sync + 'static {
 pub struct Ownership {
     /// The rules in force.
     pub rules: Arc<Rules>,
-    /// Those that are decided: the chain shows their owners before the log does.
+    /// Rules that are decided but not yet in force. Their owners appear on the chain before the
+    /// change appears in the replicated log.
     pub next: Option<Arc<Rules>>,
     /// The node has caught up with the replicated log. Until then the rules may be old ones,
     /// and other owners on the chain are no reason for an alert.

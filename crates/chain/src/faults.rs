@@ -1,4 +1,4 @@
-//! What goes wrong with chains, on demand: for tests.
+//! Lets tests inject faults into a chain or into one endpoint.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! The key that signs transactions on the embedded ledger.
+//! Generates, reads and writes the key that signs transactions on the embedded ledger.
 
 use std::fmt;
 use std::path::Path;
@@ -8,8 +8,8 @@ use zeroize::Zeroize;
 
 use crate::api::ChainError;
 
-/// Whoever holds it can write to the ledger: 32 secret bytes. In a file they are 64
-/// hexadecimal digits and a line's end.
+/// A secret of 32 bytes that allows writing to the ledger. A key file holds it as 64 hexadecimal
+/// digits and a newline.
 #[derive(Clone)]
 pub struct ChainKey([u8; 32]);
 
@@ -26,15 +26,15 @@ impl ChainKey {
     pub fn generate() -> Result<Self, ChainError> {
         let mut bytes = [0; 32];
         getrandom::fill(&mut bytes)
-            .map_err(|error| ChainError::Key(format!("no randomness: {error}")))?;
+            .map_err(|error| ChainError::Key(format!("cannot get random bytes: {error}")))?;
         Ok(Self(bytes))
     }
 
     /// Reads a key file.
     ///
     /// # Errors
-    /// [`ChainError::Key`] when it cannot be read, holds no key, or is open to others
-    /// than its owner; the text names the command that mends it.
+    /// [`ChainError::Key`] if the file cannot be read, holds no key, or is accessible to other
+    /// users. For wrong permissions, the message names the command that fixes them.
     pub fn read(path: &Path) -> Result<Self, ChainError> {
         let text = file::read_secret(path).map_err(|error| ChainError::Key(error.to_string()))?;
         let mut key = Self([0; 32]);

@@ -1,5 +1,7 @@
-//! Where decided values go: the [`Chain`] trait, [`ethereum`], and the embedded
-//! hash-chained [`Ledger`] for development and tests.
+//! This crate sends decided payments to a blockchain and observes their outcome.
+//!
+//! It defines the [`Chain`] trait and two implementations: [`ethereum`] for real payments, and the
+//! embedded, hash-chained [`Ledger`] for development and tests.
 
 mod api;
 pub mod ethereum;

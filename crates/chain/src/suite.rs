@@ -1,5 +1,7 @@
-//! The suite that every chain passes as far as it can. A backend brings a [`Builder`];
-//! what its chain cannot be made to do is left out by [`Place::can`].
+//! The conformance suite for chains.
+//!
+//! A backend supplies a [`Builder`]. Checks that need a fault which the backend cannot produce are
+//! skipped, as reported by [`ChainFixture::can`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use crate::faults::{Faults, FaultyChain};
 #[async_trait]
 pub trait Builder: Send + Sync {
     /// A fresh chain that nothing was sent to, shared with no other test.
-    async fn place(&self) -> Box<dyn Place>;
+    async fn place(&self) -> Box<dyn ChainFixture>;
 }
 
 /// A fault that not every chain can be made to show.
@@ -33,8 +35,8 @@ pub enum Fault {
 
 /// One chain; it goes with the value.
 #[async_trait]
-pub trait Place: Send + Sync {
-    /// Another endpoint of the chain, one that can sign for [`Place::account`].
+pub trait ChainFixture: Send + Sync {
+    /// Another endpoint of the chain, one that can sign for [`ChainFixture::account`].
     async fn open(&self) -> Result<Arc<dyn Chain>, ChainError>;
 
     /// Makes the chain go wrong.
@@ -108,7 +110,7 @@ fn look(account: String, nonce: u64) -> ChainAsk {
 
 /// One test's chain.
 struct Test {
-    place: Box<dyn Place>,
+    place: Box<dyn ChainFixture>,
     chain: Arc<dyn Chain>,
 }
 

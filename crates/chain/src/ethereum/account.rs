@@ -1,15 +1,19 @@
-//! What must hold before anything is approved: the paying account, and the contracts that
-//! it rests on, are as the rules say.
+//! Checks that the paying account, and the contracts that it depends on, match the rules. A node
+//! approves nothing until this check passes.
 //!
 //! | at the final block | must be |
 //! |-|-|
-//! | code of `Safe`, `MultiSendCallOnly`, the fallback handler and the courier | the published: a delegate call can do anything, and without the courier nothing leaves a mark |
-//! | what the account's code calls | that `Safe`, or the published `SafeL2`, which differs only in the events that it emits |
+//! | code of `Safe`, `MultiSendCallOnly`, the fallback handler and the courier | the official code
+//! |
+//! | the contract that the account delegates to | that `Safe`, or the official `SafeL2` |
 //! | owners, threshold | the members' addresses, t |
 //! | guard, modules | none |
-//! | fallback handler | the published one: it acts in the account's name |
+//! | fallback handler | the official handler |
 //!
-//! The account's own code needs no look: its address follows from it.
+//! The code matters because a delegate call can do anything, the fallback handler acts in the
+//! account's name, and only the courier writes payment markers. `SafeL2` differs from `Safe` only
+//! in the events that it emits. The account's own code is not checked, because the account's
+//! address is derived from it.
 
 use futures_util::future::try_join_all;
 use quorate_protocol::Rules;
@@ -24,7 +28,7 @@ use super::rpc::{Endpoints, RpcError};
 pub struct Finding {
     /// What was checked, such as "owners".
     pub what: String,
-    /// How it is, or else what is wrong and what to do.
+    /// What was found, or else what is wrong and what to do.
     pub is: Result<String, String>,
     /// What is wrong does not keep a payment from going through.
     pub is_warning: bool,
@@ -64,8 +68,8 @@ pub(super) fn differs_only_in_owners(findings: &[Finding]) -> bool {
     wrong.all(|finding| ["owners", "threshold"].contains(&&*finding.what))
 }
 
-/// What is said of an account that only needs time.
-pub(super) const NOT_FINAL: &str = "was made, and that is not final yet: wait";
+/// The message for an account whose creation is not final yet. The follower matches on this text.
+pub(super) const NOT_FINAL: &str = "was created, but its block is not final yet: wait for finality";
 
 /// What to do about owners or a threshold that differ from the rules. The rules that this node
 /// knows may be out of date, and then "correcting" the account would restore a removed key.
@@ -160,13 +164,15 @@ pub(super) async fn code_of(
     let is = match keccak(&[&code]) == contract.code_hash {
         true => Ok(format!("at {at}")),
         false if !code.is_empty() => Err(format!(
-            "other code than the published stands at {at}: pay nothing on this chain"
+            "the code at {at} differs from the published contract: do not make payments on this \
+             chain"
         )),
         false if *contract == COURIER => Err(format!(
-            "missing at {at}: put it there with `quorate safe create`. If you did, wait until that is final"
+            "missing at {at}: deploy it with `quorate safe create`. If you already did, wait \
+             until that transaction is final"
         )),
         false => Err(format!(
-            "missing at {at}: this chain has no Safe 1.4.1. Take another chain"
+            "missing at {at}: this chain has no Safe 1.4.1. Use another chain"
         )),
     };
     Ok(Finding::new(contract.name, is))
@@ -204,7 +210,9 @@ pub(super) async fn check(
             let slot = abi::number(slot::SINGLETON);
             let latest = endpoints.storage(&account, &slot, &json!("latest")).await?;
             Err(match latest == [0; 32] {
-                true => format!("{account} is not there yet: make it with `quorate safe create`"),
+                true => {
+                    format!("{account} does not exist yet: create it with `quorate safe create`")
+                }
                 false => format!("{account} {NOT_FINAL}"),
             })
         }
@@ -276,7 +284,7 @@ pub(super) async fn check(
                 *guard == [0; 32],
                 "none",
                 format!(
-                    "{} can hold payments back: remove it in the Safe's app",
+                    "{} can block payments: remove it in the Safe app",
                     address_in(guard)
                 ),
             ),
@@ -287,7 +295,7 @@ pub(super) async fn check(
                 *module == abi::address(&SENTINEL),
                 "none",
                 format!(
-                    "{} can pay without the owners: remove it in the Safe's app",
+                    "{} can pay without the owners: remove it in the Safe app",
                     address_in(module)
                 ),
             ),
@@ -298,7 +306,8 @@ pub(super) async fn check(
                 *fallback == abi::address(&FALLBACK.address),
                 "the published one",
                 format!(
-                    "{} acts in the account's name: put {} back in the Safe's app",
+                    "{} can act in the account's name: set the fallback handler back to {} in the \
+                     Safe app",
                     address_in(fallback),
                     FALLBACK.address
                 ),

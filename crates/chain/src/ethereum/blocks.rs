@@ -1,4 +1,4 @@
-//! Which block is the latest and which the last final one, by all endpoints together.
+//! Determines the latest block and the last final block by comparing all endpoints.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -170,7 +170,8 @@ pub(super) async fn last_final(
         };
         if there.hash != lowest.hash {
             let why = format!(
-                "{lowest_host} and {host} show different blocks at height {height}, which both call final: take out whichever is wrong"
+                "{lowest_host} and {host} show different blocks at height {height}, and both \
+                 report their block as final: find out which endpoint is wrong, and remove it"
             );
             return Err(trouble(TroubleKind::EndpointsDisagree, why));
         }

@@ -1,5 +1,5 @@
-//! Tries once everything that a payment needs of a network: for `quorate chain check`, and
-//! for `quorate rules init` before any account exists.
+//! Tests once everything that a payment needs from a network. `quorate chain check` uses this
+//! module, and so does `quorate rules init` before any account exists.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
     let rules = &options.rules;
     let safe = rules.safe().ok_or_else(|| {
         ChainError::Settings(
-            "the rules name no account on Ethereum: there is nothing to check".into(),
+            "the rules have no Ethereum account, so there is nothing to check".into(),
         )
     })?;
     let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
@@ -51,7 +51,7 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
     let last = last_final(&endpoints, &mut left_out).await;
     let each = options.endpoints.iter().map(|endpoint| {
         let why = left_out.remove(&endpoint.to_string());
-        let is = why.map_or_else(|| Ok(format!("of chain {}", safe.chain_id)), Err);
+        let is = why.map_or_else(|| Ok(format!("serves chain {}", safe.chain_id)), Err);
         Finding::new(format!("endpoint {endpoint}"), is)
     });
     let mut findings: Vec<_> = each.collect();
@@ -97,7 +97,8 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
             findings.extend(found.unwrap_or_else(failed));
         }
         None => {
-            let none = "none: this node looks, and others deliver".into();
+            let none =
+                "none: this node only observes the chain, and other nodes deliver payments".into();
             findings.push(Finding::new("gas wallet", Ok(none)));
         }
     }
@@ -110,7 +111,7 @@ async fn last_final(endpoints: &Endpoints, left_out: &mut LeftOut) -> Result<Hea
     let last = blocks::last_final(endpoints, &mut 0, left_out).await;
     let last = last.map_err(|trouble| trouble.detail)?;
     last.map(|(_, last)| last)
-        .ok_or_else(|| "none is known".into())
+        .ok_or_else(|| "no final block is known".into())
 }
 
 /// Which kind of network this is, or why a node cannot serve it correctly.
@@ -218,7 +219,7 @@ async fn money(endpoints: &Endpoints, safe: &Safe) -> Result<String, RpcError> {
     let Quantity(balance) = endpoints.ask("eth_getBalance", params).await?;
     let nonce = account::nonce(endpoints, &safe.account, &latest).await?;
     Ok(format!(
-        "{} in the account; the payment with nonce {nonce} is the next",
+        "{} in the account; the next payment has nonce {nonce}",
         Amount(balance)
     ))
 }

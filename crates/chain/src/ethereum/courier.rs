@@ -1,6 +1,9 @@
-//! The courier, a small contract of ours with two jobs, told apart by the length of what it
-//! is sent. 64 bytes are a mark, which it keeps for its caller once. More is a bundle of
-//! approvals, each of which it hands on to the account with gas of its own.
+//! Defines the courier, a small helper contract, and the format of the bundles that it delivers.
+//!
+//! The courier has two jobs, which it distinguishes by the length of the call data. Exactly 64
+//! bytes are a payment marker (an idempotency key), which it stores only once per caller. Longer
+//! data is a bundle of approvals. It forwards each approval to the account with a separate gas
+//! limit.
 
 use quorate_engine::Delivery;
 use quorate_protocol::evm::ChainAddress;
@@ -20,8 +23,10 @@ const RESERVE_GAS: u64 = 196_608;
 /// Before the first record: 12 bytes that say whether it is strict, and the account.
 const HEAD_LEN: usize = 32;
 
-/// A record: gas (4 bytes), how many bytes the call shares with the one before (2), how
-/// many follow (2), and these. Strict, for estimates, reverts where it else goes on.
+/// The courier's bytecode. Each record of a bundle holds the gas (4 bytes), the number of leading
+/// bytes shared with the previous call (2), the number of bytes that follow (2), and those bytes.
+/// In strict mode, which is used for estimates, the courier reverts where it would otherwise stop
+/// or continue silently.
 #[rustfmt::skip]
 pub(super) const CODE: [u8; 132] = [
     0x36, 0x60, 0x40, 0x14, 0x60, MARK, 0x57,
@@ -136,8 +141,8 @@ impl Bundle {
         &self.data
     }
 
-    /// The same for estimates, which would else find the least gas with which the courier
-    /// does nothing.
+    /// Returns the call data in strict mode, for gas estimates. Otherwise an estimate would find
+    /// the least gas with which the courier does nothing.
     pub(super) fn strict(&self) -> Vec<u8> {
         let mut data = self.data.clone();
         data[HEAD_LEN - 21] = 1;

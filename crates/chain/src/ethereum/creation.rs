@@ -1,5 +1,7 @@
-//! Puts a cluster's account on the chain, and the courier without which it pays nothing.
-//! Anybody can: both are the same at the same addresses, whoever makes them.
+//! Deploys a cluster's paying account, and the courier contract that its payments need.
+//!
+//! Anyone can deploy them, because their code and addresses do not depend on who sends the
+//! transaction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,28 +39,30 @@ const REFUSALS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Created {
     /// The courier.
-    pub courier: Step,
+    pub courier: CreationOutcome,
     /// The account.
-    pub account: Step,
+    pub account: CreationOutcome,
 }
 
-/// What became of one of them.
+/// The outcome of deploying one contract.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// It was there.
+pub enum CreationOutcome {
+    /// The contract already existed.
     Was,
-    /// It was made in this transaction.
+    /// The contract was created by this transaction.
     Made(Word),
 }
 
-/// Why an account was not made. The same command again goes on where this one ended.
+/// The reason why the account was not created. Running the command again resumes where it stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// The rules name no such account, or its genesis is gone.
-    #[error("only the genesis of a cluster that pays on Ethereum has an account to make")]
+    #[error(
+        "an account can be created only from the genesis rules of a cluster that pays on Ethereum"
+    )]
     NoAccount,
     /// There is nothing to pay for gas with.
-    #[error("making an account costs gas: name a wallet with chain.wallet_key_path")]
+    #[error("creating an account costs gas: configure a wallet with chain.wallet_key_path")]
     NoWallet,
     /// The settings cannot be used.
     #[error(transparent)]
@@ -76,7 +80,8 @@ pub enum CreateError {
     },
     /// Gas costs more than the ceiling.
     #[error(
-        "a unit of gas costs {} now, and chain.max_fee_gwei allows {}: raise it, or wait",
+        "a unit of gas costs {} now, but chain.max_fee_gwei allows only {}: raise the limit, or \
+         wait for lower fees",
         words(*asked),
         words(*ceiling)
     )]
@@ -87,7 +92,9 @@ pub enum CreateError {
         ceiling: u128,
     },
     /// The wallet cannot pay for it.
-    #[error("the wallet {wallet} has {has}, and this may take {needs}: send it some")]
+    #[error(
+        "the wallet {wallet} has {has}, but this may cost up to {needs}: send ether to the wallet"
+    )]
     WalletEmpty {
         /// Its address.
         wallet: ChainAddress,
@@ -100,7 +107,7 @@ pub enum CreateError {
     #[error("the wallet cannot sign: {0}")]
     Signer(String),
     /// An endpoint says that it would not work.
-    #[error("{what} cannot be made: {why}")]
+    #[error("{what} cannot be created: {why}")]
     Refused {
         /// Which contract.
         what: &'static str,
@@ -108,7 +115,8 @@ pub enum CreateError {
         why: String,
     },
     /// It is in no block yet.
-    #[error("{what} is still not there after {} minutes: try again", PATIENCE.as_secs() / 60)]
+    #[error("{what} is still not deployed after {} minutes: it is safe to run the same command \
+             again, which resumes where this one stopped", PATIENCE.as_secs() / 60)]
     Late {
         /// Which contract.
         what: &'static str,
@@ -135,11 +143,11 @@ pub fn creation_calls(rules: &Rules) -> Vec<(&'static str, ChainAddress, Vec<u8>
     calls.into_iter().flatten().collect()
 }
 
-/// Makes the account that the rules name, and puts the courier on the chain, if they are
-/// not there. Comes back when they are in a block, which may be undone for some minutes.
+/// Deploys the account that the rules name and the courier, unless they exist. Returns when both
+/// are in a block. That block may still be reorganised for some minutes.
 ///
 /// # Errors
-/// [`CreateError`]. Then it can be tried again: what is there is not made twice.
+/// [`CreateError`]. It is safe to retry, because an existing contract is not deployed again.
 pub async fn create_account(options: &Options) -> Result<Created, CreateError> {
     let rules = &options.rules;
     let safe = rules.safe().ok_or(CreateError::NoAccount)?;
@@ -196,15 +204,15 @@ impl Maker {
         &self,
         at: &ChainAddress,
         (what, by, data): (&'static str, ChainAddress, Vec<u8>),
-    ) -> Result<Step, CreateError> {
+    ) -> Result<CreationOutcome, CreateError> {
         if self.is_there(at).await? {
-            return Ok(Step::Was);
+            return Ok(CreationOutcome::Was);
         }
         if !self.is_there(&by).await? {
-            let name = "the deployer of contracts";
+            let name = "the deterministic deployment proxy";
             let why = format!(
-                "missing at {by}: put it there as github.com/Arachnid/deterministic-deployment-proxy \
-                 says, and try again"
+                "missing at {by}: deploy it as described at \
+                 github.com/Arachnid/deterministic-deployment-proxy, and try again"
             );
             return Err(CreateError::Missing { name, why });
         }
@@ -219,14 +227,16 @@ impl Maker {
             let is_there = self.is_there(at).await?;
             sent = match pushed {
                 Ok(sent) => Some(sent),
-                Err(_) if is_there => return Ok(Step::Was),
+                Err(_) if is_there => return Ok(CreationOutcome::Was),
                 Err(error) => return Err(error),
             };
             if is_there {
                 let hashes = sent.map(|sent| sent.hashes).unwrap_or_default();
                 let made = self.wallet.receipt(&hashes).await?;
                 let made = made.filter(Receipt::succeeded);
-                return Ok(made.map_or(Step::Was, |made| Step::Made(made.transaction_hash.0)));
+                return Ok(made.map_or(CreationOutcome::Was, |made| {
+                    CreationOutcome::Made(made.transaction_hash.0)
+                }));
             }
             sleep(LOOK).await;
         }
@@ -305,7 +315,7 @@ impl Maker {
             refusals = old.as_ref().map_or(0, |old| old.refusals) + u32::from(!may_rise);
             if refusals >= REFUSALS {
                 let why = format!(
-                    "the endpoint does not take the transaction: {error}. {}",
+                    "the endpoint rejected the transaction: {error}. {}",
                     refusal.advice()
                 );
                 return Err(CreateError::Refused { what, why });
@@ -376,8 +386,8 @@ mod tests {
         assert!(matches!(
             made,
             Created {
-                courier: Step::Made(_),
-                account: Step::Made(_)
+                courier: CreationOutcome::Made(_),
+                account: CreationOutcome::Made(_)
             }
         ));
         let code = |of: ChainAddress| {
@@ -387,7 +397,10 @@ mod tests {
         assert_eq!(keccak(&[&code(COURIER.address)]), COURIER.code_hash);
         assert!(!code(options.rules.safe().unwrap().account).is_empty());
         let again = create_account(&options).await.unwrap();
-        assert_eq!((again.courier, again.account), (Step::Was, Step::Was));
+        assert_eq!(
+            (again.courier, again.account),
+            (CreationOutcome::Was, CreationOutcome::Was)
+        );
 
         anvil.set_code(FACTORY.address, &[]);
         let missing = create_account(&options).await;

@@ -413,9 +413,9 @@ impl Worker {
         {
             let t = self.terms.threshold();
             troubles.push(blocked(format!(
-                "{} approved payments wait for the one with the account's nonce {nonce}, which \
-                 {t} trustees have not approved yet: it goes on when {t} of their nodes run, or \
-                 when {t} operators give it up (quorate give-up)",
+                "{} approved payments wait for the payment with nonce {nonce}, which {t} trustees \
+                 have not approved yet. They continue when {t} of the trustees' nodes run, or \
+                 when {t} operators cancel that payment with `quorate give-up`",
                 self.queue.waiting(head)
             )));
         }
@@ -429,16 +429,16 @@ impl Worker {
             )));
         } else if let Some((all, gone @ 1..)) = self.short.filter(|_| waits) {
             troubles.push(blocked(format!(
-                "the last transaction had gas for {gone} of its {all} payments only, as an \
-                 endpoint estimated: the next one gets more"
+                "the endpoint's estimate was too low, so the last transaction had gas for only \
+                 {gone} of its {all} payments. The next transaction gets more gas"
             )));
         }
         let is_empty = held.is_some_and(|(trouble, _)| trouble.kind == TroubleKind::WalletLow);
         troubles.extend(self.wallet.as_ref().filter(|_| !is_empty).and_then(low));
         if let Some(nonce) = self.books.unexpected(head) {
             let detail = format!(
-                "something else sends from the wallet {}: its transaction {nonce} is none of \
-                 this node's. Give each node a wallet of its own",
+                "something else sends from the wallet {}: this node did not send the transaction \
+                 with nonce {nonce}. Give each node its own wallet",
                 self.terms.wallet.address()
             );
             troubles.push(trouble(TroubleKind::WalletShared, detail));

@@ -1,5 +1,5 @@
-//! Numbers and bytes as JSON-RPC writes them. Strict: what is written otherwise is no
-//! answer.
+//! Encodes and decodes numbers and bytes in the format of Ethereum's JSON-RPC. Decoding is strict,
+//! and rejects a response in any other format.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -30,7 +30,7 @@ pub fn data(bytes: &[u8]) -> Value {
 fn digits<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     let text = String::deserialize(from)?;
     let digits = text.strip_prefix("0x").map(str::to_owned);
-    digits.ok_or_else(|| D::Error::custom("0x is missing"))
+    digits.ok_or_else(|| D::Error::custom("the 0x prefix is missing"))
 }
 
 impl<'de, T: TryFrom<u128>> Deserialize<'de> for Quantity<T> {
@@ -43,7 +43,7 @@ impl<'de, T: TryFrom<u128>> Deserialize<'de> for Quantity<T> {
         let number = number.and_then(|number| T::try_from(number).ok());
         number
             .map(Self)
-            .ok_or_else(|| D::Error::custom("no number"))
+            .ok_or_else(|| D::Error::custom("not a valid hexadecimal number"))
     }
 }
 
@@ -51,7 +51,7 @@ impl<'de, const N: usize> Deserialize<'de> for Bytes<N> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut bytes = [0; N];
         let read = hex::decode_to_slice(digits(from)?, &mut bytes);
-        read.map_err(|_| D::Error::custom(format!("no {N} bytes")))?;
+        read.map_err(|_| D::Error::custom(format!("not {N} bytes in hexadecimal")))?;
         Ok(Self(bytes))
     }
 }
@@ -59,6 +59,8 @@ impl<'de, const N: usize> Deserialize<'de> for Bytes<N> {
 impl<'de> Deserialize<'de> for Data {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let bytes = hex::decode(digits(from)?);
-        bytes.map(Self).map_err(|_| D::Error::custom("no bytes"))
+        bytes
+            .map(Self)
+            .map_err(|_| D::Error::custom("not valid hexadecimal bytes"))
     }
 }

@@ -1,4 +1,4 @@
-//! The address of an Ethereum node or a signer, and the credentials that go with it.
+//! Parses the address of an Ethereum node or a signer, and the credentials that go with it.
 //!
 //! | form | meaning |
 //! |-|-|
@@ -35,7 +35,7 @@ pub struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEndpoint {
     /// It is not an HTTP URL with a host.
-    #[error("an endpoint is a URL, such as https://ethereum.example/KEY")]
+    #[error("an endpoint must be a URL, such as https://ethereum.example/KEY")]
     Form,
     /// Others could read and change the requests and the answers.
     #[error(

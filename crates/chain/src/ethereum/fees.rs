@@ -1,5 +1,5 @@
-//! What a unit of gas is paid, in wei (EIP-1559): at most `max`, of which `tip` goes to
-//! whoever makes the block, and the base fee to nobody.
+//! Computes EIP-1559 fees, in wei per unit of gas. A transaction pays at most `max`. Of that, `tip`
+//! goes to the block's producer, and the base fee is burned.
 
 /// Blocks whose tips are looked at.
 pub(super) const BLOCKS: u64 = 20;
@@ -62,9 +62,9 @@ impl Fees {
         if cap >= price { self.up_to(cap) } else { self }
     }
 
-    /// What takes the place of a transaction that paid this: an eighth more in both fields,
-    /// or the market's if that is more. None if the ceiling leaves too little room: nodes
-    /// want a tenth more in both.
+    /// Returns the fees for a replacement transaction: an eighth more in both fields, or the
+    /// market's fees if those are higher. Returns `None` if the ceiling leaves too little room,
+    /// because Ethereum nodes require a tenth more in both fields.
     pub(super) fn raised(self, market: Self, ceiling: u128) -> Option<Self> {
         let more = |old: u128, part: u128| old.saturating_add(old.div_ceil(part).max(1));
         let raised = Self {
@@ -77,7 +77,7 @@ impl Fees {
     }
 }
 
-/// A price as people read it.
+/// Formats a price in human-readable form.
 pub(super) fn words(wei: u128) -> String {
     const GWEI: u128 = 1_000_000_000;
     match (wei / GWEI, wei % GWEI / 1_000_000) {

@@ -388,7 +388,10 @@ impl Follower {
         if let Some(last) = view.last {
             if !self.is_in_chain(of, block, &last).await? {
                 let why = format!(
-                    "block {} was final, and is another one now: nothing is observed, approved or sent. Compare with another endpoint and ask who runs yours; then stop the node and run `quorate reconcile`",
+                    "block {} was final, but has been replaced by a different block, so nothing \
+                     is observed, approved or sent. Compare with another endpoint and ask your \
+                     endpoint's operator what happened; then stop the node and run `quorate \
+                     reconcile`",
                     last.number
                 );
                 return Err(trouble(TroubleKind::FinalityBroken, why));
@@ -492,7 +495,8 @@ impl Follower {
         let late = blocks > LATE.0.max(2 * self.depth) && seconds > LATE.1;
         late.then(|| {
             let detail = format!(
-                "the last {blocks} blocks are not final, where {} are usual: payments go on, and end later",
+                "the last {blocks} blocks are not final, although the usual number is {}: \
+                 payments continue, but take longer to be confirmed",
                 self.depth
             );
             trouble(TroubleKind::FinalityLate, detail)
@@ -544,16 +548,27 @@ impl View {
         match &now.unsure {
             _ if kind(self) == kind(now) => {}
             Some(Trouble { kind, detail }) => {
-                tracing::warn!(?kind, why = detail, "chain.unsure: nothing is observed");
+                tracing::warn!(
+                    ?kind,
+                    why = detail,
+                    "chain.unsure: no payment is observed until the chain can be read reliably"
+                );
             }
-            None => tracing::info!("chain.sure: the chain is read again"),
+            None => tracing::info!("chain.sure: the chain can be read reliably again"),
         }
         match &now.account {
             Some(Err(why)) if self.account != now.account => {
-                tracing::warn!(why, "chain.account_wrong: nothing is approved or sent");
+                tracing::warn!(
+                    why,
+                    "chain.account_wrong: the paying account does not match the rules, so nothing \
+                     is approved or sent"
+                );
             }
             Some(Ok(())) if self.account != now.account => {
-                tracing::info!("chain.account_good: payments are approved");
+                tracing::info!(
+                    "chain.account_good: the paying account matches the rules, so payments are \
+                     approved"
+                );
             }
             _ => {}
         }

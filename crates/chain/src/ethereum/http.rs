@@ -1,5 +1,5 @@
-//! Sends JSON over HTTP/1.1: to Ethereum nodes, and to signers. TLS is 1.3 only, as
-//! everywhere here.
+//! Sends JSON over HTTP/1.1 to Ethereum nodes and to signers. Like the rest of Quorate, it supports
+//! only TLS 1.3.
 
 use std::error::Error;
 use std::io;
@@ -162,7 +162,7 @@ fn tls_words(error: &rustls::Error) -> String {
                 .into()
         }
         PeerIncompatible(_) | AlertReceived(rustls::AlertDescription::ProtocolVersion) => {
-            format!("it has no TLS 1.3, which is needed ({error})")
+            format!("it does not support TLS 1.3, which is required ({error})")
         }
         _ => error.to_string(),
     }

@@ -1,4 +1,4 @@
-//! Ethereum: decided ballots are paid from a Safe that the trustees own.
+//! Pays decided ballots on Ethereum, from a Safe that the trustees own.
 //!
 //! | module | job |
 //! |-|-|
@@ -48,7 +48,7 @@ use tokio::task::JoinSet;
 
 pub use account::Finding;
 pub use check::{check_chain, check_network};
-pub use creation::{CreateError, Created, Step, create_account, creation_calls};
+pub use creation::{CreateError, Created, CreationOutcome, create_account, creation_calls};
 pub use endpoint::{BadEndpoint, Endpoint};
 pub use follower::forget_final_block;
 pub use gas::GasError;
@@ -118,7 +118,7 @@ pub struct Options {
     pub rules: Arc<Rules>,
     /// This node.
     pub node_id: NodeId,
-    /// Whom to ask, the first first. With `https` they need TLS 1.3: 1.2 is not built in.
+    /// The endpoints, in order of preference. An `https` endpoint must support TLS 1.3.
     pub endpoints: Vec<Endpoint>,
     /// CA certificates of the endpoints; the system's without it.
     pub ca_path: Option<PathBuf>,
@@ -166,18 +166,18 @@ pub struct Ethereum {
 }
 
 impl Ethereum {
-    /// Asks the endpoints which chain they are of, and begins to follow it. Its tasks end
-    /// with it. Endpoints that are away now are asked again.
+    /// Checks the chain ID of each endpoint, and starts following the chain. Endpoints that are
+    /// unavailable now are retried later. Dropping the value stops its tasks.
     ///
     /// # Errors
-    /// [`ChainError::OtherChain`]; [`ChainError::Key`] when the approver is not this
-    /// member's, or the wallet is a member's; [`ChainError::Settings`].
+    /// [`ChainError::OtherChain`] or [`ChainError::Settings`]. [`ChainError::Key`] if the approver
+    /// is not this member's key, or if the wallet uses a member's chain key.
     pub async fn open(options: Options) -> Result<Self, ChainError> {
         let rules = options.rules;
         let safe = rules
             .safe()
             .cloned()
-            .ok_or_else(|| ChainError::Settings("the rules name no account on Ethereum".into()))?;
+            .ok_or_else(|| ChainError::Settings("the rules have no Ethereum account".into()))?;
         check_keys(
             &rules,
             &options.node_id,
@@ -200,7 +200,10 @@ impl Ethereum {
                     });
                 }
                 Ok(_) => {}
-                Err(why) => tracing::warn!(host, %why, "chain.endpoint_away: it is asked again"),
+                Err(why) => {
+                    tracing::warn!(host, %why, "chain.endpoint_away: the endpoint is unavailable \
+                        and will be retried")
+                }
             }
         }
         let endpoints = Arc::new(endpoints.of_chain(safe.chain_id).with_patience(PATIENCE));
@@ -285,8 +288,8 @@ impl Ethereum {
     }
 }
 
-/// A trustee's key approves for that trustee only, and no such key pays for gas: the wallet's
-/// lies where anybody's payment can drain it.
+/// Checks that the approver's key belongs to this trustee, and that the gas wallet does not use any
+/// member's chain key. The wallet is more exposed, because any payment can drain it.
 fn check_keys(
     rules: &Rules,
     node_id: &NodeId,
@@ -301,7 +304,8 @@ fn check_keys(
         && key != own
     {
         let why = format!(
-            "it is {key}'s, and the rules know {node_id} by {own}: see keys.chain_key_path"
+            "the key's address is {key}, but the rules list {node_id} with the address {own}: \
+             check keys.chain_key_path"
         );
         return Err(ChainError::Key(why));
     }
@@ -311,7 +315,7 @@ fn check_keys(
         .find(|member| wallet.is_some() && member.chain_address == wallet);
     match owner {
         Some(owner) => Err(ChainError::Key(format!(
-            "the wallet's is the one that approves for {}: take another key for it",
+            "the gas wallet uses the key that approves for {}: use a separate key for the wallet",
             owner.node_id
         ))),
         None => Ok(()),
@@ -333,7 +337,7 @@ impl Chain for Ethereum {
                     deliverer.deliver(approval);
                     return ChainAnswer::Sent(SendOutcome::Accepted);
                 }
-                None => "this node has no wallet: others deliver".into(),
+                None => "this node has no wallet, so other nodes deliver payments".into(),
             },
             ChainAsk::Prepare { .. } | ChainAsk::Send { .. } => {
                 "payments from this account are approved and delivered, not signed and sent".into()
@@ -362,7 +366,7 @@ impl Chain for Ethereum {
     }
 
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        let none = || ChainError::Key("this node has none: see keys.chain_key_path".into());
+        let none = || ChainError::Key("this node has no chain key: set keys.chain_key_path".into());
         let approver = self.approver.as_ref().ok_or_else(none)?;
         self.demand.want(None);
         let mut view = self.view.clone();
@@ -383,7 +387,9 @@ impl Chain for Ethereum {
             }
             (_, Some(Err(why))) => Err(ChainError::Account(why)),
             (why, None) => {
-                let why = why.map_or("the account was not looked at yet".into(), |why| why.detail);
+                let why = why.map_or("the account has not been checked yet".into(), |why| {
+                    why.detail
+                });
                 Err(ChainError::Unavailable(why))
             }
         }
@@ -396,9 +402,9 @@ impl Chain for Ethereum {
             .as_ref()
             .and_then(|account| account.as_ref().err());
         let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
-        // Nobody may take a node for ready that knows nothing of its account.
+        // A node that has not checked its account yet must not appear ready.
         let unread = view.looked.is_none().then(|| {
-            let why = "the chain was not read since this node started: wait";
+            let why = "the chain has not been read since this node started: wait";
             trouble(TroubleKind::Away, why.into())
         });
         let troubles = view.unsure.clone().or(unread).into_iter().chain(account);

@@ -1,4 +1,4 @@
-//! What differs between networks: their names, their block numbers and their limits.
+//! Describes what differs between networks: their names, their block numbers and their limits.
 
 use super::blocks::Header;
 

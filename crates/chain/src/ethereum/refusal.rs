@@ -1,7 +1,8 @@
-//! What an endpoint's refusal of a transaction means, and what cures it.
+//! Classifies an endpoint's refusal of a transaction, and suggests a remedy.
 //!
-//! Clients agree on no error codes, so their words are compared. The words only choose the next
-//! attempt and the advice. Whether a transaction was executed is always read from the chain.
+//! Ethereum clients share no error codes, so this module matches on their messages. The result only
+//! selects the next attempt and the advice. Whether a transaction was executed is always read from
+//! the chain.
 
 use super::rpc::{RpcError, mentions};
 

@@ -142,7 +142,7 @@ impl Endpoints {
     /// [`ChainError::Settings`] when there is no endpoint, or no CA certificate in the file.
     pub fn new(all: Vec<Endpoint>, ca_path: Option<&Path>) -> Result<Self, ChainError> {
         if all.is_empty() {
-            let why = "no endpoint is named: see chain.endpoints_path";
+            let why = "no endpoint is configured: set chain.endpoints_path";
             return Err(ChainError::Settings(why.into()));
         }
         let asked = |endpoint| Asked {
@@ -376,7 +376,7 @@ impl Endpoints {
         if let Some(expected) = self.chain_id.filter(|_| !is_known) {
             let Quantity::<u64>(found) = self.post(asked, "eth_chainId", &json!([])).await?;
             if found != expected {
-                let why = format!("it is of chain {found}, not {expected}: name another endpoint");
+                let why = format!("it serves chain {found}, not {expected}: use another endpoint");
                 return Err(RpcError::Unavailable(why).into());
             }
             locked(&asked.standing).is_known = true;
@@ -424,7 +424,7 @@ impl Endpoints {
             standing.last_until = None;
         }
         drop(standing);
-        let none = |_| RpcError::Unavailable(format!("it has no answer to {method}"));
+        let none = |_| RpcError::Unavailable(format!("it returned no valid result for {method}"));
         Ok(serde_json::from_value(result?).map_err(none)?)
     }
 

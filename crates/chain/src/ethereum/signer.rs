@@ -1,4 +1,4 @@
-//! Who signs for an address: a key file, or a signer on another machine.
+//! Signs for an Ethereum address, either with a key file or through a remote Web3Signer.
 
 use std::path::Path;
 
@@ -81,7 +81,7 @@ impl Web3Signer {
         }
         let answer = self.http.get(&self.at, &self.url("publicKeys")?).await;
         let keys: Vec<Bytes<64>> = serde_json::from_slice(&self.read(answer)?)
-            .map_err(|_| self.failed("its list of keys is none: check its URL"))?;
+            .map_err(|_| self.failed("its list of keys cannot be parsed: check its URL"))?;
         let is_ours = |Bytes(key): &&Bytes<64>| keccak(&[key])[12..] == self.address.0;
         let Some(Bytes(key)) = keys.iter().find(is_ours) else {
             return Ok(None);
@@ -94,7 +94,7 @@ impl Web3Signer {
         let base = self.at.uri().to_string();
         let url = format!("{}/api/v1/eth1/{what}", base.trim_end_matches('/'));
         url.parse()
-            .map_err(|_| self.failed("its URL must end with its path"))
+            .map_err(|_| self.failed("its URL is not a valid base URL: put nothing after the path"))
     }
 
     fn read(&self, answer: Result<Answer, String>) -> Result<bytes::Bytes, String> {
@@ -128,11 +128,11 @@ impl Signer for Web3Signer {
         let digits = text.trim().trim_matches('"').trim_start_matches("0x");
         let mut signature = [0; 65];
         hex::decode_to_slice(digits, &mut signature)
-            .map_err(|_| self.failed("its answer is no signature"))?;
+            .map_err(|_| self.failed("its answer is not a valid signature"))?;
         match signer_of(message, &signature) {
             Some(signer) if signer == address => Ok(signature),
             Some(other) => Err(self.failed(&format!("it signs for {other}, not for {address}"))),
-            None => Err(self.failed(&format!("its signature is not one of {address}"))),
+            None => Err(self.failed(&format!("its signature is not valid for {address}"))),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Simulations that tell people beforehand what would happen: to a call that they are about
-//! to vote for, to a certificate that they send by hand, and to an account's first payment.
+//! Simulates transactions to show their result in advance: a call that a trustee is about to vote
+//! for, a decision certificate that an operator sends manually, and an account's first payment.
 
 use quorate_crypto::EthereumKey;
 use quorate_engine::Delivery;
@@ -98,7 +98,10 @@ pub async fn simulate_call(
         Ok(simulated) => simulated,
         Err(error) => match &error {
             RpcError::Refused { message, .. } if error.is_verdict() => {
-                return doubt("WOULD_FAIL", format!("made now, it would fail: {message}"));
+                return doubt(
+                    "WOULD_FAIL",
+                    format!("if the call were made now, it would fail: {message}"),
+                );
             }
             _ => return Err(error),
         },

@@ -1,4 +1,5 @@
-//! The wallet that pays for gas: its transactions (EIP-1559), and what the chain shows of it.
+//! Manages the wallet that pays for gas. It signs and sends EIP-1559 transactions, and reads the
+//! wallet's nonce, balance and receipts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Walks the ledger from its genesis and computes every hash anew.
+//! Verifies the ledger by recomputing every hash from the genesis block on.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +89,7 @@ pub(super) fn verify(
         let found = transactions.iter().map(|t| (&*t.tx_hash, t.succeeded));
         let expected = block_hash(identity, number, row.fork, &row.parent, found);
         if row.hash != expected {
-            return Err(tampered("its hash is not that of what it holds"));
+            return Err(tampered("its hash does not match its content"));
         }
         parent = row.hash;
         number += 1;
@@ -105,7 +105,7 @@ pub(super) fn verify(
         .query_row("SELECT count(*) FROM transactions", [], |row| row.get(0))
         .map_err(super::away)?;
     if usize::try_from(all).ok() != Some(count) {
-        return Err(stray("there are transactions of a block that is not there"));
+        return Err(stray("the ledger has transactions that belong to no block"));
     }
     Ok(Head {
         number: u64::try_from(number - 1).unwrap_or_default(),
@@ -139,7 +139,7 @@ fn check(
     next_nonces: &mut BTreeMap<String, Option<u64>>,
 ) -> Result<(), &'static str> {
     let Some(signed) = Transaction::decode(&row.raw) else {
-        return Err("it holds bytes that are no transaction");
+        return Err("it holds bytes that are not a valid transaction");
     };
     if signed.chain_id != identity.chain_id {
         return Err("it holds a transaction of another chain");
@@ -150,13 +150,13 @@ fn check(
     let same =
         (&signed.account, signed.nonce, &signed.payload) == (&row.account, row.nonce, &row.payload);
     if row.tx_hash != hash(&row.raw) || !same {
-        return Err("a transaction does not say what was signed");
+        return Err("a transaction's columns differ from its signed bytes");
     }
     let next = next_nonces
         .entry(signed.account)
         .or_insert(Some(identity.first_nonce));
     if *next != Some(signed.nonce) {
-        return Err("an account's nonces do not follow each other");
+        return Err("an account's nonces are not consecutive");
     }
     *next = signed.nonce.checked_add(1);
     Ok(())

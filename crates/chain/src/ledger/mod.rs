@@ -1,14 +1,14 @@
-//! The embedded ledger: for development and tests. Hash-chained blocks in one SQLite
-//! file, which the nodes and processes of one machine may share; nonces count up per
-//! account, as on Ethereum.
+//! Implements the embedded ledger, a simple chain for development and tests.
 //!
-//! A transaction goes into a block as soon as it comes, if its nonce is the account's
-//! next one; else it waits. So that depth grows without a clock,
-//! [`LedgerOptions::auto_blocks`] empty blocks follow each block with transactions,
-//! and [`Ledger::tick`] makes one more.
+//! The ledger keeps hash-chained blocks in one SQLite file, which the processes of one machine can
+//! share. Each account has an increasing nonce, as on Ethereum.
 //!
-//! The file is trusted by who reads it. [`Ledger::verify_integrity`] finds what was
-//! edited in it; it cannot know of blocks that were cut off at the end.
+//! A transaction goes into a block immediately if it has the account's next nonce, and waits
+//! otherwise. To give transactions depth without a clock, [`LedgerOptions::auto_blocks`] empty
+//! blocks follow each block with transactions. [`Ledger::tick`] adds one more block.
+//!
+//! Readers trust the file. [`Ledger::verify_integrity`] detects edits, but cannot detect that
+//! blocks were removed from the end.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,8 +52,8 @@ pub struct LedgerOptions {
     /// Empty blocks behind each block with transactions. 0 leaves a transaction at
     /// depth 1.
     pub auto_blocks: u32,
-    /// The key that signs; without it this handle looks and cannot submit. All handles
-    /// on one file that have one must have the same.
+    /// The signing key. Without it, this handle can read but not submit. All handles on one file
+    /// that have a key must have the same key.
     pub key: Option<ChainKey>,
 }
 
@@ -80,13 +80,13 @@ pub struct Ledger {
     path: PathBuf,
     /// Told how far a sending is, before and after it is durable.
     #[cfg(test)]
-    step: Option<Arc<dyn Fn(Step) + Send + Sync>>,
+    step: Option<Arc<dyn Fn(SendStage) + Send + Sync>>,
 }
 
 /// How far a sending is, for tests that stop it there.
 #[cfg(test)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum SendStage {
     Enqueued,
     Mined,
     Committed,
@@ -122,7 +122,7 @@ impl Ledger {
         })
     }
 
-    /// Where the ledger lies.
+    /// Returns the path of the ledger's file.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -201,17 +201,17 @@ impl Ledger {
             return Ok(no_key());
         };
         let refused = |why: &str| {
-            let why = format!("the ledger refuses these bytes: {why}");
+            let why = format!("the ledger rejected the transaction: {why}");
             Ok(ChainAnswer::Sent(SendOutcome::Unknown(why)))
         };
         let Some(transaction) = Transaction::decode(raw) else {
-            return refused("they are no transaction");
+            return refused("the bytes are not a valid transaction");
         };
         if transaction.chain_id != self.identity.chain_id {
-            return refused("they are for another chain");
+            return refused("it is for another chain");
         }
         if !is_tagged(raw, key) {
-            return refused("the chain key did not sign them");
+            return refused("the chain key did not sign it");
         }
         let outcome = store::enqueue(all, &self.identity, &transaction, &hash(raw), raw)?;
         Ok(ChainAnswer::Sent(outcome))
@@ -251,22 +251,24 @@ impl Ledger {
         });
         let answers: Vec<_> = answers.collect::<Result<_, _>>().map_err(away)?;
         #[cfg(test)]
-        told(Step::Enqueued);
+        told(SendStage::Enqueued);
         let taken = answers.contains(&ChainAnswer::Sent(SendOutcome::Accepted));
         if taken && !is_held(&all).map_err(away)? {
             mine_all(&all, &self.identity, self.auto_blocks).map_err(away)?;
         }
         #[cfg(test)]
-        told(Step::Mined);
+        told(SendStage::Mined);
         all.commit().map_err(away)?;
         #[cfg(test)]
-        told(Step::Committed);
+        told(SendStage::Committed);
         Ok(answers)
     }
 }
 
 fn no_key() -> ChainAnswer {
-    ChainAnswer::Unavailable("this node has no chain key: one that has it submits".into())
+    ChainAnswer::Unavailable(
+        "this node has no chain key, so a node that has the key must submit".into(),
+    )
 }
 
 fn connect(path: &Path) -> rusqlite::Result<Connection> {
@@ -317,7 +319,8 @@ fn found_or_make(
         store::VERSION => {}
         newer => {
             return Err(ChainError::Unavailable(format!(
-                "the ledger has version {newer}; this software knows {}: upgrade it",
+                "the ledger has format version {newer}, but this version of quorate supports only \
+                 version {}: upgrade quorate",
                 store::VERSION
             )));
         }
@@ -358,7 +361,7 @@ fn found_or_make(
         }
         Some((_, Some(other))) if check.as_ref().is_some_and(|check| *check != other) => {
             return Err(ChainError::Key(
-                "the ledger was made with another one".into(),
+                "the ledger was created with a different key".into(),
             ));
         }
         Some(_) => {}
@@ -402,7 +405,7 @@ fn away(error: rusqlite::Error) -> ChainError {
 impl Chain for Ledger {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
         let answer = self.ask_all(vec![ask]).await.pop();
-        answer.unwrap_or_else(|| ChainAnswer::Unavailable("it gave no answer".into()))
+        answer.unwrap_or_else(|| ChainAnswer::Unavailable("the ledger returned no answer".into()))
     }
 
     async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {

@@ -1,4 +1,5 @@
-//! The ledger's file: blocks, the transactions in them, and those that wait.
+//! Reads and writes the ledger's SQLite tables: blocks, their transactions, and pending
+//! transactions.
 
 use quorate_engine::{SendOutcome, Sighting};
 use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};

@@ -1,4 +1,5 @@
-//! The ledger passes the suite, survives a kill anywhere, and notices edits.
+//! Runs the conformance suite against the ledger. Further tests check that the ledger survives a
+//! kill at any point and detects edits.
 
 use std::env;
 use std::process::{Child, Command, Stdio};
@@ -7,7 +8,7 @@ use quorate_engine::{Prepared, Sighting};
 use tempfile::TempDir;
 
 use super::*;
-use crate::suite::{Builder, Fault, Place, run_all};
+use crate::suite::{Builder, ChainFixture, Fault, run_all};
 
 const ACCOUNT: &str = "treasury";
 
@@ -32,7 +33,7 @@ struct File {
 
 #[async_trait]
 impl Builder for Files {
-    async fn place(&self) -> Box<dyn Place> {
+    async fn place(&self) -> Box<dyn ChainFixture> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("ledger.db");
         Box::new(File {
@@ -44,7 +45,7 @@ impl Builder for Files {
 }
 
 #[async_trait]
-impl Place for File {
+impl ChainFixture for File {
     async fn open(&self) -> Result<Arc<dyn Chain>, ChainError> {
         let path = self.directory.path().join("ledger.db");
         Ok(Arc::new(Ledger::open(path, options(self.auto_blocks))?))
@@ -353,9 +354,9 @@ fn child_process() {
         panic!("{order}");
     };
     let last_step = match step {
-        "enqueued" => Some(Step::Enqueued),
-        "mined" => Some(Step::Mined),
-        "committed" => Some(Step::Committed),
+        "enqueued" => Some(SendStage::Enqueued),
+        "mined" => Some(SendStage::Mined),
+        "committed" => Some(SendStage::Committed),
         _ => None,
     };
     let mut ledger = Ledger::open(path, options(1)).unwrap();
@@ -406,7 +407,7 @@ async fn a_kill_while_sending_leaves_a_ledger_that_verifies() {
             "{step}: {seen:?}"
         );
     }
-    // Who recovers sends the same bytes again.
+    // Recovery sends the same bytes again.
     assert_eq!(
         send(&ledger, &prepared(&ledger, 7, b"x")).await,
         SendOutcome::NonceTooLow

@@ -1,4 +1,4 @@
-//! A transaction of the ledger, as bytes:
+//! Encodes, signs and decodes the ledger's transactions, which have this format:
 //!
 //! ```text
 //! tag of the format ‖ len chain_id ‖ len account ‖ nonce ‖ attempt ‖ len payload ‖ key's tag

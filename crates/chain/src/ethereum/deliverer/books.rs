@@ -1,5 +1,7 @@
-//! Tells a node's own transactions from others that left its wallet. Two nodes with one
-//! wallet replace each other's: nothing is paid twice, but each waits for the other.
+//! Detects transactions from the node's gas wallet that the node did not send.
+//!
+//! Two nodes that share a wallet replace each other's transactions. Nothing is paid twice, but the
+//! nodes delay each other.
 
 use quorate_protocol::evm::{ChainAddress, Word};
 

@@ -1,4 +1,5 @@
-//! For which account a node delivers, from which wallet, and what it may pay.
+//! Holds a deliverer's settings (the paying account, the gas wallet and the fee ceiling), and
+//! builds the warnings about high fees and a low balance.
 
 use quorate_protocol::NodeId;
 use quorate_protocol::evm::{Amount, Safe};
@@ -84,8 +85,8 @@ impl Terms {
         Trouble {
             kind: TroubleKind::FeeTooHigh,
             detail: format!(
-                "payments wait: a unit of gas costs {} now, and chain.max_fee_gwei allows {}. \
-                 Raise it, or wait",
+                "payments wait: a unit of gas costs {} now, but chain.max_fee_gwei allows only \
+                 {}. Raise the limit, or wait for lower fees",
                 words(wallet.price()),
                 words(self.ceiling)
             ),
@@ -97,8 +98,8 @@ impl Terms {
         Trouble {
             kind: TroubleKind::WalletLow,
             detail: format!(
-                "payments wait for another node's wallet: {} has {}, and the next payment may \
-                 take {}. Send it some",
+                "payments wait for another node's wallet: {} has {}, but the next payment may \
+                 cost up to {}. Send ether to this wallet",
                 self.wallet.address(),
                 Amount(wallet.balance),
                 Amount(needs)
@@ -112,7 +113,8 @@ pub(in crate::ethereum) fn low(wallet: &Wallet) -> Option<Trouble> {
     (wallet.payments < FEW).then(|| Trouble {
         kind: TroubleKind::WalletLow,
         detail: format!(
-            "the wallet {} has {} left, enough for {} payments at today's fee: send it some",
+            "the wallet {} has {} left, enough for {} payments at the current fee: send ether to \
+             it",
             wallet.address,
             Amount(wallet.balance),
             wallet.payments

@@ -1,4 +1,4 @@
-//! On a node of its own for each test, which makes a block when the test says so.
+//! Tests the deliverer. Each test has its own Ethereum node, which mines a block only on request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -268,7 +268,7 @@ async fn estimates_that_are_too_low_are_believed_once() {
     bench.block(&[&node]).await;
     let first = bench.nonce();
     assert!((1..20).contains(&first), "{first}");
-    let expected = format!("for {first} of its 20 payments");
+    let expected = format!("for only {first} of its 20 payments");
     assert!(
         node.troubles()[0].detail.contains(&expected),
         "{:?}",
@@ -373,7 +373,7 @@ async fn what_waits_for_a_lower_fee_pays_more_until_the_ceiling() {
     let troubles = node.troubles();
     assert_eq!(kinds(&node), [TroubleKind::FeeTooHigh]);
     assert!(
-        troubles[0].detail.contains("allows 100 gwei"),
+        troubles[0].detail.contains("allows only 100 gwei"),
         "{troubles:?}"
     );
     assert_eq!(endpoint.sent().len(), 2);

@@ -1,3 +1,5 @@
+//! Tests signing through a remote signer.
+
 use std::sync::Arc;
 
 use axum::Router;

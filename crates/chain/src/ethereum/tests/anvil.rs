@@ -1,4 +1,5 @@
-//! A real Ethereum node, the published contracts, and an account whose owners have keys.
+//! Tests against a real Ethereum node (anvil), with the published contracts and an account whose
+//! owners have real keys.
 
 use std::sync::Arc;
 

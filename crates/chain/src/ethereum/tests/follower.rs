@@ -1,4 +1,4 @@
-//! What is observed, on chains that a test writes.
+//! Tests what a node observes on scripted chains.
 
 use std::time::Duration;
 
@@ -22,12 +22,12 @@ pub(super) const EAGER: Requests = Requests {
     idle_per_day: u64::MAX,
 };
 
-struct Place {
+struct ScriptedChain {
     cluster: Cluster,
     dir: TempDir,
 }
 
-impl Place {
+impl ScriptedChain {
     fn new() -> Self {
         Self {
             cluster: Cluster::with(5, 3, RulesOptions::default().ethereum()),
@@ -119,7 +119,7 @@ pub(super) async fn look(
 
 #[tokio::test]
 async fn a_chain_that_was_not_read_yet_is_not_reported_as_well() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     // One thread: the follower takes its first step when this test waits.
     let ethereum = place.open(&[&node]).await;
     let is_away = || {
@@ -133,7 +133,7 @@ async fn a_chain_that_was_not_read_yet_is_not_reported_as_well() {
 
 #[tokio::test]
 async fn what_became_of_a_payment_is_read_from_its_mark_and_the_events() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     let all: Vec<_> = (0..6)
         .map(|i| place.reservation(&format!("tx{i}"), i))
         .collect();
@@ -208,7 +208,7 @@ async fn what_became_of_a_payment_is_read_from_its_mark_and_the_events() {
 
 #[tokio::test]
 async fn events_are_found_though_only_few_blocks_are_searched_at_once() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     let first = place.reservation("tx", 0);
     let hash = place.safe().hash(&place.safe().payment(&first));
     let failure = keccak(&[b"ExecutionFailure(bytes32,uint256)"]);
@@ -233,7 +233,7 @@ async fn events_are_found_though_only_few_blocks_are_searched_at_once() {
 
     // While no events can be read, nobody says that an unexpected transaction took the nonce.
     node.script().range = 0;
-    let (place, second) = (Place::new(), place.reservation("another", 0));
+    let (place, second) = (ScriptedChain::new(), place.reservation("another", 0));
     let ethereum = place.open(&[&node]).await;
     let why = look(&ethereum, &second).await.unwrap_err();
     assert!(why.contains("the range is too wide"), "{why}");
@@ -277,7 +277,11 @@ fn kinds(ethereum: &Ethereum) -> Vec<TroubleKind> {
 
 #[tokio::test]
 async fn endpoints_must_agree_and_one_that_lags_is_passed_over() {
-    let (place, one, two) = (Place::new(), Node::start().await, Node::start().await);
+    let (place, one, two) = (
+        ScriptedChain::new(),
+        Node::start().await,
+        Node::start().await,
+    );
     let ethereum = place.open(&[&one, &two]).await;
     let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert_eq!(
@@ -319,7 +323,7 @@ async fn endpoints_must_agree_and_one_that_lags_is_passed_over() {
 
 #[tokio::test]
 async fn after_a_final_block_is_undone_nothing_is_observed_until_people_have_looked() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     let reservation = place.reservation("tx", 0);
     place.use_nonces(&node, 30, 1);
     place.mark(&node, 30, &reservation, None);
@@ -362,7 +366,7 @@ async fn after_a_final_block_is_undone_nothing_is_observed_until_people_have_loo
 
 #[tokio::test]
 async fn without_final_blocks_nothing_is_observed() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     node.script().finalized = None;
     let ethereum = place.open(&[&node]).await;
     let reservation = place.reservation("tx", 0);
@@ -376,7 +380,7 @@ async fn without_final_blocks_nothing_is_observed() {
 
 #[tokio::test]
 async fn finality_that_stands_still_is_told_and_payments_go_on() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     let ethereum = place.open(&[&node]).await;
     let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert_eq!(view.block_seconds, 1.0);
@@ -416,7 +420,7 @@ async fn finality_that_stands_still_is_told_and_payments_go_on() {
 
 #[tokio::test]
 async fn another_chain_stops_the_start_and_an_endpoint_that_is_away_does_not() {
-    let (place, node) = (Place::new(), Node::start().await);
+    let (place, node) = (ScriptedChain::new(), Node::start().await);
     node.script().chain_id = 5;
     let refused = place.try_open(&[&node]).await.err();
     let Some(ChainError::OtherChain { found, expected }) = refused else {

@@ -1,4 +1,4 @@
-//! Gas on a real geth, before and after the Amsterdam fork.
+//! Tests gas limits on a real geth, before and after the Amsterdam fork.
 
 use quorate_engine::ChainAsk;
 use quorate_protocol::evm::{Amount, Call, Owners};

@@ -1,3 +1,5 @@
+//! Groups the tests of the Ethereum backend and their fixtures.
+
 mod anvil;
 mod follower;
 mod geth;

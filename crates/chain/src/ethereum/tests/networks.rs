@@ -1,4 +1,5 @@
-//! Hosted providers, pruned nodes and Layer 2 networks, as profiles of a proxy before anvil.
+//! Tests against hosted providers, pruned nodes and Layer 2 networks, which a proxy in front of
+//! anvil imitates.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! An Ethereum node as a script: blocks, storage and events that a test writes, and faults.
+//! Provides a scripted Ethereum node. A test sets its blocks, storage, events and faults.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! An account of five trustees, and what its tests do on any chain.
+//! Provides a test account of five trustees, and helpers that work on any chain.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

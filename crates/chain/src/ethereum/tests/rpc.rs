@@ -1,4 +1,4 @@
-//! Endpoints that fail in all the ways that were seen.
+//! Tests the JSON-RPC client against endpoints that fail in all the known ways.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Endpoints with TLS: their certificate must be of a CA that is named, or the system's.
+//! Tests endpoints with TLS. Their certificate must come from the configured CA, or from one of the
+//! system's CAs.
 
 use std::path::PathBuf;
 use std::sync::Arc;

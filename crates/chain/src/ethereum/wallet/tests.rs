@@ -1,3 +1,5 @@
+//! Checks that the wallet signs transactions exactly as the ethers library does.
+
 use quorate_crypto::EthereumKey;
 use quorate_protocol::evm::contracts::COURIER;
 

@@ -1,3 +1,5 @@
+//! Tests when the delivery queue sends, waits, repeats or replaces a transaction.
+
 use proptest::prelude::*;
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Endpoints that refuse transactions, or whose simulations are wrong.
+//! Tests the deliverer against endpoints that refuse transactions or return wrong simulations.
 
 use super::*;
 
