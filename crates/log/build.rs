@@ -1,4 +1,4 @@
-//! Compiles the part of etcd's API that is spoken here, without a `protoc`.
+//! Compiles the subset of etcd's API that this crate uses, without needing `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");

@@ -1,4 +1,5 @@
-//! What every store offers.
+//! Defines [`LogStore`], the trait that every store of the replicated log implements, and its
+//! errors.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,17 +14,17 @@ use tokio::sync::watch;
 /// Why a store could not be read, written or opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// Somebody else held the store for longer than this handle waits.
-    #[error("the store is busy: another process holds it; try again")]
+    /// Another process held the store's lock for longer than this handle waits.
+    #[error("the store is busy, because another process has locked it; try again")]
     Busy,
     /// No room to write.
-    #[error("the disk is full: make room, the store goes on by itself")]
+    #[error("the disk is full: make room on it, and the store will resume automatically")]
     Full,
     /// The store may be read but not written.
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
     /// It cannot be reached at the moment.
-    #[error("the store is away: {0}")]
+    #[error("the store is unavailable: {0}")]
     Unavailable(String),
     /// It belongs to another cluster.
     #[error("the store belongs to cluster {found}, not to {expected}: use another data directory")]
@@ -35,7 +36,8 @@ pub enum StoreError {
     },
     /// A newer version of this program wrote it.
     #[error(
-        "the store has schema version {found}, this program knows versions up to {known}: use a newer program"
+        "the store has schema version {found}, but this version of quorate supports only versions \
+         up to {known}: upgrade quorate"
     )]
     NewerSchema {
         /// The store's.
@@ -43,22 +45,23 @@ pub enum StoreError {
         /// The newest that this program knows.
         known: u64,
     },
-    /// What an earlier version has let leave it.
+    /// An earlier version of the software removed the log up to this revision from the store.
     #[error(
-        "the log up to revision {0} has left the store: copy log.db from another node's data directory into this node's, and start it again"
+        "the log up to revision {0} is no longer in the store: copy log.db from another node's \
+         data directory into this node's data directory, then restart this node"
     )]
     Left(u64),
-    /// What was asked for has left it: the nodes have it.
+    /// The requested segments were compacted away. The nodes still have their own copies.
     #[error("the store was compacted: it begins at segment {first}")]
     Compacted {
         /// The first segment that is there.
         first: u64,
     },
-    /// It holds what nobody can have written.
+    /// The store holds data that no node could have written.
     #[error("the store is damaged: {0}")]
     Corrupt(String),
     /// The handle was closed, or gave up after a bug.
-    #[error("the store was closed, or its thread failed: see the log")]
+    #[error("the store was closed, or its thread failed: see the node's log output")]
     Closed,
 }
 
@@ -83,12 +86,12 @@ impl StoreError {
     }
 }
 
-/// How one member of a store that consists of several is.
+/// The status of one member of a replicated store, such as etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     /// Where it is, as the configuration names it.
     pub endpoint: String,
-    /// What is wrong with it, for people; none when it answers and knows a leader.
+    /// A human-readable problem description. `None` if the member answers and has a leader.
     pub trouble: Option<String>,
     /// Bytes that it uses of its quota, as far as it tells.
     pub used_bytes: Option<u64>,
@@ -96,7 +99,7 @@ pub struct MemberStatus {
     pub quota_bytes: Option<u64>,
 }
 
-/// What is derived from a log: where it stands, and its last entry.
+/// The state derived from a log so far, and its last entry.
 pub struct Derived<'a> {
     /// The log.
     pub state: &'a LogState,
@@ -106,39 +109,41 @@ pub struct Derived<'a> {
     pub verifier: &'a dyn Verifier,
 }
 
-/// Keeps the log's segments, which are numbered from 1 on, in one order.
+/// Stores the segments of the replicated log in one order. Segments are numbered from 1.
 #[async_trait]
 pub trait LogStore: Send + Sync + 'static {
-    /// Puts a segment at this number, if none is there and the one before it is; number 1
-    /// into an empty store. Who gets an error does not know whether it is there. PBFT
-    /// gives the numbers itself: it orders the segment's batch, and the caller reads on.
+    /// Writes a segment at `number`, if that number is free and the previous segment exists. Number
+    /// 1 requires an empty store. After an error, the segment may or may not have been written.
+    ///
+    /// PBFT ignores `number`. It orders the segment's batch, and the caller finds the result by
+    /// reading the log.
     ///
     /// # Errors
     /// [`StoreError`].
     async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError>;
 
-    /// Puts segments at these numbers, from the first one's on, whatever is there.
+    /// Restores segments at consecutive numbers starting at `from`, overwriting existing segments.
     ///
     /// # Errors
     /// [`StoreError`]; repeating is safe.
     async fn put_back(&self, from: u64, segments: Vec<Vec<u8>>) -> Result<(), StoreError>;
 
-    /// Forgets the segments before `first`, if that one is there.
+    /// Deletes the segments before `first`, provided that segment `first` exists.
     ///
     /// # Errors
     /// [`StoreError`]; repeating is safe.
     async fn compact(&self, first: u64) -> Result<(), StoreError>;
 
-    /// Segments from this number on, in order and without a gap; fewer than there are
-    /// when they are large, but none only when there are none.
+    /// Returns segments starting at `from`, in order and without a gap. The result may be cut short
+    /// to limit its size, but is empty only if there is no such segment.
     ///
     /// # Errors
     /// [`StoreError`]; [`StoreError::Compacted`] for a number before the first that is there.
     async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError>;
 
-    /// The number of the last segment, linearizably; of a log that lacks one in its middle,
-    /// the last before that. 0 for an empty log. With PBFT the last that this member, hearing
-    /// a quorum, knows to be committed.
+    /// Returns the number of the last segment, with a linearizable read, or 0 for an empty log. If
+    /// the log has a gap, returns the last number before the gap. With PBFT, returns the last
+    /// segment that this member knows to be committed, while it is in contact with a quorum.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -148,14 +153,15 @@ pub trait LogStore: Send + Sync + 'static {
     /// unlike [`LogStore::last`].
     fn watch(&self) -> watch::Receiver<u64>;
 
-    /// Entries of the log that versions before segments have kept here, behind what was
-    /// `derived`; fewer than there are when they are many, but none only at its end.
+    /// Returns entries that follow `derived` from the legacy log format, which was used before
+    /// segments existed. The result may be cut short, but is empty only at the end of that log.
     ///
     /// # Errors
     /// [`StoreError`], [`StoreError::Left`] among them.
     async fn earlier(&self, derived: Derived<'_>) -> Result<Vec<BoardEntry>, StoreError>;
 
-    /// Shows this to people who look into the store; none removes it. Nobody reads it back.
+    /// Writes informational keys for operators who inspect the store. A value of `None` deletes the
+    /// key. Nodes never read these keys.
     ///
     /// # Errors
     /// [`StoreError`].

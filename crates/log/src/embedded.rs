@@ -1,4 +1,8 @@
-//! The log on one SQLite file, shared by the nodes and processes of one machine.
+//! Stores the replicated log in one SQLite file, which the processes of one machine share.
+//!
+//! Each handle has one thread. The thread runs requests in order, and between requests polls for
+//! writes by other processes. A segment is on disk before the call returns (write-ahead log,
+//! `synchronous = FULL`). The file has these tables:
 //!
 //! ```sql
 //! meta(key, value)                             -- cluster_id, schema_version
@@ -37,7 +41,7 @@ const POLL: Duration = Duration::from_millis(5);
 pub struct Options {
     /// How long to wait while another process holds the file.
     pub busy_wait: Duration,
-    /// Only look: a file of an earlier version stays as it is.
+    /// Opens the file only for inspection, so that a file from an earlier version is not migrated.
     pub only_looks: bool,
 }
 
@@ -81,7 +85,9 @@ impl Embedded {
         let (notice, last) = watch::channel(0);
         let run = move || serve(&file, &waiting, &notice);
         let thread = thread::Builder::new().name("log-store".into()).spawn(run);
-        thread.map_err(|e| StoreError::Unavailable(format!("no thread for the log: {e}")))?;
+        thread.map_err(|e| {
+            StoreError::Unavailable(format!("cannot start the store's thread: {e}"))
+        })?;
         Ok(Self {
             jobs,
             last,

@@ -1,8 +1,9 @@
-//! What keeps the replicated log: the [`LogStore`] trait, and SQLite, etcd and PBFT behind it.
+//! This crate stores the replicated log. It defines the [`LogStore`] trait and implements it on
+//! SQLite ([`Embedded`]), etcd ([`Etcd`]) and PBFT ([`Pbft`]).
 //!
-//! A store does one thing, it keeps numbered segments in one order that everybody sees
-//! alike. What a segment means is the pure state's business
-//! ([`quorate_protocol::state`]), and no reader has to believe a store.
+//! A store only keeps numbered segments in one order that all nodes see. It does not interpret
+//! them; [`quorate_protocol::state`] does. Nodes do not trust the store, and verify every segment
+//! themselves.
 
 mod api;
 pub mod embedded;

@@ -1,9 +1,8 @@
-//! One suite for every store: [`run_all`] says whether it keeps what [`LogStore`]
-//! promises.
+//! The conformance suite for stores of the replicated log. [`run_all`] checks that a store keeps
+//! the guarantees of [`LogStore`].
 //!
-//! A store implements [`Builder`] and [`Store`] in its tests and awaits [`run_all`] on a
-//! multi-threaded tokio runtime. A check that fails panics; its name is printed before it
-//! runs.
+//! A store implements [`Builder`] and [`Store`] in its tests, and awaits [`run_all`] on a
+//! multi-threaded Tokio runtime. Each check prints its name before it runs, and panics if it fails.
 
 use std::future::Future;
 use std::sync::Arc;

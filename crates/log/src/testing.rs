@@ -1,4 +1,4 @@
-//! For tests only: a store whose faults the test commands.
+//! Provides a wrapper that lets tests inject faults into any store. It is only for tests.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 use crate::api::{Derived, LogStore, StoreError};
 
-/// Hands everything on to another store, but for the faults that a test asks for. Clones
-/// share the faults.
+/// Forwards every call to another store, except for the faults that a test injects. Clones share
+/// the faults.
 #[derive(Clone, Debug)]
 pub struct Faulty<S> {
     inner: S,

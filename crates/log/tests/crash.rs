@@ -1,5 +1,5 @@
-//! Processes that are killed in the middle of their work lose nothing that was
-//! acknowledged, and leave nothing by halves.
+//! Kills processes while they write, and checks that no acknowledged segment is lost and that no
+//! partial write remains.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Lines};

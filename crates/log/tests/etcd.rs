@@ -1,6 +1,6 @@
-//! The log in etcd keeps what every store promises, on real servers: with three members,
-//! the leading one of which is killed and started again all the while; and through a proxy
-//! that loses a reply in each check, after it has forwarded the request.
+//! Runs the conformance suite against real etcd servers. One run uses three members and repeatedly
+//! kills and restarts the leader. Another uses a proxy that forwards a request but drops its reply,
+//! once in each check.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! A real etcd that compacts, fills up, falls back to an older copy, has only a member that
-//! learns, and is written to by somebody who is none of us.
+//! Tests the store against a real etcd that is compacted, runs out of space, is restored from an
+//! older copy, offers only a learner, or is written to by an outsider.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Four members with their threads and files, and channels for streams.
+//! Tests four PBFT members with real threads and files, connected by channels instead of network
+//! streams.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The embedded log keeps what every store promises.
+//! Runs the conformance suite against the embedded log.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The file: its tables, and how it is opened.
+//! Opens and migrates the SQLite file of the embedded log, and reads and writes its tables.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -31,7 +31,8 @@ const SEGMENTS: &str = "
     CREATE TABLE segments (number INTEGER PRIMARY KEY, segment BLOB NOT NULL) STRICT;
 ";
 
-/// A program that runs on with the earlier version must not go on with a log of its own.
+/// Closes the legacy table, so that a process still running the earlier version cannot fork the
+/// log.
 const CLOSE_EARLIER: &str = "
     CREATE TRIGGER board_log_has_ended BEFORE INSERT ON board_log
     BEGIN SELECT RAISE(ABORT, 'the log goes on in segments: install the newer version of quorate on this node, too'); END;
@@ -45,7 +46,7 @@ pub(super) struct LogFile {
     has_segments: bool,
     /// An earlier version has begun it.
     has_earlier: bool,
-    /// Up to there none was missing.
+    /// The log is known to have no gap up to this segment.
     whole: Cell<u64>,
 }
 
@@ -79,7 +80,7 @@ impl LogFile {
     }
 
     fn prepare(&mut self, cluster_id: &ClusterId, only_looks: bool) -> Result<(), StoreError> {
-        // Whose it is comes first: nobody else's file is touched.
+        // Check the cluster ID first, so that another cluster's file is never modified.
         let is_new = self.is_new()?;
         let mut version = match is_new {
             true => 0,
@@ -121,7 +122,7 @@ impl LogFile {
             (0_i64, _) => Ok(true),
             (_, 1_i64) => Ok(false),
             _ => {
-                let what = "the file is a database of something else".into();
+                let what = "the file is a database, but not a Quorate log".into();
                 Err(StoreError::Corrupt(what))
             }
         }
@@ -155,7 +156,7 @@ impl LogFile {
     fn version(&self) -> Result<u64, StoreError> {
         <[u8; 8]>::try_from(&*self.meta("schema_version")?)
             .map(u64::from_be_bytes)
-            .map_err(|_| StoreError::Corrupt("the schema version is no number".into()))
+            .map_err(|_| StoreError::Corrupt("the schema version is not a valid number".into()))
     }
 
     /// Whether this program may use it; gives its version.
@@ -168,7 +169,7 @@ impl LogFile {
             });
         }
         let found = ClusterId::try_from(&*self.meta("cluster_id")?)
-            .map_err(|e| StoreError::Corrupt(format!("the cluster id: {e}")))?;
+            .map_err(|e| StoreError::Corrupt(format!("the cluster id is invalid: {e}")))?;
         match found == *cluster_id {
             true => Ok(version),
             false => Err(StoreError::OtherCluster {
@@ -185,7 +186,7 @@ impl LogFile {
                 row.get(0)
             })
             .optional()?;
-        value.ok_or_else(|| StoreError::Corrupt(format!("it does not tell its {key}")))
+        value.ok_or_else(|| StoreError::Corrupt(format!("the meta table has no {key}")))
     }
 
     /// Begins to write: nobody else writes until the transaction ends. Without a

@@ -1,5 +1,5 @@
-//! What is the file's own business: whose it is, faults of the disk, and what an earlier
-//! version has left in it. What every store promises is tested by the suite.
+//! Tests behaviour that is specific to the SQLite file: the check of its cluster ID, disk faults,
+//! and data from earlier versions. The conformance suite tests what all stores have in common.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ fn a_file_of_something_else_is_left_alone() {
         .execute_batch("CREATE TABLE cats (name)")
         .unwrap();
     let before = std::fs::read(bench.path()).unwrap();
-    assert!(bench.refuses_to_open().contains("something else"));
+    assert!(bench.refuses_to_open().contains("not a Quorate log"));
     assert_eq!(std::fs::read(bench.path()).unwrap(), before);
 
     let bench = Bench::new();

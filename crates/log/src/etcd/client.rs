@@ -1,4 +1,4 @@
-//! One member of etcd, and who this node is to it.
+//! Sends requests to a single etcd member, and authenticates this node to it.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -26,7 +26,7 @@ const MAX_MESSAGE: usize = 64 * 1024 * 1024;
 
 type Line = InterceptedService<Channel, Caller>;
 
-/// Says with each request who asks, and that a member which has lost the others is no use.
+/// Adds the auth token to each request, and asks a member without a leader to fail the request.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Caller(Arc<RwLock<Option<AsciiMetadataValue>>>);
 
@@ -169,9 +169,11 @@ impl Member {
         let token = match self.auth.clone().authenticate(request).await {
             Ok(answer) => {
                 let token = answer.into_inner().token.parse();
-                Some(token.map_err(|_| Status::internal("etcd's token is no text"))?)
+                Some(token.map_err(|_| {
+                    Status::internal("etcd returned an auth token that is not valid text")
+                })?)
             }
-            // It asks nobody who they are.
+            // Authentication is disabled in etcd.
             Err(status) if status.code() == Code::FailedPrecondition => {
                 tracing::warn!(endpoint = self.at, "etcd.auth_is_off");
                 None
@@ -188,8 +190,8 @@ impl Member {
     }
 }
 
-/// Whether the token has expired, was given when users or roles were others (one that is
-/// signed, a JWT, names what they were like), or is wanted only now.
+/// Returns whether a new token is needed. The token may have expired, it may be a JWT that was
+/// issued before users or roles changed, or authentication may have just been enabled.
 fn wants_another_token(status: &Status) -> bool {
     let says = |words| status.message().contains(words);
     match status.code() {

@@ -1,4 +1,5 @@
-//! Requests to whichever member of etcd answers.
+//! Sends each request to the current etcd member, and fails over to the next member when a request
+//! fails.
 
 use std::fmt;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ impl Dial for Plain {
         match tls {
             false => Ok(endpoint.connect_lazy()),
             true => Err(StoreError::Unavailable(format!(
-                "{} is to be reached by TLS: name the CA in storage.etcd_ca_path",
+                "{} requires TLS, but no CA is configured: set storage.etcd_ca_path",
                 endpoint.uri()
             ))),
         }
@@ -92,7 +93,9 @@ impl Connection {
                 None => (false, at.as_str()),
             };
             let endpoint = Endpoint::from_shared(format!("http://{host}")).map_err(|error| {
-                StoreError::Unavailable(format!("etcd endpoint {at:?} is no address: {error}"))
+                StoreError::Unavailable(format!(
+                    "etcd endpoint {at:?} is not a valid address: {error}"
+                ))
             })?;
             let endpoint = endpoint
                 .connect_timeout(options.request_timeout)
@@ -148,14 +151,14 @@ impl Connection {
         member.ask(user, self.timeout, message, request).await
     }
 
-    /// Notes trouble with a member, and turns to the next one.
+    /// Records a member's failure and switches to the next member.
     fn failed(&self, member: usize, error: impl fmt::Display) -> StoreError {
         let at = self.endpoint(member);
         tracing::debug!(endpoint = at, %error, "etcd.trouble");
         let told = format!("{at}: {error}");
-        // Many requests may fail at once: only the first turns.
+        // Many requests may fail at once, but only the first one switches.
         let next = (member + 1) % self.members.len();
-        // Whoever was first to turn has turned.
+        // If the exchange fails, another request has already switched.
         let _ = self
             .current
             .compare_exchange(member, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -167,7 +170,7 @@ impl Connection {
         self.current.load(Ordering::Relaxed) % self.members.len()
     }
 
-    /// Turns away from a member, whatever it says, if it is still the one who is asked.
+    /// Switches away from a member, if it is still the current one.
     pub(super) fn leave(&self, member: usize) {
         drop(self.failed(member, "is silent"));
     }

@@ -1,7 +1,8 @@
-//! The log of versions before segments: each operation was a key of its own, a vote under
-//! `votes/` and everything else under `log/`. The store's revision at which it was written
-//! first, and its place in that transaction, put them into order; what the log refuses was
-//! no part of the log.
+//! Reads the legacy log format that was used in etcd before segments existed.
+//!
+//! Each operation was a separate key: votes under `votes/` and everything else under `log/`. The
+//! operations are ordered by the etcd revision at which they were first written, and then by their
+//! index in that transaction. Operations that the log state rejects were never part of the log.
 
 use prost::Message as _;
 use quorate_protocol::state::Outcome;
@@ -15,8 +16,8 @@ use crate::api::{Derived, StoreError};
 /// How many keys one answer holds.
 const PAGE: i64 = 2_000;
 
-/// Where a record stands in the order of all.
-type Place = (u64, u32);
+/// The position of a record: its etcd revision and its index in that transaction.
+type RecordPosition = (u64, u32);
 
 /// See [`crate::LogStore::earlier`].
 pub(super) async fn read(
@@ -24,7 +25,7 @@ pub(super) async fn read(
     derived: Derived<'_>,
 ) -> Result<Vec<BoardEntry>, StoreError> {
     let revision = derived.state.revision();
-    let mut records: Vec<(Place, StoreRecord)> = Vec::new();
+    let mut records: Vec<(RecordPosition, StoreRecord)> = Vec::new();
     for under in ["votes/", "log/"] {
         for (value, written) in all(connection, under).await? {
             let Ok(record) = StoreRecord::decode(&*value) else {
@@ -39,7 +40,7 @@ pub(super) async fn read(
     }
     records.sort_unstable_by_key(|(place, _)| *place);
     let begins = match checkpoint(connection).await? {
-        // What members had t signatures for has left.
+        // Entries up to a checkpoint that t members signed were removed from etcd.
         Some(left) if left.revision > revision => return Err(StoreError::Left(left.revision)),
         Some(left) => (left.store_revision, left.store_index),
         None => (0, 0),

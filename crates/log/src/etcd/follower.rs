@@ -1,4 +1,4 @@
-//! The end of the log, as etcd tells of it.
+//! Follows the end of the log with an etcd watch, and caches the latest segments for readers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,8 +16,8 @@ use crate::api::StoreError;
 pub(super) const PAUSE: (Duration, Duration) =
     (Duration::from_millis(10), Duration::from_millis(500));
 
-/// So long a segment that is known to be there may take to be told of. Longer, and the
-/// member that tells lags, or hangs.
+/// How long the watch may take to deliver a segment that is known to exist. After that, the member
+/// is assumed to lag or hang.
 const LATE: Duration = Duration::from_millis(500);
 
 /// The most bytes that are kept for readers.
@@ -36,7 +36,7 @@ pub(super) struct Recent {
 struct Told {
     segments: BTreeMap<u64, Vec<u8>>,
     len: usize,
-    /// The first that somebody has written over.
+    /// The first segment that was overwritten.
     doubted: Option<u64>,
     whole: Whole,
 }
@@ -45,7 +45,7 @@ struct Told {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Whole {
     pub(super) up_to: u64,
-    /// How often that was given up: a count from before the last time says nothing.
+    /// Counts resets of `up_to`. A result computed before the latest reset is discarded.
     round: u64,
 }
 
@@ -112,7 +112,7 @@ impl Recent {
         self.told().doubted.take()
     }
 
-    /// Begins anew where the log ends now: etcd may have been put back to an older copy.
+    /// Restarts from the current end of the log, because etcd may have been restored from a backup.
     fn begin(&self, there: u64) {
         self.told().forget();
         self.expected.send_replace(there);

@@ -1,5 +1,5 @@
-//! How each member of etcd is, asked at its own endpoint: a cluster that works hides a
-//! member that does not.
+//! Checks the health of each etcd member at its own endpoint, because a working cluster hides the
+//! failure of a single member.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +11,11 @@ use super::connection::{Connection, words};
 use super::wire::{AlarmRequest, AlarmType, StatusRequest, StatusResponse};
 use crate::api::MemberStatus;
 
-/// How often etcd is asked for its alarms: it answers as it takes a write.
+/// How often etcd is asked for its alarms. The request costs etcd as much as a write.
 const ALARMS_EVERY: Duration = Duration::from_secs(10);
 
-/// So many entries behind the others a member lags: as many as etcd itself bears before it
-/// takes no more writes.
+/// A member counts as lagging when it is this many entries behind. etcd itself stops accepting
+/// writes at this distance.
 const LAGS: u64 = 5_000;
 
 /// The alarms of etcd, and when it was asked for them.
@@ -45,8 +45,8 @@ impl Connection {
         members
     }
 
-    /// What is wrong with etcd, as it tells everybody: with the whole of it, for one
-    /// member without space ends all writing.
+    /// Returns etcd's alarms, which any user may read. They affect the whole cluster, because one
+    /// member without space stops all writes.
     async fn alarms(&self) -> Option<String> {
         let mut last = self.alarms.lock().await;
         if let Some((at, alarms)) = &*last
@@ -103,9 +103,13 @@ fn of(endpoint: &str, told: Result<Option<StatusResponse>, Status>, latest: u64)
 fn trouble_of(status: &StatusResponse, latest: u64) -> Option<String> {
     let behind = latest.saturating_sub(status.raft_applied_index);
     match status {
-        _ if status.leader == 0 => Some("it knows no leader".into()),
-        _ if status.is_learner => Some("it is a learner, which answers nobody: promote it".into()),
-        _ if behind > LAGS => Some(format!("it lags: {behind} entries of etcd's log behind")),
+        _ if status.leader == 0 => Some("the member has no leader".into()),
+        _ if status.is_learner => {
+            Some("the member is a learner and cannot serve requests: promote it".into())
+        }
+        _ if behind > LAGS => Some(format!(
+            "the member lags {behind} entries behind etcd's Raft log"
+        )),
         _ => (!status.errors.is_empty()).then(|| status.errors.join("; ")),
     }
 }

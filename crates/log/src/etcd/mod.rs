@@ -1,14 +1,14 @@
-//! The log in etcd: production.
+//! Stores the replicated log in etcd, for production use.
 //!
-//! | key, behind the prefix | |
+//! | key, after the prefix | content |
 //! |---|---|
 //! | `segments/00000000000000000001`, … | the log |
-//! | `rules/<epoch>` | whose it is |
-//! | `transaction_status/`, `banned/`, `config/` | for people; nobody reads them back |
-//! | `votes/`, `log/`, `checkpoint` | the log of versions before segments |
+//! | `rules/<epoch>` | the rules, which identify the cluster |
+//! | `transaction_status/`, `banned/`, `config/` | information for operators, never read back |
+//! | `votes/`, `log/`, `checkpoint` | the legacy log format from before segments |
 //!
-//! A segment is put by a transaction that holds only if none has its number and the one
-//! before it is there. Whoever follows hears of it by a watch, which brings the segment along.
+//! A segment is written by a transaction that succeeds only if its number is free and the previous
+//! segment exists. Readers receive new segments through a watch.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ const SEGMENTS: &str = "segments/";
 /// How many segments one answer holds, before the larger ones are left out.
 const PAGE: i64 = 64;
 
-/// Writes for people in one transaction; etcd takes 128.
+/// The number of informational keys written per transaction. etcd allows 128.
 const SHOWN: usize = 64;
 
 /// How a handle works; the defaults fit a node.
@@ -60,13 +60,13 @@ pub struct Options {
     pub endpoints: Vec<String>,
     /// What all keys begin with, with a slash at the end.
     pub prefix: String,
-    /// Who we are to etcd, if it asks.
+    /// The credentials to use if etcd requires authentication.
     pub user: Option<User>,
     /// How long one request may take.
     pub request_timeout: Duration,
     /// How long opening may take.
     pub patience: Duration,
-    /// Only look: nothing is written by opening it.
+    /// Opens the store only for inspection, without writing anything.
     pub only_looks: bool,
 }
 
@@ -94,8 +94,8 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Connects, and sees whose log it is. `genesis` is what the log starts from; `dial`
-    /// opens connections ([`Plain`] without TLS).
+    /// Connects to etcd and checks that the log belongs to this cluster. `genesis` is the cluster's
+    /// first rules document. `dial` opens connections; pass [`Plain`] for no TLS.
     ///
     /// # Errors
     /// [`StoreError::OtherCluster`] when another cluster of the same name lies under the
@@ -211,7 +211,11 @@ async fn stretch(connection: &Connection, from: u64) -> Result<Stretch, StoreErr
     let answer = connection.run(range, Client::range).await?;
     let first = answer.kvs.first().map(|kv| {
         let key = String::from_utf8_lossy(&kv.key);
-        let stray = || StoreError::Corrupt(format!("{key:?} is no segment's key: delete it"));
+        let stray = || {
+            StoreError::Corrupt(format!(
+                "{key:?} is not a valid segment key: delete it from etcd"
+            ))
+        };
         number_of(&kv.key).ok_or_else(stray)
     });
     Ok(Stretch {
@@ -314,7 +318,7 @@ impl LogStore for Etcd {
     async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
         let own = self.connection.segment(number);
         let follows = match number {
-            // Nobody begins anew before a log that was compacted.
+            // Segment 1 requires an empty store, so that no node restarts a log that was compacted.
             0 | 1 => Compare {
                 range_end: self.connection.segment(u64::MAX).into(),
                 ..created(&own, CompareResult::Equal)

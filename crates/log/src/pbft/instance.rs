@@ -1,4 +1,7 @@
-//! The thread around one replica: it takes all that has come, steps, syncs once, and then sends.
+//! Runs one PBFT replica on its own thread.
+//!
+//! Each iteration takes the pending inputs, steps the replica, syncs the write-ahead log once, and
+//! then sends the messages that depend on that write.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
@@ -65,7 +68,8 @@ pub(super) struct Ports {
 }
 
 impl Instance {
-    /// `held` is the last segment that the node has elsewhere: if that is not here, this disk is old.
+    /// Starts the replica. `held` is the last segment in the node's own copy of the log. If the
+    /// PBFT files end before it, they are out of date and the replica does not trust them.
     pub(super) fn start(dir: &Path, config: Config, held: u64, ports: Ports) -> io::Result<Self> {
         let members: Vec<_> = config
             .rules
@@ -91,16 +95,21 @@ impl Instance {
             show,
             waiting: HashMap::new(),
         };
-        let thread = std::thread::Builder::new().name("quorate-pbft".to_owned()).spawn(move || {
-            if let Err(error) = host.run(&inputs) {
-                tracing::error!(%error, "pbft.stopped: the disk takes no writes");
-                host.show.send_modify(|shown| {
-                    (shown.is_current, shown.status.active) = (false, false);
-                    shown.status.summary = format!("stopped: the disk takes no writes ({error}); mend that, and start this node again");
-                    (host.ports.observer)(&[], &shown.status);
-                });
-            }
-        })?;
+        let thread = std::thread::Builder::new()
+            .name("quorate-pbft".to_owned())
+            .spawn(move || {
+                if let Err(error) = host.run(&inputs) {
+                    tracing::error!(%error, "pbft.stopped: cannot write to the disk");
+                    host.show.send_modify(|shown| {
+                        (shown.is_current, shown.status.active) = (false, false);
+                        shown.status.summary = format!(
+                            "stopped: cannot write to the disk ({error}); fix the disk, then \
+                             restart this node"
+                        );
+                        (host.ports.observer)(&[], &shown.status);
+                    });
+                }
+            })?;
         let room = members
             .iter()
             .map(|_| Semaphore::new(2 * MAX_FRAME).into())
@@ -213,12 +222,23 @@ impl Host {
             (shown.status, shown.is_current) = (status, self.replica.is_current());
             for notice in notices {
                 match notice {
-                    Notice::Ordered { batch, number, phases_ms } => {
+                    Notice::Ordered {
+                        batch,
+                        number,
+                        phases_ms,
+                    } => {
                         shown.finality_ms.truncate(TIMES - 1);
                         shown.finality_ms.push_front(phases_ms.iter().sum());
-                        let _ = self.waiting.remove(batch).map(|answer| answer.send(*number));
+                        let _ = self
+                            .waiting
+                            .remove(batch)
+                            .map(|answer| answer.send(*number));
                     }
-                    Notice::Equivocation(member) => tracing::error!(node_id = %self.members[*member], "pbft.equivocation: the evidence goes into the log"),
+                    Notice::Equivocation(member) => {
+                        tracing::error!(node_id = %self.members[*member], "pbft.equivocation: a \
+                            member signed conflicting PBFT messages; the evidence will be added \
+                            to the replicated log")
+                    }
                     Notice::Left(cause) => tracing::info!(cause = cause.word(), "pbft.view_left"),
                     _ => {}
                 }

@@ -1,5 +1,7 @@
-//! The queues to other members. Nobody waits for one: what does not fit is dropped, and sent again
-//! if it matters.
+//! Queues outgoing PBFT messages for the other members.
+//!
+//! Sending never blocks. A message that does not fit in the queue is dropped, and the protocol
+//! sends it again if it is still needed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -38,8 +40,9 @@ impl Outbox {
     }
 }
 
-/// The latest first. A process may have two, for both ends may dial at once; and a member two
-/// processes, of which the earlier must still get the segment that tells it to stop.
+/// The queues to each member, newest first. One process may have two streams, because both ends may
+/// dial at once. One member may have two processes, and the older process must still receive the
+/// segment that tells it to stop.
 #[derive(Default)]
 pub(super) struct Links(Mutex<BTreeMap<NodeId, Vec<Queue>>>);
 

@@ -1,5 +1,7 @@
-//! The members' own nodes as the log's store: files and a thread around `quorate_pbft`. Streams
-//! are the caller's, and so is the word on where one instance ends and the next begins.
+//! Stores the replicated log on the members' own nodes, using PBFT.
+//!
+//! This module adds files and a thread to the pure `quorate_pbft` replica. The caller provides the
+//! network streams, and decides where one PBFT instance ends and the next begins.
 
 mod instance;
 mod links;
@@ -31,12 +33,13 @@ pub const MAX_FRAME: usize = MAX_SEGMENT_LEN;
 /// How long a quorum is waited for before its lack is an error.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Is told of each step of the replica, on its thread; and of an empty status when it has ended.
+/// A callback that runs on the replica's thread after each step. It receives an empty status when
+/// the replica has stopped.
 pub type Observer = Arc<dyn Fn(&[Notice], &PbftStatus) + Send + Sync>;
 
-/// Who this member is.
+/// The identity and settings of this member.
 pub struct Options {
-    /// Gets a directory for each instance.
+    /// The directory in which each instance gets a subdirectory.
     pub dir: PathBuf,
     /// The member.
     pub own: NodeId,
@@ -50,12 +53,13 @@ pub struct Options {
     pub observer: Observer,
 }
 
-/// One member's part in PBFT. It runs one instance at most, and serves what earlier ones have ordered.
+/// One member's part in PBFT. It runs at most one instance, and serves the segments that earlier
+/// instances ordered.
 pub struct Pbft {
     options: Options,
     ports: Ports,
     instance: Mutex<Option<Arc<Instance>>>,
-    /// Where the log last changed hands.
+    /// The segment after which the current instance or store took over the log.
     base: Mutex<Option<Head>>,
     /// The earlier instance that was last asked for.
     earlier: Mutex<Option<Arc<Reader>>>,
@@ -96,7 +100,7 @@ impl Pbft {
         }
     }
 
-    /// Who this member is.
+    /// Returns the identity and settings of this member.
     pub fn options(&self) -> &Options {
         &self.options
     }
@@ -107,7 +111,8 @@ impl Pbft {
             .join(format!("{}-{}", base.number, hex::encode(base.digest)))
     }
 
-    /// Takes part in ordering what follows `base`. The node holds the log up to `held`. Blocks.
+    /// Starts an instance that orders the segments after `base`. `held` is the last segment in the
+    /// node's own copy of the log. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Unavailable`] names the file that cannot be used.
@@ -117,7 +122,8 @@ impl Pbft {
         let own = rules.members().position(|it| it.node_id == options.own);
         let Some(own) = own.filter(|_| rules.epoch() > 1 || rules.total() <= MAX_MEMBERS) else {
             return Err(StoreError::Unavailable(format!(
-                "PBFT is for members only, and for {MAX_MEMBERS} at most"
+                "PBFT requires that this node is a member, and supports at most {MAX_MEMBERS} \
+                 members"
             )));
         };
         let mut challenge = [0; 32];
@@ -133,7 +139,7 @@ impl Pbft {
             challenge,
             started_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
         };
-        // Held, so that no answer to its first words finds nobody.
+        // Hold the lock, so that replies to the replica's first messages find the instance.
         let mut instance = lock(&self.instance);
         if self.retired.load(Ordering::SeqCst) {
             return Ok(());
@@ -146,7 +152,8 @@ impl Pbft {
         Ok(())
     }
 
-    /// Orders no more; others keep the log behind `base`. Blocks.
+    /// Stops the current instance. Another instance or store continues the log after `base`.
+    /// Blocks.
     pub fn leave(&self, base: Option<Head>) {
         let mut instance = lock(&self.instance);
         if let Some(instance) = instance.take() {
@@ -163,12 +170,15 @@ impl Pbft {
     }
 
     fn instance(&self) -> Result<Arc<Instance>, StoreError> {
-        let why = || {
-            StoreError::Unavailable(match self.retired.load(Ordering::SeqCst) {
-                true => "PBFT: stopped, for another process signs for this member".to_owned(),
-                false => "this node takes no part in PBFT where its log ends".to_owned(),
-            })
-        };
+        let why =
+            || {
+                StoreError::Unavailable(match self.retired.load(Ordering::SeqCst) {
+                    true => "PBFT: stopped, because another process is signing for this member"
+                        .to_owned(),
+                    false => "this node is not taking part in PBFT at the current end of its log"
+                        .to_owned(),
+                })
+            };
         lock(&self.instance).clone().ok_or_else(why)
     }
 
@@ -203,7 +213,7 @@ impl Pbft {
         })
     }
 
-    /// These members lead no view.
+    /// Tells the replica which members are banned. A banned member never leads a view.
     pub fn set_banned(&self, banned: &[NodeId]) {
         if let Ok(instance) = self.instance() {
             instance.tell(Input::Banned(
@@ -229,7 +239,8 @@ impl Pbft {
         self.current().await?.tell(input(answer));
         answered.await.map_err(|_| {
             StoreError::Unavailable(
-                "PBFT: too much waits, or the log has just changed hands".to_owned(),
+                "PBFT: too many batches are waiting, or the rules or the store have just changed"
+                    .to_owned(),
             )
         })
     }
@@ -250,14 +261,14 @@ impl Pbft {
         self.ports.links.has(peer)
     }
 
-    /// A frame that only says where the log last changed hands.
+    /// Returns a frame without a message, which only announces the current base.
     pub fn heartbeat(&self) -> PbftFrame {
         lock(&self.base)
             .map(|base| links::frame(base, None))
             .unwrap_or_default()
     }
 
-    /// Takes a frame; waits while too much of this peer's is not dealt with.
+    /// Handles a frame from a peer. Waits while too many of that peer's messages are unprocessed.
     pub async fn receive(&self, peer: &NodeId, frame: PbftFrame) {
         let (Some(base), Some(message)) = (base_of(&frame), frame.message.and_then(detached))
         else {
@@ -285,7 +296,8 @@ impl Pbft {
             self.serve(peer, base, instance.reader.clone(), fetch.clone())
                 .await;
         }
-        // A small one costs a signature all the same: others wait behind 64 of a liar's at most.
+        // Even a small message costs a signature check. The minimum charge limits a malicious
+        // member to 64 messages in the inbox.
         let len = message.encoded_len().clamp(MAX_FRAME / 32, MAX_FRAME);
         if let Ok(room) = instance.room[member]
             .clone()
@@ -315,7 +327,7 @@ impl Pbft {
                 .for_each(|it| self.ports.links.send(peer, base, it)),
             Err(error) => tracing::warn!(%error, %peer, "pbft.not_served"),
         }
-        // Who has whole files read again and again gets half of a thread.
+        // A peer that keeps requesting whole files gets at most half of a thread's time.
         if began.elapsed() > Duration::from_millis(10) {
             tokio::time::sleep(began.elapsed()).await;
         }
@@ -352,11 +364,13 @@ impl LogStore for Pbft {
 
     async fn put_back(&self, _: u64, _: Vec<Vec<u8>>) -> Result<(), StoreError> {
         Err(StoreError::ReadOnly(
-            "PBFT takes a segment from a quorum only".to_owned(),
+            "segments cannot be restored into PBFT, which accepts a segment only from a quorum"
+                .to_owned(),
         ))
     }
 
-    /// Certificates are how members catch up, and they are nowhere else.
+    /// Does nothing. Members need the commit certificates to catch up, and these are stored nowhere
+    /// else.
     async fn compact(&self, _first: u64) -> Result<(), StoreError> {
         Ok(())
     }
@@ -379,7 +393,9 @@ impl LogStore for Pbft {
             instance.held,
         ) {
             (last, held) if last < held => Err(StoreError::Unavailable(format!(
-                "PBFT ends at segment {last}, and this node holds the log up to segment {held}: a log gets there by `quorate cluster move`, or after lost disks by pbft.restart_at"
+                "PBFT ends at segment {last}, but this node holds the log up to segment {held}: \
+                 to move an existing log to PBFT, use `quorate cluster move`; after lost disks, \
+                 read docs/pbft.md before you set pbft.restart_at"
             ))),
             (last, _) => Ok(last),
         }

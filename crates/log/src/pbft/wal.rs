@@ -1,8 +1,10 @@
-//! The write-ahead log of one instance, which is its copy of the segments too.
+//! Implements the write-ahead log of one PBFT instance, which also holds the instance's segments.
 //!
-//! A file is named after the last segment before it and begins with an image of the replica, so a
-//! start reads one file. It holds [`MAGIC`] and then groups: length, its complement, CRC-32 (four
-//! bytes each, little-endian) and length-delimited `PbftRecord`s. A group counts whole or not at all.
+//! Each file is named after the last segment before it. It begins with an image of the replica, so
+//! a restart reads only one file. The file holds [`MAGIC`], followed by groups of records. A group
+//! consists of its length, the complement of the length and a CRC-32 (four bytes each,
+//! little-endian), and then length-delimited `PbftRecord`s. A group is applied completely or not at
+//! all.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -61,7 +63,7 @@ impl Index {
         file.read_exact_at(&mut magic, 0)?;
         if magic != MAGIC {
             return Err(io::Error::other(format!(
-                "{behind:020}.wal is damaged, or of a newer version"
+                "{behind:020}.wal is damaged, or was written by a newer version"
             )));
         }
         let len = MAGIC.len() as u64;
@@ -332,7 +334,7 @@ impl Writer {
         fs::create_dir_all(path)?;
         let dir = File::open(path)?;
         dir.try_lock()
-            .map_err(|_| io::Error::other("another process runs this member"))?;
+            .map_err(|_| io::Error::other("another process is already running as this member"))?;
         let behind = match file_for(path, u64::MAX)? {
             Some(behind) => behind,
             None => begin(path, replica).map(|_| replica.head().number)?,
@@ -352,7 +354,8 @@ impl Writer {
         }
         let file = File::options().append(true).open(path_of(path, behind))?;
         file.set_len(index.len)?;
-        // What a killed process has written is about to be sent.
+        // Sync what a killed process may have left unsynced, because the replica is about to send
+        // it.
         file.sync_all()?;
         let reader = Arc::new(Reader::new(path.to_owned()));
         *lock(&reader.tail) = Some(index);

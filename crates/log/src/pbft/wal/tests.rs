@@ -1,3 +1,5 @@
+//! Tests reading the write-ahead log across files and restarts, and its handling of damage.
+
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::PbftFetch;
