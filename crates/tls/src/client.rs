@@ -1,4 +1,7 @@
-//! Dialling a node: as another node, or as one of its clients or operators.
+//! Opens mutual TLS connections to a node, on behalf of another node, a client or an operator.
+//!
+//! [`connect`] returns a channel that reconnects by itself. [`dial`] opens a single connection and
+//! reports who answered.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,11 +23,10 @@ use crate::own::{ClientTls, H2};
 use crate::refused::{Refusal, story, words_of};
 use crate::registry::{NewConnection, PeerInfo, Registry};
 
-/// How long a server may keep silent after the handshake before it is taken to have
-/// accepted us.
+/// If the server stays silent for this long after the handshake, we assume that it accepted us.
 const FIRST_WORD: Duration = Duration::from_secs(1);
 
-/// Who should answer.
+/// The identity that the server must have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExpectedPeer {
     /// The node; any node of our cluster when `None`.
@@ -49,7 +51,7 @@ impl ExpectedPeer {
     }
 }
 
-/// How a connection is made and watched.
+/// Timeouts and keep-alive settings for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DialOptions {
     /// How long name look-up, TCP and TLS may take together.
@@ -74,71 +76,71 @@ impl Default for DialOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
     /// Not `host:port`.
-    #[error("{0:?} is no address: it must be HOST:PORT")]
+    #[error("{0:?} is not a valid address: use the form HOST:PORT")]
     Address(String),
     /// No TCP connection.
     #[error("{addr} cannot be reached: {source}")]
     Unreachable {
-        /// What was dialled.
+        /// The address that was dialled.
         addr: String,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// It took too long.
     #[error("{addr} did not answer within {limit:?}")]
     TimedOut {
-        /// What was dialled.
+        /// The address that was dialled.
         addr: String,
         /// How long it had.
         limit: Duration,
     },
-    /// The server's certificate is not what it must be.
-    #[error("{addr} is not who it must be: {refusal}")]
+    /// We rejected the server's certificate, or our own certificate is revoked.
+    #[error("the TLS identity check for {addr} failed: {refusal}")]
     Refusal {
-        /// What was dialled.
+        /// The address that was dialled.
         addr: String,
-        /// Why.
+        /// The cause.
         refusal: Box<Refusal>,
     },
     /// The server refused us.
     #[error("{addr} refused the connection: {reason}")]
     ByServer {
-        /// What was dialled.
+        /// The address that was dialled.
         addr: String,
         /// Why, as far as it says.
         reason: &'static str,
     },
     /// The TLS handshake failed.
-    #[error("no TLS connection with {addr}: {reason}")]
+    #[error("the TLS handshake with {addr} failed: {reason}")]
     Handshake {
-        /// What was dialled.
+        /// The address that was dialled.
         addr: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The HTTP/2 connection failed.
-    #[error("no HTTP/2 connection with {addr}: {reason}")]
+    #[error("the HTTP/2 connection to {addr} failed: {reason}")]
     Http {
-        /// What was dialled.
+        /// The address that was dialled.
         addr: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
-/// One connection of its own.
+/// A single connection opened by [`dial`].
 #[derive(Debug)]
 pub struct Dialled {
-    /// For calls on this connection. It is never made again: when it has ended, every
-    /// call fails with UNAVAILABLE.
+    /// The channel for calls on this connection. It never reconnects. After the connection ends,
+    /// every call fails with UNAVAILABLE.
     pub channel: Channel,
-    /// Who answered, and what both ends showed.
+    /// The server's identity, and the certificates that both ends presented.
     pub peer: PeerInfo,
 }
 
-/// A channel that connects when it is first used, and again after a loss, each time
-/// with the certificates of that moment. What goes wrong with it shows as UNAVAILABLE
-/// at the call: [`explain`] says it in words. Must be called within a runtime.
+/// Returns a channel that connects on first use and reconnects after a failure, each time with the
+/// current certificates. A connection failure makes a call fail with UNAVAILABLE, and [`explain`]
+/// describes the cause. Must be called within a Tokio runtime.
 ///
 /// # Errors
 /// [`DialError::Address`].
@@ -151,11 +153,11 @@ pub fn connect(
     connect_any(tls, &[addr], expect, options)
 }
 
-/// The same with several addresses, which are tried one after the other until one
-/// answers; the next connection begins with that one.
+/// Like [`connect`], but tries several addresses in turn until one answers. The next connection
+/// starts with the address that answered.
 ///
 /// # Errors
-/// [`DialError::Address`], also when there is none.
+/// [`DialError::Address`] if an address is invalid or `addrs` is empty.
 pub fn connect_any(
     tls: &Arc<ClientTls>,
     addrs: &[&str],
@@ -170,7 +172,7 @@ pub fn connect_any(
     let endpoint = endpoint(first, options)?
         .initial_stream_window_size(512 << 10)
         .initial_connection_window_size(512 << 20);
-    // All of them together may take as long as each.
+    // The overall timeout gives every address its full time.
     let tries = u32::try_from(addrs.len()).unwrap_or(u32::MAX);
     let endpoint = endpoint.connect_timeout(options.connect_timeout.saturating_mul(tries));
     // The registry of one process' own channels; nobody else looks at it.
@@ -196,10 +198,10 @@ pub fn connect_any(
     Ok(endpoint.connect_with_connector_lazy(connector))
 }
 
-/// Connects at once, and enters the connection into the registry.
+/// Connects immediately, and adds the connection to the registry.
 ///
 /// # Errors
-/// [`DialError`], a refusal by the server among them.
+/// [`DialError`], including when the server refuses us.
 pub async fn dial(
     tls: &Arc<ClientTls>,
     addr: &str,
@@ -303,7 +305,7 @@ impl Target {
         if stream.get_ref().1.alpn_protocol() != Some(H2) {
             return Err(DialError::Handshake {
                 addr: self.addr.clone(),
-                reason: "the server does not speak HTTP/2 (ALPN h2)".into(),
+                reason: "the server does not support HTTP/2 (ALPN h2)".into(),
             });
         }
         let mut stream = TlsStream::Client(stream);
@@ -314,15 +316,17 @@ impl Target {
         Ok(Connection::new(stream, first, registry.register(new)))
     }
 
-    /// In TLS 1.3 our side of the handshake is over before the server has judged our
-    /// certificate. A node that accepts us speaks first, as HTTP/2 lets it; one that
-    /// refuses says so. Whoever says nothing for a while is believed.
+    /// Waits to learn whether the server accepted us. In TLS 1.3 the client's handshake ends before
+    /// the server has checked the client's certificate. A node that accepts us sends the first
+    /// HTTP/2 frame, and a node that refuses us sends an alert. Silence counts as acceptance.
     async fn first_word(&self, stream: &mut TlsStream<TcpStream>) -> Result<Vec<u8>, DialError> {
         let mut word = vec![0; 256];
         match tokio::time::timeout(FIRST_WORD, stream.read(&mut word)).await {
             Ok(Ok(0)) => Err(DialError::Handshake {
                 addr: self.addr.clone(),
-                reason: "the server closed the connection; its log says why".into(),
+                reason: "the server closed the connection; see the server's log output for the \
+                         reason"
+                    .into(),
             }),
             Ok(Ok(len)) => {
                 word.truncate(len);
@@ -371,8 +375,8 @@ impl Target {
     }
 }
 
-/// What a failed call on a [`connect`]ed channel says about the connection, in words;
-/// `None` when the connection was not the matter.
+/// Describes the connection failure behind a failed call on a channel from [`connect`]. Returns
+/// `None` if the call failed for another reason.
 pub fn explain(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -384,24 +388,29 @@ pub fn explain(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     None
 }
 
-/// Why a server ends a connection, as it says itself.
+/// Describes the TLS alert with which a server ended the connection.
 fn alert_words(alert: AlertDescription) -> &'static str {
     match alert {
-        AlertDescription::CertificateRequired => "it asks for a certificate, and got none",
+        AlertDescription::CertificateRequired => {
+            "the server requires a client certificate, but received none"
+        }
         AlertDescription::CertificateExpired => {
-            "our certificate has expired or is not valid yet, by its clock"
+            "our certificate has expired or is not valid yet, according to the server's clock"
         }
         AlertDescription::CertificateRevoked => "our certificate was revoked",
-        AlertDescription::UnknownCA => "it does not trust our certificate's CA, or cannot check it",
-        AlertDescription::ProtocolVersion => "it does not speak TLS 1.3",
-        AlertDescription::NoApplicationProtocol => "it does not speak HTTP/2",
+        AlertDescription::UnknownCA => {
+            "the server does not trust our certificate's CA, or cannot check it"
+        }
+        AlertDescription::ProtocolVersion => "the server does not support TLS 1.3",
+        AlertDescription::NoApplicationProtocol => "the server does not support HTTP/2",
         AlertDescription::CertificateUnknown
         | AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::AccessDenied
         | AlertDescription::DecryptError => {
-            "our certificate is not for this node, or by the wrong CA; its log says which"
+            "our certificate is not for this node, or was issued by the wrong CA; see the \
+             server's log output for the reason"
         }
-        _ => "its log says why",
+        _ => "see the server's log output for the reason",
     }
 }

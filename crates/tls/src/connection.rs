@@ -1,4 +1,5 @@
-//! One authenticated connection, incoming or outgoing, that can be ended from outside.
+//! Wraps an authenticated TLS connection, incoming or outgoing, so that other tasks can close it,
+//! for example after a ban.
 
 use std::io;
 use std::pin::Pin;
@@ -14,20 +15,19 @@ use tonic::transport::server::Connected;
 
 use crate::registry::{PeerInfo, Registration};
 
-/// The bytes that every client of HTTP/2 begins with: its preface, and the head of its
-/// settings. Once they are here, the server's pings find out who has fallen silent.
+/// The length of what every HTTP/2 client sends first: the preface and the header of its SETTINGS
+/// frame. After these bytes, the server's pings detect a silent client.
 const FIRST_WORDS: usize = 24 + 9;
 
 /// An authenticated TLS connection. It ends, with an error, when its
 /// [`cancel`](PeerInfo::cancel) token is cancelled.
 pub struct Connection {
     io: TlsStream<TcpStream>,
-    /// What was read before anybody asked, and how much of it was handed on.
+    /// Bytes that were read ahead, and how many of them were already returned to the reader.
     first: io::Cursor<Vec<u8>>,
     info: PeerInfo,
     cancelled: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Until the other end has begun to speak: how many bytes of it are missing, and
-    /// until when.
+    /// While the client's first bytes are outstanding: how many are missing, and the deadline.
     awaited: Option<(usize, Pin<Box<Sleep>>)>,
     /// Leaves the registry when dropped.
     _registration: Registration,
@@ -50,7 +50,8 @@ impl Connection {
         }
     }
 
-    /// One that came in: it ends unless the other end begins to speak in time.
+    /// Wraps an incoming connection, which is closed unless the client starts HTTP/2 within
+    /// `patience`.
     pub(crate) fn incoming(
         io: TlsStream<TcpStream>,
         registration: Registration,
@@ -95,7 +96,7 @@ impl Connection {
         match deadline.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "the client did not begin to speak HTTP/2",
+                "the client did not start HTTP/2 in time",
             )),
             Poll::Pending => Ok(()),
         }

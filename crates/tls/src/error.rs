@@ -1,4 +1,4 @@
-//! Why certificates cannot be put to use.
+//! Defines the errors of loading and reloading TLS certificates.
 
 use std::path::PathBuf;
 
@@ -6,27 +6,28 @@ use quorate_crypto::FileError;
 
 use crate::identity::{Identity, IdentityError};
 
-/// Why certificates cannot be put to use.
+/// The reason why TLS certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A block that says it is a revocation list, and is none.
+    /// A PEM block is labelled as a revocation list but cannot be parsed.
     #[error("{} holds a certificate revocation list that cannot be read", .0.display())]
     UnreadableCrl(PathBuf),
     /// Two lists by one CA, and nothing says which is the newer one.
     #[error(
-        "{} holds two revocation lists by {issuer} with the same number: `quorate certs crl --renew` makes one of them",
+        "{} holds two revocation lists from {issuer} with the same number: run `quorate certs crl \
+         --renew` to merge them",
         path.display()
     )]
     TwoCrls {
         /// The file.
         path: PathBuf,
-        /// Who made them.
+        /// The issuing CA.
         issuer: String,
     },
-    /// Our own certificate names nobody.
+    /// Our own certificate has no valid identity.
     #[error("{}: {source}", path.display())]
     Identity {
         /// The certificate's file.
@@ -35,11 +36,12 @@ pub enum TlsError {
         source: IdentityError,
     },
     /// A node needs a node's certificate.
-    #[error("{} is a certificate for {identity}, and a node needs one for /node/", path.display())]
+    #[error("{} is a certificate for {identity}, but a node needs a node certificate \
+             (spiffe://CLUSTER/node/NODE_ID)", path.display())]
     NotNode {
         /// The certificate's file.
         path: PathBuf,
-        /// Whom it names.
+        /// The identity in the certificate.
         identity: Identity,
     },
     /// Our own certificate would be refused by everybody.
@@ -52,13 +54,16 @@ pub enum TlsError {
     },
     /// Our own certificate is on its CA's revocation list.
     #[error(
-        "{} is revoked, and nobody may rely on this node: make a request with a new key (`quorate certs renew --new-key`) and have the cluster CA sign it",
+        "{} is revoked, so this node cannot use it: create a request with a new key (`quorate \
+         certs renew --new-key`) and have the cluster CA sign it",
         .0.display()
     )]
     OwnRevoked(PathBuf),
     /// Several CAs bear the name of a revocation list's issuer.
     #[error(
-        "several CAs bear the name {0}, and a revocation list goes by that name: make the new CA with `quorate certs init`, which gives each a name of its own, or leave the list out"
+        "several CAs have the name {0}, so it is unclear which CA the revocation list belongs to: \
+         create the new CA with `quorate certs init`, which gives each CA a unique name, or \
+         remove the list (certificates on it are then accepted again)"
     )]
     SameName(String),
     /// Key and certificate do not belong together.
@@ -69,7 +74,7 @@ pub enum TlsError {
         /// The certificate's file.
         cert: PathBuf,
     },
-    /// A CA file in the place of another.
+    /// A CA file holds the wrong kind of CA.
     #[error("{} must hold {wanted}", path.display())]
     Authority {
         /// The file.
@@ -78,16 +83,18 @@ pub enum TlsError {
         wanted: String,
     },
     /// A revocation list by a CA that is not trusted here.
-    #[error("{} holds a revocation list by {issuer}, which is no CA of this node", path.display())]
+    #[error("{} holds a revocation list from {issuer}, which is not among the CAs that this node \
+             is configured to trust", path.display())]
     StrayCrl {
         /// The file.
         path: PathBuf,
-        /// Who made it.
+        /// The issuing CA.
         issuer: String,
     },
-    /// A reload with somebody else's certificate.
+    /// A reload found a certificate for a different identity.
     #[error(
-        "the certificate now names {found}, and this node runs as {expected}: restart to change that"
+        "the certificate now names {found}, but this node runs as {expected}: changing the \
+         identity requires a restart"
     )]
     OtherIdentity {
         /// Whom it names now.

@@ -1,14 +1,15 @@
-//! Who a certificate names: its single URI name, in one of three forms.
+//! Parses the identity in a TLS certificate. The identity is the certificate's single URI name, in
+//! one of three forms.
 //!
-//! | form | who |
+//! | form | holder |
 //! |---|---|
 //! | `spiffe://<cluster>/node/<node_id>` | a node |
 //! | `spiffe://<cluster>/client/<node_id>/<name>` | a client of that node |
 //! | `spiffe://<cluster>/operator/<node_id>/<name>` | an operator of that node |
 //!
-//! These are SPIFFE ids in certificates of SPIFFE's X.509 profile, with two departures: a
-//! trustee's own CA has an id with a path, for it certifies the clients of one node alone,
-//! and who is a client only may not serve.
+//! These are SPIFFE IDs, and the certificates follow SPIFFE's X.509 profile with two exceptions. A
+//! trustee's own CA has an ID with a path, because it certifies the clients of only one node. The
+//! certificates of clients and operators cannot be used for server authentication.
 
 use std::fmt;
 
@@ -17,15 +18,15 @@ use quorate_protocol::ids::check_cluster_name;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 
-/// Characters that are shown of a name that is none of ours.
+/// The maximum number of characters of an invalid name that an error shows.
 const SHOWN: usize = 200;
 
-/// What somebody may be.
+/// The role of a certificate's holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// A trustee's node; certified by the cluster CA.
     Node,
-    /// Hands in votes and asks; certified by its trustee's own CA.
+    /// Submits votes and queries. Certified by its trustee's own CA.
     Client,
     /// Runs a node; certified by its trustee's own CA.
     Operator,
@@ -48,12 +49,12 @@ impl fmt::Display for Role {
     }
 }
 
-/// Who a certificate names. `Display` gives the URI.
+/// The identity in a certificate. `Display` formats it as a URI.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity {
-    /// The cluster's name. Two clusters may bear one name: this is no cluster id.
+    /// The cluster's name. This is not the cluster ID, and two clusters may share a name.
     pub cluster: String,
-    /// What it may be.
+    /// The holder's role.
     pub role: Role,
     /// The node itself, or the node that it is a client or operator of.
     pub node_id: NodeId,
@@ -61,24 +62,28 @@ pub struct Identity {
     pub name: Option<String>,
 }
 
-/// Why a certificate names nobody.
+/// The reason why a certificate has no valid identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// Not an X.509 certificate, or one whose names cannot be read.
     #[error("the certificate cannot be parsed")]
     Unreadable,
     /// No URI name at all.
-    #[error("the certificate names nobody: it has no URI name")]
+    #[error("the certificate has no identity, because it has no URI name")]
     NoUri,
-    /// Who signs certificates is nobody who calls.
-    #[error("the certificate is an authority's: it may sign certificates or revocation lists")]
+    /// A CA certificate cannot be used as the identity of a caller.
+    #[error(
+        "the certificate is a CA certificate (it may sign certificates or revocation lists), so \
+         it cannot be used as an identity"
+    )]
     Authority,
     /// More than one URI name: which one counts would be a guess.
     #[error("the certificate has {0} URI names, and must have exactly one")]
     SeveralUris(usize),
     /// A URI name that is none of ours.
     #[error(
-        "{0:?} is no identity: it must be spiffe://CLUSTER/node/NODE_ID, /client/NODE_ID/NAME or /operator/NODE_ID/NAME"
+        "{0:?} is not a valid identity: it must be spiffe://CLUSTER/node/NODE_ID, \
+         /client/NODE_ID/NAME or /operator/NODE_ID/NAME"
     )]
     Foreign(String),
     /// A client's or operator's name with a wrong length or character.
@@ -252,7 +257,7 @@ impl fmt::Display for Serial {
     }
 }
 
-/// Enough of a text to recognise it: what a third party wrote goes into the log.
+/// Truncates text from a third party, because it ends up in the log output.
 fn shortened(text: &str) -> String {
     match text.char_indices().nth(SHOWN) {
         None => text.to_owned(),

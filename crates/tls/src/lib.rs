@@ -1,11 +1,17 @@
-//! Certificates, who they name, and the mutually authenticated TLS 1.3 connections
-//! made with them. What a method allows to whom is not decided here, and a node
-//! certificate alone makes nobody a member: that takes a signed hello.
+//! This crate manages TLS certificates and makes mutually authenticated TLS 1.3 connections.
 //!
-//! Reading order: [`identity`] is what a certificate says, [`pki`] makes certificates
-//! in files, [`material`] is a node's certificates in use, [`listener`] accepts,
-//! [`client`] dials, [`outward`] dials servers that are none of ours, [`registry`] ends
-//! what must end.
+//! It only authenticates. The node decides which identity may call which method. A node certificate
+//! alone also does not make a peer a member: the peer must send a signed hello.
+//!
+//! Read the modules in this order:
+//!
+//! - [`identity`] parses the identity in a certificate.
+//! - [`pki`] creates, renews and revokes certificates in files.
+//! - [`material`] loads and reloads a node's certificates.
+//! - [`listener`] accepts connections.
+//! - [`client`] connects to a node.
+//! - [`outward`] connects to other servers, such as etcd.
+//! - [`registry`] tracks live connections and closes them after a ban or a revocation.
 
 #![cfg_attr(
     not(test),

@@ -1,5 +1,7 @@
-//! Accepts connections and yields those whose handshake is done and whose certificate
-//! is good. One slow or hostile client holds up nobody else.
+//! Accepts TCP connections, and yields those that complete the TLS handshake with a valid
+//! certificate.
+//!
+//! Handshakes run concurrently and have limits, so a slow or hostile client cannot block others.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::connection::Connection;
 use crate::material::TlsMaterial;
 use crate::own::H2;
-use crate::places::Places;
+use crate::places::HandshakeSlots;
 use crate::refused::{Refusal, Refused, story};
 use crate::registry::{NewConnection, Registry, Share};
 
@@ -25,7 +27,7 @@ use crate::registry::{NewConnection, Registry, Share};
 /// descriptors does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often one kind of refusal is told of at most; all are counted.
+/// The minimum time between warnings about one kind of refusal. Every refusal is still counted.
 const TOLD_EVERY: Duration = Duration::from_secs(1);
 
 /// Limits of a listener.
@@ -33,8 +35,8 @@ const TOLD_EVERY: Duration = Duration::from_secs(1);
 pub struct ListenerOptions {
     /// How long a handshake may take.
     pub handshake_timeout: Duration,
-    /// How many handshakes may be under way. Beyond that the oldest of the address with
-    /// the most is ended.
+    /// The maximum number of concurrent handshakes. Beyond this limit, the oldest handshake of the
+    /// address with the most handshakes is closed.
     pub max_handshakes: usize,
     /// How many of them with one address, or one IPv6 network of 64 bits.
     pub max_handshakes_per_address: usize,
@@ -42,8 +44,8 @@ pub struct ListenerOptions {
     pub first_words_timeout: Duration,
     /// How many incoming connections one identity may have.
     pub max_per_identity: usize,
-    /// How many incoming connections clients and operators may have together. Nodes are
-    /// not among them: no crowd of clients keeps a peer out.
+    /// The maximum number of incoming connections of all clients and operators together. Nodes do
+    /// not count towards this limit, so clients can never lock out a peer.
     pub max_people: usize,
     /// How many of those from one address, or one IPv6 network of 64 bits.
     pub max_people_per_address: usize,
@@ -107,13 +109,13 @@ struct Shared {
     observer: Option<Observer>,
 }
 
-/// When each kind of refusal was told of last.
+/// When each kind of refusal was last logged as a warning.
 #[derive(Debug, Default)]
 struct Told(Mutex<BTreeMap<&'static str, Instant>>);
 
 impl Told {
-    /// Whether a refusal is to be told of now: a line for each connection of a flood
-    /// would be a flood.
+    /// Returns whether to log a warning now. One line per connection would let an attacker flood
+    /// the log output.
     fn is_due(&self, label: &'static str, now: Instant) -> bool {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let due = last.get(label).is_none_or(|at| now >= *at + TOLD_EVERY);
@@ -139,8 +141,8 @@ impl Listener {
         Ok(Self::over(tcp, material, registry, options))
     }
 
-    /// The same on a socket that listens already, so that its address can be told
-    /// before the node starts.
+    /// Like [`Self::bind`], but uses a socket that is already listening, so that its address can be
+    /// known before the node starts.
     pub fn over(
         tcp: TcpListener,
         material: Arc<TlsMaterial>,
@@ -210,7 +212,7 @@ type Ready = mpsc::Sender<io::Result<Connection>>;
 
 async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: CancellationToken) {
     let options = shared.options;
-    let places = Places::new(options.max_handshakes, options.max_handshakes_per_address);
+    let places = HandshakeSlots::new(options.max_handshakes, options.max_handshakes_per_address);
     loop {
         let accepted = tokio::select! {
             accepted = tcp.accept() => accepted,
@@ -220,7 +222,7 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: C
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "connection.failed: it could not be accepted");
+                tracing::warn!(%error, "connection.failed: could not accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -234,7 +236,8 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: C
                 () = stop.cancelled() => Err(Refused::Stopping),
                 () = ready.closed() => Err(Refused::Stopping),
             };
-            // The place is for the handshake, not for the wait behind it.
+            // The slot covers only the handshake, not the wait for the server to take the
+            // connection.
             drop(place);
             match outcome {
                 Ok(connection) => {

@@ -1,5 +1,5 @@
-//! A node's certificates in use: loaded from files, checked as the others will check
-//! them, and exchanged while running.
+//! Loads a node's TLS certificates from files, checks them as its peers will, and reloads them
+//! while the node runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,15 +27,14 @@ use crate::verifier::PeerVerifier;
 pub struct TlsPaths {
     /// The cluster CA's certificate, or several while it is being replaced.
     pub ca_cert: PathBuf,
-    /// The trustee's own CA's certificate; without it no client and no operator is
-    /// taken.
+    /// The certificate of the trustee's own CA. Without it, no client or operator is accepted.
     pub clients_ca: Option<PathBuf>,
     /// The node's certificate.
     pub node_cert: PathBuf,
     /// Its key.
     pub node_key: PathBuf,
-    /// Revocation lists by these CAs, one or several in one file. A CA without a list
-    /// has revoked nothing; a list past its time refuses all of its CA's certificates.
+    /// A file with one or more revocation lists from these CAs. A CA without a list has revoked
+    /// nothing. An expired list causes all certificates of its CA to be refused.
     pub crl: Option<PathBuf>,
 }
 
@@ -51,7 +50,8 @@ impl TlsPaths {
     }
 }
 
-/// What a node shows and whom it trusts. Every new connection takes what is current.
+/// A node's own certificate and the CAs that it trusts. Each new connection uses the latest loaded
+/// version.
 pub struct TlsMaterial {
     paths: TlsPaths,
     current: ArcSwap<Current>,
@@ -70,7 +70,7 @@ pub(crate) struct Current {
     pub(crate) expiries: Expiries,
 }
 
-/// Until when what is in use is good: milliseconds since the Unix epoch.
+/// When the loaded certificates expire, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiries {
     /// The node's own certificate.
@@ -105,24 +105,23 @@ impl TlsMaterial {
         }))
     }
 
-    /// Whether a file is another than when the files were last read.
+    /// Returns whether any file has changed since the files were last read.
     pub fn has_changed(&self) -> bool {
         let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         *read != stamps(self.paths.files())
     }
 
-    /// Loads the same files again. Connections that exist go on: give them to
-    /// [`Registry::recheck`](crate::Registry::recheck) to end those that would be
-    /// refused now.
+    /// Loads the same files again. Existing connections stay open. Call
+    /// [`Registry::recheck`](crate::Registry::recheck) to close those that would now be refused.
     ///
     /// # Errors
-    /// [`TlsError`]; then what was in use stays in use. But with
-    /// [`TlsError::OwnRevoked`] all was exchanged, and everybody is refused from now on,
-    /// until a reload brings a certificate that is not revoked.
+    /// After a [`TlsError`], the previous certificates stay in use. The exception is
+    /// [`TlsError::OwnRevoked`]: the new files take effect, and every connection is refused until a
+    /// reload finds a certificate that is not revoked.
     pub fn reload(&self) -> Result<(), TlsError> {
         // Held to the end: of two reloads at once, the one that read last must win.
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        // Before they are read: whatever changes meanwhile is another file then.
+        // Take the stamps before reading, so that a change during the read is noticed later.
         *read = stamps(self.paths.files());
         let (current, client) = load(&self.paths)?;
         let running = self.own().identity;
@@ -151,12 +150,12 @@ impl TlsMaterial {
         self.current.load().own.clone()
     }
 
-    /// Until when what is in use is good.
+    /// Returns when the loaded certificates expire.
     pub fn expiries(&self) -> Expiries {
         self.current.load().expiries
     }
 
-    /// What the node dials with; follows every reload.
+    /// Returns the TLS configuration for outgoing connections, which follows every reload.
     pub fn client(&self) -> Arc<ClientTls> {
         Arc::clone(&self.client)
     }
@@ -222,7 +221,7 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         .with_client_cert_verifier(Arc::clone(&verifier) as Arc<dyn ClientCertVerifier>)
         .with_single_cert(leaf.chain, leaf.key)?;
     server.alpn_protocols = vec![H2.to_vec()];
-    // Nothing resumes past a revocation: every connection proves its certificate anew.
+    // Disable session resumption, so that a revoked certificate cannot resume an earlier session.
     server.send_tls13_tickets = 0;
     server.session_storage = Arc::new(NoServerSessionStorage {});
     let expiries = Expiries {
@@ -258,7 +257,7 @@ fn first_update(crls: &[CertificateRevocationListDer<'_>]) -> Option<u64> {
     crls.iter().filter_map(next).min()
 }
 
-/// Finds a CA in the wrong place before it lets the wrong people in.
+/// Rejects a CA that is configured for the wrong purpose, before it can admit the wrong callers.
 fn check_authorities(
     paths: &TlsPaths,
     me: &Identity,
@@ -294,7 +293,8 @@ fn check_authorities(
     let cluster_keys: Vec<_> = cluster_cas.iter().filter_map(|ca| key(ca).ok()).collect();
     let shared = |ca: &CertificateDer<'_>| key(ca).is_ok_and(|k| cluster_keys.contains(&k));
     if clients_cas.iter().any(shared) {
-        let wanted = "a CA of the trustee's own: the cluster CA must be able to make nobody vote";
+        let wanted = "a separate CA that belongs to the trustee, not the cluster CA: otherwise \
+                      the cluster CA could issue certificates that vote for this trustee";
         return Err(wrong(path, wanted.into()));
     }
     Ok(())

@@ -1,6 +1,7 @@
-//! Connections to servers that are none of ours, such as etcd: their certificate must
-//! come from a CA that the operator names and bear the host's name, as everywhere on
-//! the web; ours, if they want one, is any that they know.
+//! Opens TLS connections to servers that are not Quorate nodes, such as etcd.
+//!
+//! The server's certificate must come from a CA that the operator configures, and must match the
+//! host name. If the server requires a client certificate, any certificate that it trusts will do.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,7 +40,7 @@ impl OutwardPaths {
     }
 }
 
-/// What we connect with: TLS 1.3 only. Every new connection takes what is current.
+/// The TLS 1.3 configuration for such a server. Each new connection uses the latest loaded version.
 pub struct OutwardTls {
     paths: OutwardPaths,
     current: ArcSwap<Current>,
@@ -52,7 +53,7 @@ struct Current {
     expiries: OutwardExpiries,
 }
 
-/// Until when what is in use is good: milliseconds since the Unix epoch.
+/// When the loaded certificates expire, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutwardExpiries {
     /// Our own certificate, if we have one.
@@ -83,7 +84,7 @@ impl OutwardTls {
         }))
     }
 
-    /// Whether a file is another than when the files were last read.
+    /// Returns whether any file has changed since the files were last read.
     pub fn has_changed(&self) -> bool {
         let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         *read != stamps(self.paths.files())
@@ -96,13 +97,13 @@ impl OutwardTls {
     pub fn reload(&self) -> Result<(), TlsError> {
         // Held to the end: of two reloads at once, the one that read last must win.
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        // Before they are read: whatever changes meanwhile is another file then.
+        // Take the stamps before reading, so that a change during the read is noticed later.
         *read = stamps(self.paths.files());
         self.current.store(Arc::new(load(&self.paths)?));
         Ok(())
     }
 
-    /// Until when what is in use is good.
+    /// Returns when the loaded certificates expire.
     pub fn expiries(&self) -> OutwardExpiries {
         self.current.load().expiries
     }
@@ -115,7 +116,7 @@ impl OutwardTls {
     /// [`TlsError::Rustls`] when the endpoint has no host that a certificate can name.
     pub fn channel(self: &Arc<Self>, endpoint: Endpoint) -> Result<Channel, TlsError> {
         let uri = endpoint.uri().clone();
-        let no_host = || TlsError::Rustls(format!("{uri} names no host"));
+        let no_host = || TlsError::Rustls(format!("{uri} has no valid host name"));
         let host = uri.host().ok_or_else(no_host)?;
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(bare.to_owned()).map_err(|_| no_host())?;

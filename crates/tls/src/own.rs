@@ -1,4 +1,4 @@
-//! One's own certificate, and the TLS that dials with it.
+//! Loads our own certificate and key, and builds the TLS configuration for connecting to nodes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) const H2: &[u8] = b"h2";
 /// What our own certificate says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnCertificate {
-    /// Whom it names.
+    /// The identity in the certificate.
     pub identity: Identity,
     /// BLAKE3-256 of its DER form.
     pub digest: [u8; 32],
@@ -113,7 +113,7 @@ pub struct ClientPaths {
     pub key: PathBuf,
 }
 
-/// What we dial with. Every new connection takes what is current.
+/// The TLS configuration for connecting to nodes. Each new connection uses the latest version.
 pub struct ClientTls {
     pub(crate) current: ArcSwap<Side>,
 }
@@ -121,14 +121,14 @@ pub struct ClientTls {
 pub(crate) struct Side {
     pub(crate) config: Arc<ClientConfig>,
     pub(crate) own: OwnCertificate,
-    /// Our own certificate is revoked: nobody is bothered with it.
+    /// Our own certificate is revoked, so we do not try to connect with it.
     pub(crate) revoked: bool,
 }
 
 impl ClientTls {
-    /// Loads a client's or operator's certificate; one past its time is refused here,
-    /// where that can be said clearly. A node takes
-    /// [`TlsMaterial::client`](crate::TlsMaterial::client).
+    /// Loads a client's or operator's certificate. An expired certificate is rejected here, where
+    /// the error can be clearer than a failed handshake. A node uses
+    /// [`TlsMaterial::client`](crate::TlsMaterial::client) instead.
     ///
     /// # Errors
     /// [`TlsError`], naming the file.

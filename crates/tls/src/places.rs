@@ -1,10 +1,11 @@
-//! Places for handshakes. There are so many in all and so many for one address, and
-//! nobody waits for one: when they are taken, the handshake that has lasted longest of
-//! the address with the most gives its place to the newcomer.
+//! Limits the number of concurrent TLS handshakes, in total and per address.
 //!
-//! An honest handshake takes milliseconds; one that was opened to hold a place is the
-//! oldest very soon. So ten thousand silent connections push out each other, and a
-//! client beside them comes through, even one that shares their address.
+//! A new connection never waits for a slot. If all slots are taken, it evicts the oldest handshake
+//! of the address that holds the most slots.
+//!
+//! An honest handshake takes milliseconds, so a connection that was opened only to hold a slot soon
+//! becomes the oldest. Ten thousand silent connections therefore evict each other, and an honest
+//! client still gets through, even from the same address.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,9 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio_util::sync::CancellationToken;
 
-/// The places of one listener. Clones share them.
+/// The handshake slots of one listener. Clones share the slots.
 #[derive(Clone, Debug)]
-pub(crate) struct Places {
+pub(crate) struct HandshakeSlots {
     most: usize,
     most_of_one: usize,
     taken: Arc<Mutex<Taken>>,
@@ -29,17 +30,18 @@ struct Taken {
     by_address: HashMap<IpAddr, BTreeSet<u64>>,
 }
 
-/// A place, given back when dropped.
+/// A slot for one handshake. Dropping the value frees the slot.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct HandshakeSlot {
     id: u64,
     taken: Arc<Mutex<Taken>>,
-    /// Cancelled when a newcomer takes the place.
+    /// Cancelled when a new connection evicts this handshake.
     pub(crate) lost: CancellationToken,
 }
 
-impl Places {
-    /// `most` places, at most `most_of_one` for one address; at least one each.
+impl HandshakeSlots {
+    /// Creates `most` slots, of which one address may hold `most_of_one`. Both limits are at least
+    /// 1.
     pub(crate) fn new(most: usize, most_of_one: usize) -> Self {
         Self {
             most: most.max(1),
@@ -48,8 +50,8 @@ impl Places {
         }
     }
 
-    /// Takes a place for a handshake with this address.
-    pub(crate) fn take(&self, from: IpAddr) -> Place {
+    /// Takes a slot for a handshake with this address.
+    pub(crate) fn take(&self, from: IpAddr) -> HandshakeSlot {
         let from = group(from);
         let mut taken = lock(&self.taken);
         if taken.of(&from) >= self.most_of_one {
@@ -64,7 +66,7 @@ impl Places {
         let lost = CancellationToken::new();
         taken.handshakes.insert(id, (from, lost.clone()));
         taken.by_address.entry(from).or_default().insert(id);
-        Place {
+        HandshakeSlot {
             id,
             taken: Arc::clone(&self.taken),
             lost,
@@ -105,7 +107,7 @@ impl Taken {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         lock(&self.taken).remove(self.id);
     }
@@ -116,8 +118,8 @@ fn lock(taken: &Mutex<Taken>) -> MutexGuard<'_, Taken> {
     taken.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whom an address counts with: of IPv6 the network of 64 bits, for one machine has all
-/// of it.
+/// Returns the key under which an address is counted. IPv6 addresses are counted per /64 network,
+/// because one machine usually has the whole network.
 pub(crate) fn group(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V4(v4) => IpAddr::V4(v4),
@@ -138,9 +140,9 @@ mod tests {
 
     #[test]
     fn the_oldest_of_the_largest_crowd_gives_way() {
-        let places = Places::new(4, 3);
+        let places = HandshakeSlots::new(4, 3);
         let honest = places.take(ip("10.0.0.1"));
-        let crowd: Vec<Place> = (0..3).map(|_| places.take(ip("10.0.0.2"))).collect();
+        let crowd: Vec<HandshakeSlot> = (0..3).map(|_| places.take(ip("10.0.0.2"))).collect();
         assert!(crowd.iter().all(|place| !place.lost.is_cancelled()));
         // All four are taken: the newcomer gets one of the crowd's, and the old honest
         // handshake stays.
@@ -153,7 +155,7 @@ mod tests {
 
     #[test]
     fn an_address_has_a_share_and_a_place_comes_back() {
-        let places = Places::new(10, 2);
+        let places = HandshakeSlots::new(10, 2);
         let first = places.take(ip("10.0.0.1"));
         let second = places.take(ip("::ffff:10.0.0.1"));
         drop(first);

@@ -1,4 +1,4 @@
-//! Why a connection was refused, in words and as a label to count by.
+//! Describes why a connection was refused, both as a message and as a label for metrics.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,36 +9,39 @@ use rustls::{AlertDescription, CertificateError, InvalidMessage, PeerIncompatibl
 
 use crate::identity::{Identity, IdentityError, Role};
 
-/// Why a certificate was refused although it may well be a good one elsewhere.
+/// The reason why a certificate is not accepted here, even though it may be valid elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It names nobody.
+    /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// For a cluster of another name.
-    #[error("{found} is of another cluster, not of {expected}")]
+    #[error("{found} belongs to another cluster, not to {expected}")]
     OtherCluster {
-        /// Whom it names.
+        /// The identity in the certificate.
         found: Identity,
         /// This cluster's name.
         expected: String,
     },
     /// A client or operator of another node.
-    #[error("{found} is of another node: only its own node takes it, and this is {here}")]
+    #[error(
+        "{found} belongs to another node, not to {here}: clients and operators can connect only \
+         to their own node"
+    )]
     OtherNode {
-        /// Whom it names.
+        /// The identity in the certificate.
         found: Identity,
         /// This node.
         here: NodeId,
     },
-    /// Somebody certified it who may not.
-    #[error("{found} is certified by {by}; a {} is certified by {wanted} only", found.role)]
+    /// The issuer may not certify this role.
+    #[error("{found} is certified by {by}, but a {} must be certified by {wanted}", found.role)]
     Issuer {
-        /// Whom it names.
+        /// The identity in the certificate.
         found: Identity,
-        /// Who certified it.
+        /// The actual issuer.
         by: &'static str,
-        /// Who should have.
+        /// The required issuer.
         wanted: &'static str,
     },
     /// This node has no CA for clients.
@@ -46,15 +49,16 @@ pub enum Refusal {
     NoClients(Identity),
     /// This node's own certificate is revoked.
     #[error(
-        "the certificate of this node is revoked: until it has a new one it takes nobody and dials nobody"
+        "the certificate of this node is revoked: the node neither accepts nor opens connections \
+         until it has a new certificate"
     )]
     OwnRevoked,
-    /// The server is no node, or not the node that was dialled.
-    #[error("the server is {found}, and {expected} was dialled")]
+    /// The server is not a node, or not the expected node.
+    #[error("the server is {found}, but {expected} was expected")]
     OtherServer {
-        /// Whom it names.
+        /// The identity in the certificate.
         found: Identity,
-        /// Who was wanted.
+        /// The expected server.
         expected: String,
     },
 }
@@ -89,13 +93,13 @@ pub(crate) const fn issuer_of(role: Role) -> &'static str {
 #[non_exhaustive]
 pub enum Refused {
     /// What came is not TLS.
-    #[error("what came is not TLS: use a client with TLS 1.3 and a certificate")]
+    #[error("the client did not use TLS: connect with TLS 1.3 and a client certificate")]
     Plaintext,
     /// The client has no TLS 1.3.
     #[error("the client does not offer TLS 1.3")]
     OldTls,
     /// The client showed no certificate.
-    #[error("the client showed no certificate")]
+    #[error("the client presented no certificate")]
     NoCertificate,
     /// The certificate is not for here.
     #[error(transparent)]
@@ -110,7 +114,7 @@ pub enum Refused {
     #[error("the handshake took longer than {0:?}")]
     TimedOut(Duration),
     /// One identity with too many connections.
-    #[error("{identity} has {limit} connections already")]
+    #[error("{identity} already has {limit} connections, which is the limit")]
     TooMany {
         /// Whose.
         identity: Identity,
@@ -118,14 +122,18 @@ pub enum Refused {
         limit: usize,
     },
     /// Clients and operators have all the connections that there are for them.
-    #[error("clients and operators have {limit} connections already: close some of them")]
+    #[error(
+        "clients and operators already have {limit} connections, which is the limit: close some \
+         of them"
+    )]
     TooManyPeople {
         /// How many they may have.
         limit: usize,
     },
     /// Clients and operators of one address have too many connections.
     #[error(
-        "clients and operators at {addr} have {limit} connections already: share connections between calls"
+        "clients and operators at {addr} already have {limit} connections, which is the limit: \
+         share connections between calls"
     )]
     TooManyFrom {
         /// The address, or the IPv6 network.
@@ -133,8 +141,8 @@ pub enum Refused {
         /// How many it may have.
         limit: usize,
     },
-    /// A handshake that lasted gave its place to another.
-    #[error("too many handshakes are under way: the one that had lasted longest gave way")]
+    /// The handshake was evicted to make room for a newer one.
+    #[error("too many handshakes are in progress, so this slow handshake was closed to make room")]
     Crowded,
     /// The client refused us.
     #[error("the client refused this node: {0:?}")]
@@ -227,7 +235,7 @@ pub(crate) fn words(error: &CertificateError) -> String {
         E::Expired | E::ExpiredContext { .. } => "has expired".into(),
         E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet".into(),
         E::Revoked => "was revoked".into(),
-        E::UnknownIssuer | E::BadSignature => "is by a CA that is not trusted here".into(),
+        E::UnknownIssuer | E::BadSignature => "was issued by a CA that is not trusted here".into(),
         E::ExpiredRevocationList | E::ExpiredRevocationListContext { .. } => {
             "cannot be checked: its CA's revocation list is out of date".into()
         }
@@ -252,7 +260,7 @@ pub(crate) fn words_of(error: &rustls::Error) -> String {
     }
 }
 
-/// The whole story of an error: its own text and that of its causes, each once.
+/// Formats an error together with its causes, without repeating any text.
 pub(crate) fn story(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

@@ -1,5 +1,6 @@
-//! All live connections, so that a ban or a revocation ends them at once: TLS looks at
-//! a certificate only when a connection begins.
+//! Tracks all live connections, so that a ban or a revocation can close them immediately.
+//!
+//! TLS alone is not enough, because it checks a certificate only when the connection starts.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -38,33 +39,32 @@ impl Registry {
         Self::default()
     }
 
-    /// Ends all connections of a node, either way. Gives how many.
+    /// Closes all incoming and outgoing connections of a node, and returns their number.
     pub fn cancel_node(&self, node_id: &NodeId) -> usize {
         self.cancel_where(|peer| {
             peer.identity.role == Role::Node && peer.identity.node_id == *node_id
         })
     }
 
-    /// Ends all connections of this identity. Gives how many.
+    /// Closes all connections of this identity, and returns their number.
     pub fn cancel_identity(&self, identity: &Identity) -> usize {
         self.cancel_where(|peer| peer.identity == *identity)
     }
 
-    /// Ends all connections made with the certificate of this serial number. Gives how
-    /// many.
+    /// Closes all connections whose certificate has this serial number, and returns their number.
     pub fn cancel_serial(&self, serial: &Serial) -> usize {
         self.cancel_where(|peer| peer.serial == *serial)
     }
 
-    /// Ends all connections that fit. Gives how many.
+    /// Closes all connections that match the predicate, and returns their number.
     pub fn cancel_where(&self, fits: impl Fn(&PeerInfo) -> bool) -> usize {
         cancel(self.entries().filter(|entry| fits(&entry.info)))
     }
 
-    /// Ends all connections whose certificate would be refused now: revoked, expired,
-    /// or of a CA that is trusted no longer. Call it after a
-    /// [`reload`](TlsMaterial::reload), and from time to time; it costs about 0.1 ms a
-    /// connection. Gives how many.
+    /// Closes all connections whose certificate would now be refused, and returns their number. A
+    /// certificate may have been revoked, have expired, or come from a CA that is no longer
+    /// trusted. Call this after a [`reload`](TlsMaterial::reload), and periodically. It costs about
+    /// 0.1 ms per connection.
     pub fn recheck(&self, material: &TlsMaterial) -> usize {
         let current = material.current();
         let now = UnixTime::now();
@@ -252,12 +252,13 @@ impl Drop for Registration {
     }
 }
 
-/// Who is at the other end. In a handler: `request.extensions().get::<PeerInfo>()`.
+/// Describes the other end of a connection. A gRPC handler gets it with
+/// `request.extensions().get::<PeerInfo>()`.
 #[derive(Clone, Debug)]
 pub struct PeerInfo {
     /// Tells the connections of this process apart.
     pub connection_id: u64,
-    /// Whom the other end's certificate names.
+    /// The identity in the other end's certificate.
     pub identity: Identity,
     /// BLAKE3-256 of the other end's certificate (DER).
     pub certificate_digest: [u8; 32],

@@ -1,4 +1,5 @@
-//! Whom a chain of certificates must lead to, and who is revoked.
+//! Builds the verifiers that check a certificate chain against the trusted CAs and their revocation
+//! lists.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,8 +15,8 @@ use rustls::server::danger::ClientCertVerifier;
 use crate::error::TlsError;
 use crate::identity;
 
-/// The cryptography of every connection: TLS 1.3's suites, and key exchange that a
-/// quantum computer of the future cannot undo, where the other end has it too.
+/// Returns the cryptography for every connection: the TLS 1.3 cipher suites, and a post-quantum key
+/// exchange if the other end supports it.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         kx_groups: vec![
@@ -99,8 +100,8 @@ pub(crate) fn issued_by(
         .collect()
 }
 
-/// The name of a list's issuer that several of these CAs with different keys bear: TLS
-/// finds a list by its issuer's name, and would hold it against all of them.
+/// Returns the name of a list's issuer if several CAs with different keys have that name. TLS finds
+/// a list by its issuer's name, and would apply the list to all of those CAs.
 pub(crate) fn ambiguous(
     crls: &[CertificateRevocationListDer<'static>],
     cas: &[CertificateDer<'_>],
@@ -130,6 +131,6 @@ pub(crate) fn stray(
         .find(|list| !cas.iter().any(|cas| names_issuer(list, cas)))?;
     match x509_parser::parse_x509_crl(list) {
         Ok((_, list)) => Some(list.issuer().to_string()),
-        Err(_) => Some("nobody that can be read".into()),
+        Err(_) => Some("an unreadable issuer".into()),
     }
 }

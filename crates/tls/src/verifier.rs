@@ -1,6 +1,7 @@
-//! Which root must stand behind which certificate: the cluster CA behind nodes, this
-//! trustee's own CA behind its clients and operators. The certificate's role picks the
-//! root, and no other root will do.
+//! Verifies each TLS certificate against the one CA that is allowed to certify its role.
+//!
+//! A node's certificate must come from the cluster CA. The certificate of a client or operator must
+//! come from this trustee's own CA. No other CA is accepted.
 
 use std::sync::Arc;
 
@@ -143,9 +144,9 @@ impl ClientCertVerifier for PeerVerifier {
     }
 }
 
-/// Whether no CA that is trusted here stands behind the certificate. One of another
-/// cluster of the same name has the right name and another key, so that only the
-/// signature does not fit.
+/// Returns whether the certificate was issued by a CA that is not trusted here. The CA of another
+/// cluster with the same name has the expected subject but a different key, which shows up as a bad
+/// signature.
 fn is_other_issuer(error: &Error) -> bool {
     matches!(
         error,
@@ -189,7 +190,7 @@ impl ServerCertVerifier for ServerVerifier {
             (Err(error), Ok(found)) if is_other_issuer(&error) => {
                 return Err(refuse(Refusal::Issuer {
                     found: found.clone(),
-                    by: "a CA that is not the one given here",
+                    by: "a CA other than the configured one",
                     wanted: issuer_of(Role::Node),
                 }));
             }

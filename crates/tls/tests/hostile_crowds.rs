@@ -1,5 +1,6 @@
-//! Ten thousand connections, handshakes that never end, and clients that never speak:
-//! bounded in number and in time, and the honest client beside them is served.
+//! Checks the listener against ten thousand connections, handshakes that never finish, and clients
+//! that stay silent. Their number and duration must be bounded, and an honest client must still be
+//! served.
 
 use std::time::Duration;
 
@@ -174,13 +175,13 @@ async fn people_have_so_many_connections_together_and_never_a_peers() {
         (
             &people[2],
             "127.0.0.1",
-            Some("at 127.0.0.1 have 2 connections"),
+            Some("at 127.0.0.1 already have 2 connections"),
         ),
         (&people[2], "127.0.0.2", None),
         (
             &people[3],
             "127.0.0.3",
-            Some("clients and operators have 3 connections"),
+            Some("clients and operators already have 3 connections"),
         ),
     ] {
         let tcp = from(ip, &node1).await.unwrap();

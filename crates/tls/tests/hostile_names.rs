@@ -1,4 +1,4 @@
-//! Certificates with odd names, by a CA that this node trusts: none of them is anybody.
+//! Checks that certificates with malformed names get no identity, even if a trusted CA issued them.
 
 use crate::common::blunt::Blunt;
 use crate::common::*;
@@ -53,7 +53,7 @@ async fn a_name_that_is_almost_right_is_nobodys() {
         let odd = Odd::uris(&[uri]).and_dns("node2");
         let (label, text) = refusal(&world, &mut node1, odd).await;
         assert_eq!(label, "identity", "{uri:?}: {text}");
-        assert!(text.contains("is no identity"), "{uri:?}: {text}");
+        assert!(text.contains("is not a valid identity"), "{uri:?}: {text}");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Live connections: dialling, what both ends know, bans, revocations, reloads.
+//! Tests real connections: connecting, what each end learns about the other, bans, revocations and
+//! reloads.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -94,7 +95,7 @@ async fn a_server_that_is_not_who_it_must_be_is_refused() {
         .unwrap_err();
     let text = other_node.to_string();
     assert!(
-        text.contains("the server is spiffe://demo/node/node1, and node2 was dialled"),
+        text.contains("the server is spiffe://demo/node/node1, but node2 was expected"),
         "{text}"
     );
 
@@ -123,7 +124,7 @@ async fn a_server_that_is_not_who_it_must_be_is_refused() {
     let error = dial(&tls, &addr, ExpectedPeer::any(), &registry, options).await;
     let text = error.unwrap_err().to_string();
     assert!(
-        text.contains("a CA that is not the one given here"),
+        text.contains("a CA other than the configured one"),
         "{text}"
     );
     assert_eq!(registry.len(), 1);
@@ -160,9 +161,12 @@ async fn a_client_s_certificate_makes_no_server() {
     let cases = [
         (
             vec!["spiffe://demo/client/node1/alice"],
-            "a node was dialled",
+            "a node was expected",
         ),
-        (vec!["spiffe://prod/node/node1"], "is of another cluster"),
+        (
+            vec!["spiffe://prod/node/node1"],
+            "belongs to another cluster",
+        ),
         (vec![], "it has no URI name"),
         (
             vec!["spiffe://demo/node/node1", "spiffe://demo/node/node2"],
@@ -188,7 +192,7 @@ async fn a_client_s_certificate_makes_no_server() {
     let error = dial(&tls, &addr, ExpectedPeer::any(), &Registry::new(), options).await;
     let text = error.unwrap_err().to_string();
     assert!(
-        text.contains("a CA that is not the one given here"),
+        text.contains("a CA other than the configured one"),
         "{text}"
     );
 }
@@ -354,7 +358,7 @@ async fn a_list_past_its_time_refuses_all_of_its_ca() {
     let status = check(&connect(&alice, &node1)).await.unwrap_err();
     assert_told(
         &status,
-        "it does not trust our certificate's CA, or cannot check it",
+        "the server does not trust our certificate's CA, or cannot check it",
     );
     let (label, text) = node1.refusal().await;
     assert_eq!(label, "certificate");
@@ -413,7 +417,10 @@ async fn a_node_that_reads_its_own_revocation_takes_nobody_and_dials_nobody() {
     )
     .await;
     let text = error.unwrap_err().to_string();
-    assert!(text.contains("dials nobody"), "{text}");
+    assert!(
+        text.contains("neither accepts nor opens connections"),
+        "{text}"
+    );
     // It does not start so, and is itself again with a new certificate.
     let error = TlsMaterial::load(paths).unwrap_err();
     assert!(matches!(error, TlsError::OwnRevoked(_)), "{error}");
@@ -698,7 +705,7 @@ async fn a_refused_client_is_told_in_words() {
     let status = check(&connect(&bob, &node1)).await.unwrap_err();
     assert_told(
         &status,
-        "our certificate is not for this node, or by the wrong CA",
+        "our certificate is not for this node, or was issued by the wrong CA",
     );
     assert_eq!(node1.refusal().await.0, "other_node");
     let addr = node1.dial_addr();

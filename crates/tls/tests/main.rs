@@ -1,5 +1,5 @@
-//! One program for all tests of this crate: it is linked once, and tests that wait do so side
-//! by side.
+//! Combines all integration tests of this crate into one binary, so that they are linked once and
+//! slow tests run in parallel.
 
 mod common;
 mod hostile_crowds;

@@ -1,4 +1,4 @@
-//! What openssl says of our certificates, and we of its requests.
+//! Checks that OpenSSL accepts our certificates, and that we handle OpenSSL's certificate requests.
 
 use std::path::Path;
 use std::process::Command;

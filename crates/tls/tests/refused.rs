@@ -1,4 +1,4 @@
-//! Who is refused by a node, each with its reason, and beside them who is accepted.
+//! Checks which clients a node accepts, which it refuses, and the reason for each refusal.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ async fn no_certificate() {
     Blunt::new(&world, None).knock(&node1).await;
     let (label, text) = node1.refusal().await;
     assert_eq!(label, "no_certificate");
-    assert_eq!(text, "the client showed no certificate");
+    assert_eq!(text, "the client presented no certificate");
     assert_eq!(node1.counters.refused().get("no_certificate"), Some(&1));
 }
 
@@ -75,7 +75,10 @@ async fn another_ca_of_the_same_name() {
     let alice = twin.issue("node1", PersonRole::Client, "alice");
     let (label, text) = refusal(&world, &mut node1, &alice).await;
     assert_eq!(label, "issuer");
-    assert!(text.contains("its trustee's own CA only"), "{text}");
+    assert!(
+        text.contains("must be certified by its trustee's own CA"),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -112,7 +115,10 @@ async fn a_client_or_operator_certified_by_the_cluster_ca() {
         let forged = world.forge(&world.ca(), Odd::uris(&[uri]));
         let (label, text) = refusal(&world, &mut node1, &forged).await;
         assert_eq!(label, "issuer");
-        assert!(text.contains("is certified by the cluster CA;"), "{text}");
+        assert!(
+            text.contains("is certified by the cluster CA, but"),
+            "{text}"
+        );
     }
     // The same name by the right CA is welcome.
     let right = world.issue("node1", PersonRole::Client, "alice");
@@ -131,11 +137,11 @@ async fn a_node_certified_by_a_trustee() {
     let (label, text) = refusal(&world, &mut node1, &forged).await;
     assert_eq!(label, "issuer");
     assert!(
-        text.contains("is certified by the trustee's own CA;"),
+        text.contains("is certified by the trustee's own CA, but"),
         "{text}"
     );
     assert!(
-        text.ends_with("a node is certified by the cluster CA only"),
+        text.ends_with("a node must be certified by the cluster CA"),
         "{text}"
     );
 }
@@ -147,7 +153,10 @@ async fn a_client_of_another_node() {
     let bob = world.issue("node2", PersonRole::Client, "bob");
     let (label, text) = refusal(&world, &mut node1, &bob).await;
     assert_eq!(label, "other_node");
-    assert!(text.contains("only its own node takes it"), "{text}");
+    assert!(
+        text.contains("can connect only to their own node"),
+        "{text}"
+    );
 
     // Another trustee's CA cannot make a client of this node.
     let ca = world.clients_ca("node2");
@@ -195,11 +204,15 @@ async fn no_uri_two_uris_foreign_uris_and_foreign_clusters() {
             "identity",
             "has 2 URI names",
         ),
-        (&["https://example.com/node2"], "identity", "is no identity"),
+        (
+            &["https://example.com/node2"],
+            "identity",
+            "is not a valid identity",
+        ),
         (
             &["spiffe://prod/node/node2"],
             "other_cluster",
-            "is of another cluster, not of demo",
+            "belongs to another cluster, not to demo",
         ),
     ];
     for (uris, label, part) in cases {
@@ -358,7 +371,7 @@ async fn one_identity_may_not_take_all_connections() {
     let (label, text) = node1.refusal().await;
     assert_eq!(label, "too_many");
     assert!(
-        text.contains("client/node1/alice has 1 connections"),
+        text.contains("client/node1/alice already has 1 connections"),
         "{text}"
     );
     // Others are not touched by it, and the first goes on.

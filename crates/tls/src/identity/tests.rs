@@ -1,3 +1,5 @@
+//! Tests the parsing and formatting of identities and serial numbers.
+
 use super::*;
 
 fn node(id: &str) -> NodeId {

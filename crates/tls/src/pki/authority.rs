@@ -1,4 +1,4 @@
-//! Certificate authorities: making one, and using one from its files.
+//! Creates certificate authorities, and loads them from their files to sign certificates.
 
 use std::path::{Path, PathBuf};
 
@@ -114,8 +114,8 @@ pub(super) fn make_authority(
 ) -> Result<(), PkiError> {
     let key = new_key()?;
     let mut params = base(&name.common_name(), validity)?;
-    // Two CAs of one name would be one to whoever looks up a revocation list by its
-    // issuer's name, and stand beside each other while one replaces the other.
+    // Give each CA a unique name. Revocation lists are found by the issuer's name, and the old and
+    // the new CA are both trusted while one replaces the other.
     let unit = blake3::hash(key.der_bytes()).to_hex();
     params
         .distinguished_name
@@ -228,7 +228,7 @@ pub(super) fn ia5(text: &str) -> Result<Ia5String, PkiError> {
     Ok(Ia5String::try_from(text)?)
 }
 
-/// All or nothing: what would be refused half-way is refused before the start.
+/// Fails before anything is written if any of the files exists, so that no command stops halfway.
 pub(super) fn refuse_existing<'a>(
     paths: impl IntoIterator<Item = &'a PathBuf>,
 ) -> Result<(), PkiError> {

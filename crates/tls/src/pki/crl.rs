@@ -1,4 +1,4 @@
-//! Certificate revocation lists: making one, adding to one, showing one.
+//! Creates, extends and displays certificate revocation lists (CRLs).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -109,8 +109,7 @@ pub struct Revoke {
     pub ca_cert: PathBuf,
     /// The CA's key.
     pub ca_key: PathBuf,
-    /// What is revoked from now on, beside what the list holds; nothing to sign the
-    /// list anew.
+    /// The serial numbers to add to the list. Leave empty to only sign the list again.
     pub serials: Vec<Serial>,
     /// The list; made if missing. The lists of other CAs in the file stay as they are.
     pub crl: PathBuf,
@@ -136,7 +135,7 @@ pub fn revoke(params: &Revoke) -> Result<CrlFacts, PkiError> {
             others.push_str(&::pem::encode(&::pem::Pem::new("X509 CRL", list.to_vec())));
             continue;
         }
-        // Two lists that were made beside each other become one.
+        // Merge all lists from this CA into one.
         let own = facts(&parsed);
         number = own.number.max(number);
         for (serial, since) in own.revoked {

@@ -1,5 +1,5 @@
-//! Enrolment: a trustee makes its keys itself, the cluster CA certifies its node, and
-//! the trustee its clients and operators.
+//! Enrols a trustee. The trustee generates its own keys, the cluster CA certifies its node, and the
+//! trustee's own CA certifies its clients and operators.
 
 use std::net::IpAddr;
 use std::path::PathBuf;

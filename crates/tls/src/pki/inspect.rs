@@ -1,4 +1,4 @@
-//! Looking at certificates: what one says, and whether a CA stands behind it.
+//! Shows the contents of a certificate, and verifies a certificate against a CA.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use crate::trust::{chain_verifier, read_crls};
 /// What a certificate says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertFacts {
-    /// Whom it names, or why nobody (a CA names nobody).
+    /// The certificate's identity, or why it has none. A CA certificate has none.
     pub identity: Result<Identity, IdentityError>,
     /// Its subject.
     pub subject: String,
@@ -91,7 +91,7 @@ pub(super) fn facts(der: &[u8]) -> Result<CertFacts, IdentityError> {
     })
 }
 
-/// `quorate certs verify`: what is held against what.
+/// The parameters of `quorate certs verify`.
 #[derive(Clone, Debug)]
 pub struct Verify {
     /// The certificate.
@@ -114,7 +114,7 @@ pub enum VerifyError {
     #[error("the certificate {}", crate::refused::words(.0))]
     Chain(CertificateError),
     /// The CA is for something else.
-    #[error("a {role} certificate must be issued by {wanted}, and this is not that CA")]
+    #[error("a {role} certificate must be issued by {wanted}, but a different CA was given")]
     Authority {
         /// The role that the certificate claims.
         role: Role,

@@ -1,7 +1,8 @@
-//! Certificates in files: what `quorate certs` does, one function a command.
+//! Manages certificate files. Each `quorate certs` command is implemented by one function here.
 //!
-//! The cluster CA certifies nodes. Each trustee has a CA of its own for its clients
-//! and operators, so that the cluster CA can make nobody vote. All are ECDSA P-256.
+//! The cluster CA certifies nodes. Each trustee has its own CA for its clients and operators, so
+//! that the holder of the cluster CA cannot issue a certificate that votes for a trustee. All
+//! certificates use ECDSA P-256.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -67,7 +68,7 @@ pub enum PkiError {
         wanted: &'static str,
     },
     /// A CA certificate that is for something else.
-    #[error("{} is not {wanted}, so it may not certify this", path.display())]
+    #[error("{} is not {wanted}, so it cannot sign this certificate", path.display())]
     WrongAuthority {
         /// The file.
         path: PathBuf,
@@ -75,7 +76,7 @@ pub enum PkiError {
         wanted: String,
     },
     /// A certificate that another CA made.
-    #[error("{} was not made by {}: name the CA that made it", cert.display(), ca.display())]
+    #[error("{} was not issued by {}: specify the CA that issued it", cert.display(), ca.display())]
     OtherIssuer {
         /// The certificate.
         cert: PathBuf,
@@ -84,12 +85,15 @@ pub enum PkiError {
     },
     /// A certificate that its CA has revoked is not renewed.
     #[error(
-        "{} is revoked, and is not renewed: for a node, `quorate certs renew --new-key` away from the cluster CA's key makes a request with a new key; for a client, `quorate certs issue` makes a new certificate",
+        "{} is revoked and cannot be renewed: for a node, run `quorate certs renew --new-key` on \
+         a machine without the cluster CA's key to create a request with a new key; for a \
+         client, run `quorate certs issue` to create a new certificate",
         .0.display()
     )]
     Revoked(PathBuf),
     /// A request that its own key did not sign.
-    #[error("{} is not signed by the key in it, or not a certificate request", .0.display())]
+    #[error("{} is not a valid certificate request, or its signature does not match the public \
+             key that it contains", .0.display())]
     RequestSignature(PathBuf),
     /// A request with a key that we do not certify.
     #[error("{} holds a key that is not ECDSA P-256", .0.display())]
@@ -103,7 +107,10 @@ pub enum PkiError {
         expected: Identity,
     },
     /// A request for a name that nobody allowed.
-    #[error("the request asks for the name {0:?}: sign with `--san {0}` if that is right")]
+    #[error(
+        "the request asks for the name {0:?}: if the node should have this name, sign again with \
+         `--san {0}`"
+    )]
     RequestName(String),
     /// A request to become a CA.
     #[error("the request asks for a CA certificate")]
@@ -112,10 +119,10 @@ pub enum PkiError {
     #[error("{0:?} is neither a host name nor an IP address")]
     San(String),
     /// The certificate could not be made.
-    #[error("the certificate could not be made: {0}")]
+    #[error("cannot create the certificate: {0}")]
     Make(#[from] rcgen::Error),
     /// The operating system gave no randomness.
-    #[error("the operating system gave no randomness: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Randomness(String),
 }
 

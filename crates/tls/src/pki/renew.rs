@@ -1,4 +1,4 @@
-//! Renewal: another certificate for who has one already, with the same names.
+//! Renews a certificate by issuing a new one with the same identity and host names.
 
 use std::path::{Path, PathBuf};
 
@@ -97,8 +97,8 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
     facts(certificate.der()).map_err(unreadable)
 }
 
-/// `quorate certs renew --new-key` away from the cluster CA: what a request for a new
-/// key is made from.
+/// The parameters of `quorate certs renew --new-key` when the cluster CA's key is not available.
+/// The command then creates a new key and a certificate request.
 #[derive(Clone, Debug)]
 pub struct RequestAgain {
     /// The node's certificate.

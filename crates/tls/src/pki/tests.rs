@@ -1,3 +1,5 @@
+//! Tests the creation, signing and verification of certificate files.
+
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;

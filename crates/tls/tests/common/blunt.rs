@@ -1,4 +1,4 @@
-//! A client that does not mind what its own side would refuse.
+//! Provides a test client that skips the checks that our own client makes.
 
 use std::sync::Arc;
 

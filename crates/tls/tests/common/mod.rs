@@ -1,5 +1,6 @@
-//! A cluster's certificates in a temporary directory, odd certificates that our own
-//! functions would not make, and a node that serves gRPC health.
+//! Provides shared fixtures: a cluster's certificates in a temporary directory, unusual
+//! certificates that our own functions would not create, and a node that serves the gRPC health
+//! service.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 pub mod blunt;
