@@ -1,4 +1,5 @@
-//! An archive in memory, and the check that snapshots change nothing.
+//! Provides an in-memory archive, and a check that restoring from snapshots gives the same state as
+//! reading the whole log.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! N members under one rules document, and what they say.
+//! Builds a test cluster of N members with one rules document, and signs statements in their names.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
 /// A time to start tests at: milliseconds since the Unix epoch, in November 2026.
 pub const NOW: u64 = 1_795_000_000_000;
 
-/// A transaction's id.
+/// Parses a transaction ID.
 ///
 /// # Panics
-/// When it is none.
+/// If the text is not a valid ID.
 pub fn tx(text: &str) -> TxId {
     TxId::new(text).expect("a good tx_id")
 }

@@ -1,10 +1,11 @@
-//! For tests only: clusters whose members sign with a fake scheme, fast, pure and
-//! the same on every run. [`Cluster`] makes rules and statements, [`ops`] wraps
-//! statements into operations in the log. With the feature `servers`, module
-//! `servers` starts real servers that die with the test.
+//! This crate provides fixtures for tests. Never use it in production.
 //!
-//! Nothing here protects anything: who knows a public key can sign with it. Wrong
-//! arguments panic, as is right in a test.
+//! [`Cluster`] creates rules and statements with a fake signature scheme that is fast and
+//! deterministic. [`ops`] wraps statements into log operations. With the feature `servers`, the
+//! module `servers` starts real servers that stop when the test ends.
+//!
+//! The fake scheme offers no security, because anyone who knows a public key can sign with it.
+//! Invalid arguments cause a panic.
 
 pub mod archive;
 mod cluster;

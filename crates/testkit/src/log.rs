@@ -1,4 +1,4 @@
-//! Segments of the replicated log.
+//! Builds segments of the replicated log for tests.
 
 use quorate_protocol::segment::{Head, compose, pack};
 use quorate_protocol::statement::{BatchBody, HeadBody};
@@ -9,7 +9,7 @@ use quorate_protocol::wire::{LogBatch, LogMessage, SignedStatement, ban_proof, m
 use crate::Cluster;
 
 impl Cluster {
-    /// The segment behind `head` in which member `i` says all this at `time_ms`.
+    /// Builds the segment after `head`, which member `i` writes at `time_ms`.
     pub fn segment(
         &self,
         i: usize,

@@ -1,4 +1,4 @@
-//! Operations in the log, in one line each.
+//! Provides one short constructor for each operation of the replicated log.
 
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{

@@ -1,4 +1,4 @@
-//! A signature scheme without secrets.
+//! Implements a fake signature scheme for tests. It is fast, and has no secret keys.
 
 use std::cell::RefCell;
 

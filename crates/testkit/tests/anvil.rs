@@ -1,4 +1,5 @@
-//! That the Ethereum node for tests is what it says.
+//! Checks that the test Ethereum node has the expected contracts, and mines and undoes blocks on
+//! demand.
 
 use quorate_protocol::evm::{ChainAddress, contracts, keccak};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};

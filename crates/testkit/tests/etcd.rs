@@ -1,4 +1,4 @@
-//! That real etcd members do as the tests of others will ask them to.
+//! Checks that the test etcd cluster supports the operations that other crates' tests rely on.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;

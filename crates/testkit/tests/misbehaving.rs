@@ -1,4 +1,4 @@
-//! That an endpoint misbehaves as it is told, and else is as strict as geth.
+//! Checks that the proxy endpoint misbehaves as instructed, and is otherwise as strict as geth.
 
 use quorate_protocol::evm::ChainAddress;
 use quorate_testkit::servers::{

@@ -1,4 +1,4 @@
-//! That what a proxy loses between a client and a real etcd is what was asked for.
+//! Checks that the proxy drops exactly the requested message between a client and a real etcd.
 
 use std::time::Duration;
 

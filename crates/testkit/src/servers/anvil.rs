@@ -1,5 +1,5 @@
-//! An Ethereum node for tests, with a chain of its own, on which the contracts stand that
-//! an account rests on.
+//! Runs anvil as an Ethereum node for tests, with a private chain on which the Safe's contracts are
+//! already deployed.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -18,8 +18,8 @@ use super::ports::free_port;
 /// How long a node may take until it answers; the slowest machines are meant.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Kills the node that runs here. By its directory, for its number may be somebody else's
-/// by now.
+/// A shell script that kills the node. It identifies the process by its directory, because the
+/// process ID may have been reused.
 pub(super) const LAST_WORDS: &str = r#"
 pid=$(cat pid 2>/dev/null)
 [ "$(readlink "/proc/$pid/cwd" 2>/dev/null)" = "$(pwd -P)" ] && kill -KILL "$pid""#;
@@ -80,10 +80,10 @@ pub struct Refusal {
     pub data: Option<String>,
 }
 
-/// An Ethereum node with a chain of its own. It blocks while it is asked: an async test on
-/// one thread calls it by `spawn_blocking`, or its own tasks stand still meanwhile.
+/// An Ethereum node with a private chain. Its methods block, so a single-threaded async test must
+/// call them through `spawn_blocking`.
 ///
-/// Every method panics when the node does not do as asked, unless it says otherwise.
+/// Every method panics if the node fails the request, unless its documentation says otherwise.
 pub struct Anvil {
     ground: Ground,
     port: u16,
@@ -113,7 +113,7 @@ impl Anvil {
             )
         });
         let ground = Ground::new("anvil", &[], LAST_WORDS)
-            .unwrap_or_else(|error| panic!("no place for anvil: {error}"));
+            .unwrap_or_else(|error| panic!("cannot create a directory for anvil: {error}"));
         let port = free_port();
         let child = launch(&ground, &binary, &genesis, port, options)
             .unwrap_or_else(|error| panic!("anvil does not start: {error}"));
@@ -328,7 +328,7 @@ pub(super) fn number(of: impl Into<u128>) -> String {
 pub(super) fn read_number(json: &Value) -> u128 {
     let digits = json.as_str().and_then(|text| text.strip_prefix("0x"));
     let number = digits.and_then(|digits| u128::from_str_radix(digits, 16).ok());
-    number.unwrap_or_else(|| panic!("no number: {json}"))
+    number.unwrap_or_else(|| panic!("not a valid number: {json}"))
 }
 
 /// Bytes as JSON-RPC wants them.

@@ -1,4 +1,4 @@
-//! Certificates for the servers of tests: a CA, and what it signs.
+//! Creates a CA and issues TLS certificates for test servers and their clients.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,5 @@
-//! A collector of traces that keeps what it gets, for tests: OTLP over gRPC.
+//! Runs an OTLP/gRPC trace collector that keeps the spans it receives, so that tests can inspect
+//! them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -219,7 +220,10 @@ impl Collector {
                 return found;
             }
             let left = end.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "waited in vain: {what}, in {spans:#?}");
+            assert!(
+                !left.is_zero(),
+                "timed out waiting for {what}; the spans are {spans:#?}"
+            );
             let waited = self.kept.more.wait_timeout(spans, left);
             spans = waited.unwrap_or_else(PoisonError::into_inner).0;
         }

@@ -1,8 +1,7 @@
-//! An etcd cluster for tests: members that are killed, halted, started again, and put
-//! back to an older state of their data.
+//! Runs an etcd cluster for tests. Members can be killed, paused, restarted and restored from an
+//! older copy of their data.
 //!
-//! All methods block: an async test on one thread calls them by `spawn_blocking`, or
-//! its own tasks stand still meanwhile.
+//! All methods block, so a single-threaded async test must call them through `spawn_blocking`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -113,7 +112,7 @@ impl Etcd {
         });
         let version = version(&binary);
         let ground = Ground::new("etcd", &[], LAST_WORDS)
-            .unwrap_or_else(|error| panic!("no place for etcd: {error}"));
+            .unwrap_or_else(|error| panic!("cannot create a directory for etcd: {error}"));
         let tls = options.tls.then(|| {
             let certificates = Certificates::new(&ground.path().join("tls"));
             certificates.server("etcd");
@@ -215,13 +214,13 @@ impl Etcd {
         learner
     }
 
-    /// Kills a member with SIGKILL, as a machine that loses its power does. Comes back
+    /// Kills a member with SIGKILL, as a machine that loses its power does. Returns
     /// when it is gone.
     pub fn kill(&self, member: usize) {
         Self::end(&mut self.processes()[member]);
     }
 
-    /// Ends a member as an operator does, who lets it finish. Comes back when it is gone.
+    /// Ends a member as an operator does, who lets it finish. Returns when it is gone.
     pub fn stop(&self, member: usize) {
         let mut processes = self.processes();
         let mut child = match std::mem::replace(&mut processes[member], Process::Gone) {
@@ -232,7 +231,7 @@ impl Etcd {
         let _ = child.wait();
     }
 
-    /// Starts a member that was killed or stopped, with its data and ports. Comes back
+    /// Starts a member that was killed or stopped, with its data and ports. Returns
     /// when all members that run answer; at once, if they are too few to answer.
     pub fn restart(&self, member: usize) {
         let mut processes = self.processes();
@@ -292,7 +291,11 @@ impl Etcd {
             if let Some(leader) = self.find_leader() {
                 return leader;
             }
-            self.patient(begun, self.answering().first().copied(), "nobody leads");
+            self.patient(
+                begun,
+                self.answering().first().copied(),
+                "no member is the leader",
+            );
         }
     }
 
@@ -315,9 +318,8 @@ impl Etcd {
         Snapshot(to)
     }
 
-    /// Puts an older state of the whole cluster back, as an operator does with a
-    /// backup: all members are killed and started with that data. Comes back when they
-    /// answer.
+    /// Restores the whole cluster from a snapshot, as an operator would from a backup. Kills all
+    /// members, starts them with the older data, and returns when they answer.
     pub fn restore_older(&self, snapshot: &Snapshot) {
         for member in 0..self.options.members {
             self.put_back(snapshot, member);
@@ -330,16 +332,15 @@ impl Etcd {
         self.wait_healthy();
     }
 
-    /// Puts an older state of one member back and starts it. Comes back at once: an
-    /// etcd that finds that it has lost entries which it had acknowledged may give up
-    /// (see [`Self::runs`]), and may be led into worse.
+    /// Restores one member from a snapshot, starts it, and returns immediately. A member that finds
+    /// that it lost acknowledged entries may exit (see [`Self::runs`]) or misbehave.
     pub fn restore_older_member(&self, snapshot: &Snapshot, member: usize) {
         self.put_back(snapshot, member);
         self.launch(&mut self.processes(), member);
     }
 
     /// Forgets all revisions before the current one, as an operator's compaction does;
-    /// gives that revision. Comes back when the old ones are gone from the disk.
+    /// gives that revision. Returns when the old ones are gone from the disk.
     pub fn compact(&self) -> u64 {
         let leader = self.leader();
         let status = self.ask(leader, "/v3/maintenance/status", json!({}));
@@ -351,7 +352,7 @@ impl Etcd {
         revision
     }
 
-    /// Writes a key past everybody, as somebody who has access and asks nobody.
+    /// Writes a key directly, bypassing the nodes.
     pub fn put(&self, key: &str, value: &[u8]) {
         let body = json!({
             "key": gateway::base64(key.as_bytes()),
@@ -457,7 +458,7 @@ impl Etcd {
         for member in self.answering() {
             let status = self.try_ask(member, "/v3/maintenance/status", &json!({}));
             let Ok(status) = status else { continue };
-            // Who knows of no leader leaves the field out.
+            // A member that knows no leader omits the field.
             if let Some(leader) = status["leader"].as_str() {
                 let own = status["header"]["member_id"].as_str().unwrap_or_default();
                 says.push((member, own.to_owned(), leader.to_owned()));

@@ -1,4 +1,4 @@
-//! A real geth for tests, in development mode, with the contracts that an account needs.
+//! Runs a real geth for tests, in development mode, with the contracts that an account needs.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! What every server stands on: a directory that goes with the test process, and a
-//! user who may run it.
+//! Gives each test server a temporary directory and a user to run as. A watchdog process stops the
+//! server and removes the directory when the test process exits.
 
 use std::fs;
 use std::io;
@@ -26,9 +26,10 @@ pub(super) struct Ground {
 }
 
 impl Ground {
-    /// A new directory. If the test runs as root, who must not run some servers, it
-    /// belongs to the first of `users` that this machine has (none named: to root). At
-    /// the end, `last_words` (lines for `sh`) are run there, by whoever runs the test.
+    /// Creates a directory. Some servers refuse to run as root, so if the test runs as root, the
+    /// directory belongs to the first of `users` that exists (or to root if `users` is empty). When
+    /// the test process exits, the shell script `last_words` runs in the directory as the test's
+    /// user.
     pub(super) fn new(name: &str, users: &[&str], last_words: &str) -> io::Result<Self> {
         let path = tempfile::Builder::new()
             .prefix(&format!("quorate-{name}-"))

@@ -1,6 +1,5 @@
-//! As much of HTTP as it takes to ask a server of this machine something: one request,
-//! one answer, one connection. Without a runtime, so that a test may ask from wherever it
-//! stands.
+//! Implements a minimal blocking HTTP client for local test servers, with one request per
+//! connection. It needs no async runtime, so any test code can call it.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -38,7 +37,7 @@ fn exchange(port: u16, request: &str) -> std::io::Result<(u16, String)> {
     // HTTP/1.0: the answer ends with the connection.
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let odd = || std::io::Error::other(format!("no HTTP: {answer:?}"));
+    let odd = || std::io::Error::other(format!("not a valid HTTP response: {answer:?}"));
     let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(odd)?;
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
     Ok((status.ok_or_else(odd)?, body.to_owned()))

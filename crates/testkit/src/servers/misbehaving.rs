@@ -1,6 +1,5 @@
-//! An endpoint that lies, fails or is late, on demand: between whoever asks and a real
-//! Ethereum node. What it is not told to do worse, it does as geth does, which is stricter
-//! than anvil.
+//! Runs a proxy in front of a real Ethereum node that lies, fails or delays on demand. By default
+//! the proxy behaves like geth, which is stricter than anvil.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -70,8 +69,8 @@ pub enum Sending {
     SwallowSilently,
 }
 
-/// An endpoint before a node, that behaves as it is told. It has a thread of its own, so
-/// that it works while a test blocks; it ends when dropped.
+/// A proxy in front of an Ethereum node that misbehaves as the test instructs. It runs on its own
+/// thread, so it works while a test blocks. Dropping it stops it.
 pub struct Misbehaving {
     shared: Arc<Shared>,
     port: u16,
@@ -328,7 +327,7 @@ impl Shared {
         Ok(result)
     }
 
-    /// Who does not know a transaction's block takes it for one that waits.
+    /// An endpoint that does not know a transaction's block reports the transaction as pending.
     fn show_transaction(&self, view: &View, hash: &Value, result: &mut Value) {
         if read_height(&result["blockNumber"]).is_some_and(|at| at > view.latest) {
             for field in ["blockNumber", "blockHash", "transactionIndex"] {

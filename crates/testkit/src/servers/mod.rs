@@ -1,7 +1,8 @@
-//! Real servers for tests, thrown away afterwards. Each takes a free port, writes its
-//! log to a file, and dies with the test process, however that ends. A machine
-//! without the server fails the test and is told what to install: a test that was
-//! skipped has shown nothing.
+//! Starts real, disposable servers for tests.
+//!
+//! Each server takes a free port, writes its log output to a file, and stops when the test process
+//! exits for any reason. If a server is not installed, the test fails and says what to install,
+//! because a skipped test proves nothing.
 
 mod anvil;
 mod certificates;

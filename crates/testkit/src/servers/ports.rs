@@ -1,7 +1,7 @@
-//! Ports that no other test takes, though nobody listens there yet or for a while.
+//! Reserves ports that no other test will take, even while nothing listens on them.
 //!
-//! A child that another thread is starting has copies of all our sockets until it runs
-//! its own program: what was closed here still listens there, for a moment.
+//! A child process that another thread is spawning holds copies of all our sockets until it calls
+//! `exec`. A listener that was closed here can therefore stay open there for a moment.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};

@@ -1,4 +1,4 @@
-//! A PostgreSQL server for tests.
+//! Runs a PostgreSQL server for tests.
 
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -14,8 +14,8 @@ use super::ports::free_port;
 /// How long a server may take until it answers; the slowest machines are meant.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Ends the server that has its data here, if one runs. By its directory, for a number
-/// that a killed server left behind may be somebody else's by now.
+/// A shell script that stops the server. It identifies the process by its directory, because the
+/// process ID may have been reused.
 const LAST_WORDS: &str = r#"
 pid=$(head -n 1 data/postmaster.pid 2>/dev/null)
 runs() { [ "$(readlink "/proc/$pid/cwd" 2>/dev/null)" = "$(pwd -P)/data" ]; }
@@ -37,10 +37,10 @@ pub enum Durability {
     Kept,
 }
 
-/// A PostgreSQL server, with a data directory of its own. Whoever connects is believed
-/// to be who they say (any password will do); the superuser is `postgres`.
+/// A PostgreSQL server with its own data directory. It accepts any password, and the superuser is
+/// `postgres`.
 ///
-/// Every method panics, with the server's log, when the server does not do as asked.
+/// Every method panics with the server's log output if the server fails the request.
 pub struct Postgres {
     ground: Ground,
     binaries: Binaries,
@@ -68,7 +68,7 @@ impl Postgres {
         let version = text_of(Command::new(binaries.path("postgres")).arg("--version"));
         let version = version.unwrap_or_else(|error| panic!("postgres --version: {error}"));
         let ground = Ground::new("postgres", &["postgres", "nobody"], LAST_WORDS)
-            .unwrap_or_else(|error| panic!("no place for a PostgreSQL server: {error}"));
+            .unwrap_or_else(|error| panic!("cannot create a directory for PostgreSQL: {error}"));
         let mut initdb = ground.command(&binaries.path("initdb"));
         initdb.args("-D data -A trust -U postgres -E UTF8 --locale=C --no-sync".split(' '));
         if let Err(error) = text_of(&mut initdb) {
@@ -140,7 +140,7 @@ impl Postgres {
     }
 
     /// Stops the server as an operator does: connections are closed, and what was
-    /// committed is kept. Comes back when it is gone.
+    /// committed is kept. Returns when it is gone.
     pub fn stop(&self) {
         let mut child = self.take();
         let mut stop = self.ground.command(&self.binaries.path("pg_ctl"));
@@ -151,7 +151,7 @@ impl Postgres {
     }
 
     /// Kills the server with SIGKILL, with everybody that works for it, as a machine
-    /// that loses its power does. Comes back when they are gone.
+    /// that loses its power does. Returns when they are gone.
     pub fn kill(&self) {
         let mut server = self.take();
         let pid = server.id();
@@ -181,7 +181,7 @@ impl Postgres {
         }
     }
 
-    /// Lets the server speak TLS too, with this certificate and key (PEM). Comes back
+    /// Lets the server speak TLS too, with this certificate and key (PEM). Returns
     /// when it does.
     pub fn use_tls(&self, certificate: &str, key: &str) {
         let written = self
@@ -201,8 +201,8 @@ impl Postgres {
         }
     }
 
-    /// Makes `to` what `from` is now: a backup, or one put back. Nobody may be connected
-    /// to either.
+    /// Replaces `to` with a copy of `from`, to make or restore a backup. Neither database may have
+    /// open connections.
     pub fn copy(&self, from: &Database, to: &Database) {
         let (from, to) = (&from.name, &to.name);
         for sql in [

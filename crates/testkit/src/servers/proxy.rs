@@ -1,4 +1,4 @@
-//! A bad network between a client and a server, on demand.
+//! Runs a TCP proxy that delays, drops or cuts traffic between a client and a server on demand.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -30,11 +30,11 @@ pub enum Way {
     Refuse,
 }
 
-/// Forwards a port of 127.0.0.1 to another, as well or as badly as it is told.
+/// Forwards one port of 127.0.0.1 to another, with the faults that the test asks for.
 ///
-/// It sees the messages of gRPC in plain text; of other protocols, it takes what a
-/// client sends at once for a request. It has threads of its own, so that it works
-/// while a test blocks.
+/// The proxy recognises gRPC messages on unencrypted connections. For other protocols, it treats
+/// each read from the client as one request. It runs on its own threads, so it works while a test
+/// blocks.
 pub struct Proxy {
     shared: Arc<Shared>,
     port: u16,
@@ -245,8 +245,8 @@ impl Shared {
         }
     }
 
-    /// One connection, from its beginning to its end. (When the server is away, the
-    /// client's connection is taken and closed.)
+    /// Handles one connection until it ends. If the server is unreachable, the client's connection
+    /// is accepted and closed.
     fn connect(self: Arc<Self>, client: TcpStream) -> Option<()> {
         let server = TcpStream::connect_timeout(&self.to, PATIENCE).ok()?;
         for stream in [&client, &server] {

@@ -1,13 +1,14 @@
-//! etcd's JSON gateway.
+//! Sends requests to etcd's JSON gateway.
 
 use serde_json::Value;
 
 use crate::servers::http;
 
-/// Asks the gateway on this port of 127.0.0.1.
+/// Sends a request to the gateway on this port of 127.0.0.1.
 ///
 /// # Errors
-/// Words for people: no connection, no answer, or what etcd refuses with.
+/// A human-readable message if the connection fails, no answer arrives, or etcd refuses the
+/// request.
 pub(super) fn ask(
     port: u16,
     path: &str,

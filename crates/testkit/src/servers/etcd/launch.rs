@@ -1,4 +1,4 @@
-//! How a member is started.
+//! Starts the process of an etcd member.
 
 use std::fs::{self, OpenOptions};
 use std::path::Path;
@@ -6,8 +6,8 @@ use std::process::Child;
 
 use super::{Etcd, Process};
 
-/// Kills the members that have their data here. By their directories, for the number
-/// that a killed member left behind may be somebody else's by now.
+/// A shell script that kills the members. It identifies the processes by their directories, because
+/// a process ID may have been reused.
 pub(super) const LAST_WORDS: &str = r#"
 here=$(pwd -P)
 runs() { [ "$(readlink "/proc/$pid/cwd" 2>/dev/null)" = "$here/$member" ]; }

@@ -1,4 +1,4 @@
-//! What a cluster for tests is like, and who may do what there.
+//! Defines the options of a test etcd cluster, and its users and TLS files.
 
 use std::path::PathBuf;
 

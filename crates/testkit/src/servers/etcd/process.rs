@@ -1,4 +1,4 @@
-//! What is done to processes and their directories.
+//! Checks whether processes are paused, and copies their data directories.
 
 use std::path::Path;
 use std::{fs, io};

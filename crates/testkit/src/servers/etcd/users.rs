@@ -1,4 +1,4 @@
-//! The cluster's users, and questions as root.
+//! Creates the users of a test etcd cluster, and authenticates requests as root.
 
 use serde_json::{Value, json};
 

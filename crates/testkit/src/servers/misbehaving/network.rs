@@ -1,4 +1,4 @@
-//! What the proxy does to act like another network: its [`Profile`].
+//! Makes the proxy imitate another network, as described by a [`Profile`].
 
 use quorate_protocol::evm::contracts::COURIER;
 use serde_json::{Value, json};

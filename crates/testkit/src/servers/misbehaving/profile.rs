@@ -1,5 +1,5 @@
-//! Networks and hosted providers that cannot run in a test, as settings of the proxy. Each
-//! profile names where its figures come from.
+//! Describes networks and hosted providers that cannot run in a test, as settings for the proxy.
+//! Each profile names the source of its figures.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a wallet sends: a signed transaction (EIP-1559), read.
+//! Decodes the signed EIP-1559 transactions that a wallet sends.
 
 use alloy_rlp::{Header, PayloadView};
 use k256::ecdsa::{RecoveryId, Signature, VerifyingKey};

@@ -1,4 +1,4 @@
-//! As much of HTTP/2 (RFC 9113) and gRPC as it takes to see requests and replies pass.
+//! Parses just enough HTTP/2 (RFC 9113) and gRPC to recognise requests and replies.
 
 use std::collections::HashMap;
 

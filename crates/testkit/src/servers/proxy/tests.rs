@@ -1,4 +1,4 @@
-//! With a server that gives back what it gets.
+//! Tests the proxy against an echo server.
 
 use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -68,7 +68,7 @@ fn it_forwards_both_ways_and_counts() {
     assert_eq!(say(&other, b"b"), b"b");
     assert_eq!(say(&one, b"c"), b"c");
     assert_eq!((proxy.connections(), proxy.losses()), (2, 0));
-    // Who only listens any more still gets the answers.
+    // A client that has closed its sending half still gets the answers.
     one.shutdown(Shutdown::Write).expect("open");
     let mut rest = Vec::new();
     (&one).read_to_end(&mut rest).expect("the end");
@@ -134,7 +134,7 @@ fn what_hangs_arrives_in_the_end() {
     stream.set_read_timeout(Some(PATIENCE)).expect("set");
     stream.read_exact(&mut answer).expect("it goes on");
     assert_eq!(&answer, b"late");
-    // Who hangs can be cut.
+    // A hanging connection can be cut.
     proxy.set(Way::Hang);
     stream.write_all(b"more").expect("it takes bytes");
     proxy.cut();
