@@ -1,21 +1,21 @@
-//! Where a node is reached: a name or address, and a port.
+//! The network address of a node: a host name or IP address, and a port.
 
 use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
-/// The most characters of a host's name, by the rules of DNS.
+/// The maximum length of a host name that DNS allows.
 const MAX_HOST: usize = 253;
 
-/// `host:port`; an IPv6 address stands in brackets. What it names is found out on every
-/// dial.
+/// A `host:port` address. An IPv6 address is written in brackets. The host is resolved again on
+/// every dial.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     host: String,
     port: u16,
 }
 
-/// A text that is no address.
+/// The text is not a valid address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "must be host:port with a port from 1 to 65535, and an IPv6 address in brackets, not {0:?}"
@@ -41,7 +41,7 @@ impl Address {
                 fine.then(|| host.to_owned())?
             }
         };
-        // One address has one form, without signs and leading zeros.
+        // Reject signs and leading zeros, so that each address has only one spelling.
         let port = port
             .parse()
             .ok()

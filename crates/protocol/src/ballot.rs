@@ -1,4 +1,5 @@
-//! Everything known about one transaction.
+//! A [`Ballot`] holds everything that the replicated log says about one transaction: its votes,
+//! state, reservation and proofs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,27 +20,27 @@ use crate::words::without;
 pub struct RecordedVote {
     /// The verified vote.
     pub vote: Vote,
-    /// The time that counts: the one signed, unless the log's time was turned back since.
-    /// Milliseconds since the Unix epoch.
+    /// The effective time of the vote, in milliseconds since the Unix epoch. This is the signed
+    /// time, unless the state has since moved it back.
     pub time_ms: u64,
-    /// It came after the point of no return or the end (row 14).
+    /// Whether the vote arrived after the point of no return or after the ballot ended (row 14).
     pub late: bool,
 }
 
 /// Misbehaviour found in a ballot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Violation {
-    /// Whose.
+    /// The member that misbehaved.
     pub node_id: NodeId,
-    /// Which.
+    /// The kind of misbehaviour.
     pub kind: ViolationType,
     /// When the state saw it: milliseconds since the Unix epoch.
     pub detected_ms: u64,
-    /// The statements that prove it, where that can be.
+    /// The statements that prove the misbehaviour, if it can be proven.
     pub misbehaviour: Option<wire::Misbehaviour>,
 }
 
-/// The advisory lease of whoever is submitting.
+/// The advisory lease of the node that is submitting the transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// Who holds it.
@@ -53,7 +54,7 @@ pub struct Lease {
 pub struct Ballot {
     /// The transaction.
     pub tx_id: TxId,
-    /// The rules it opened under, and keeps.
+    /// The rules that were in force when the ballot opened. The ballot keeps them.
     pub rules: Arc<Rules>,
     /// Its state.
     pub state: BallotState,
@@ -63,17 +64,18 @@ pub struct Ballot {
     pub opened_ms: u64,
     /// Revision of the state that last changed it.
     pub revision: u64,
-    /// One sentence for people: why it is in this state.
+    /// A human-readable sentence that says why the ballot is in this state. It is stored in events
+    /// and snapshots, so its wording must not change between versions.
     pub reason: String,
     /// The states it went through, oldest first.
     pub path: Vec<wire::StatePassed>,
     /// The first vote of each trustee.
     pub votes: LiteMap<NodeId, RecordedVote>,
-    /// The second, other vote of those who signed two, within the window in which
-    /// that proves DOUBLE_VOTING.
+    /// The conflicting second vote of each trustee that signed two choices close enough in time to
+    /// prove DOUBLE_VOTING.
     pub second_votes: LiteMap<NodeId, Vote>,
-    /// Those of them whose votes are struck: under `outvote`, who showed the second
-    /// vote while the ballot was open.
+    /// The trustees whose votes no longer count. Under `outvote`, a trustee's votes are struck if
+    /// its second vote appears while the ballot is open.
     pub struck: BTreeSet<NodeId>,
     /// The value with t votes, from THRESHOLD_REACHED on.
     pub value: Option<Value>,
@@ -83,22 +85,24 @@ pub struct Ballot {
     pub certificate: Option<wire::DecisionProof>,
     /// t abort statements, once they are in the log; else empty.
     pub aborts: Vec<SignedStatement>,
-    /// What t members observed last.
+    /// The latest observation that t members agreed on.
     pub observed: Option<ObservationBody>,
-    /// How often the submission was concluded or undone; observations name it, so
-    /// that old ones cannot be used again.
+    /// How often the submission was concluded or undone. Observations include the round, so old
+    /// observations cannot be replayed.
     pub round: u32,
-    /// A submission that t operators gave up.
+    /// Whether t operators gave up the submission.
     pub given_up: bool,
-    /// Their acts, which approve its cancellation where trustees own the paying account.
+    /// The acts of those operators. If the trustees own the paying account, these acts also approve
+    /// the cancellation.
     pub cancellation: Vec<SignedStatement>,
-    /// A change of rules has left it without a way on (row 16): no proof will come.
+    /// Whether a change of rules made the ballot impossible to complete (row 16). It will never get
+    /// a proof.
     pub superseded: bool,
-    /// Who is submitting.
+    /// The lease of the node that is submitting.
     pub lease: Option<Lease>,
-    /// The roll was called at the deadline (row 15).
+    /// Whether the check for silent members has run at the deadline (row 15).
     pub roll_called: bool,
-    /// Members that had not voted when it was.
+    /// The members that were marked silent by that check.
     pub silent: BTreeSet<NodeId>,
     /// Misbehaviour found, oldest first.
     pub violations: Vec<Violation>,
@@ -116,13 +120,12 @@ pub const STATES: [BallotState; 8] = [
     BallotState::AbortedTimeout,
 ];
 
-/// A state as people know it: without the prefix that protobuf wants. Others of its kind
-/// are in [`crate::words`].
+/// The name of a state without its protobuf prefix. [`crate::words`] does the same for other enums.
 pub fn state_name(state: BallotState) -> &'static str {
     without("BALLOT_STATE_", state.as_str_name())
 }
 
-/// Whether a state ends a ballot for its voters: nothing but the chain moves it on.
+/// Whether a state is final for the voters. Only the chain can move a ballot out of such a state.
 pub fn is_final(state: BallotState) -> bool {
     matches!(
         state,
@@ -134,7 +137,7 @@ pub fn is_final(state: BallotState) -> bool {
     )
 }
 
-/// The reason that trustees sign for an abort; none for a state that is no abort.
+/// The reason that trustees sign for an abort, or `None` if the state is not an abort.
 pub fn abort_reason(state: BallotState) -> Option<AbortReason> {
     match state {
         BallotState::AbortedByzantine => Some(AbortReason::Byzantine),
@@ -150,7 +153,8 @@ pub fn is_aborted(state: BallotState) -> bool {
 }
 
 impl Ballot {
-    /// Votes move it: COLLECTING or THRESHOLD_REACHED.
+    /// Whether votes can still change the state, which is the case in COLLECTING and
+    /// THRESHOLD_REACHED.
     pub fn is_open(&self) -> bool {
         matches!(
             self.state,
@@ -158,13 +162,13 @@ impl Ballot {
         )
     }
 
-    /// Its certificate or its abort proof is in the log, or none can come any more.
+    /// Whether the certificate or the abort proof is in the log, or neither can come any more.
     pub fn is_proven(&self) -> bool {
         self.certificate.is_some() || !self.aborts.is_empty() || self.superseded
     }
 
-    /// It has passed the point of no return. Only a change of rules on the ledger does so
-    /// without a reservation.
+    /// Whether the ballot has passed the point of no return. Only a change of rules on the ledger
+    /// passes it without a reservation.
     pub fn is_decided(&self) -> bool {
         self.reservation.is_some()
             || matches!(self.state, BallotState::Submitted | BallotState::Confirmed)
@@ -211,7 +215,7 @@ impl Ballot {
             .filter(|node_id| !self.votes.contains_key(*node_id))
     }
 
-    /// N − t + 1 members have voted.
+    /// Whether N − t + 1 members have voted.
     pub fn is_started(&self) -> bool {
         self.votes.len() >= self.rules.starters()
     }
@@ -219,13 +223,13 @@ impl Ballot {
     /// The (N − t + 1)-th smallest time signed in the recorded votes, plus the vote
     /// timeout; none while not started. Milliseconds since the Unix epoch.
     pub fn deadline_ms(&self) -> Option<u64> {
-        // Asked for at every look at a ballot, and mostly of one that has not started.
+        // This runs on every evaluation of a ballot, and usually the ballot has not started.
         let starters = self.rules.starters();
         if self.votes.len() < starters {
             return None;
         }
         let signed = self.votes.values().map(|v| v.time_ms);
-        // Few clusters are larger than this, and it is cheaper than to allocate.
+        // Most clusters fit in this array, which avoids an allocation.
         let (mut few, mut many) = ([0; 16], Vec::new());
         let times = match few.get_mut(..self.votes.len()) {
             Some(few) => {
@@ -241,9 +245,8 @@ impl Ballot {
         Some(started.saturating_add(self.rules.vote_timeout_ms()))
     }
 
-    /// When an unstarted ballot is removed (row 7): when none of its votes could be
-    /// recorded any more, that is a moment after the latest time signed plus
-    /// [`Rules::vote_lifetime_ms`].
+    /// When an unstarted ballot is removed (row 7). This is just after the latest vote time plus
+    /// [`Rules::vote_lifetime_ms`], when none of its votes could be recorded again.
     pub fn expires_ms(&self) -> u64 {
         let latest = self.votes.values().map(|v| v.time_ms).max();
         latest
@@ -274,8 +277,8 @@ impl Ballot {
             .collect()
     }
 
-    /// Whether a decision is for its value and its reservation in force, and the certificate
-    /// is still to come.
+    /// Whether the ballot still needs its certificate, and this decision matches its value and
+    /// current reservation.
     pub fn awaits_decision(&self, body: &DecisionBody) -> bool {
         self.certificate.is_none()
             && self.is_decided()
@@ -283,7 +286,7 @@ impl Ballot {
             && body.reservation == self.reservation
     }
 
-    /// Whether t such observations would move it.
+    /// Whether t observations like this one would change the ballot.
     pub fn awaits_observation(&self, seen: &ObservationBody) -> bool {
         let Some(reservation) = &self.reservation else {
             return false;
@@ -305,7 +308,7 @@ impl Ballot {
         }
     }
 
-    /// Whether t such acts would give its submission up.
+    /// Whether t acts like this one would give up the submission.
     pub fn is_given_up_by(&self, act: &OperatorActBody) -> bool {
         let nonce = match (self.rules.safe(), &self.reservation) {
             (Some(_), Some(reservation)) => reservation.nonce,
@@ -318,8 +321,8 @@ impl Ballot {
             && act.nonce == nonce
     }
 
-    /// Its unstarted, open state is what a trustee may cause only so often
-    /// ([`crate::state::MAX_UNSTARTED`]).
+    /// Whether the ballot is open but has not started. A trustee may have at most
+    /// [`crate::state::MAX_UNSTARTED`] such ballots.
     pub(crate) fn is_unstarted(&self) -> bool {
         self.is_open() && !self.is_started()
     }

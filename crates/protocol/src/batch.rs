@@ -1,10 +1,10 @@
-//! What peers say to each other in batches, one by one: a [`Batch`] has a list for each
-//! kind of statement, and whoever relays, packs or repeats statements wants to take each
-//! in its hand, and to lay those that it chose into batches again.
+//! Splits a [`Batch`] into single statements and builds batches from them. A batch has one list for
+//! each kind of statement, but code that relays, packs or resends statements handles them one at a
+//! time.
 
 use crate::wire::{Batch, Misbehaviour, SignedStatement, TracedVote};
 
-/// One thing that a batch says. Nothing in it is checked yet.
+/// One item of a batch. It has not been verified.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Said {
     /// A vote, with the context of its trace.
@@ -13,7 +13,7 @@ pub enum Said {
     Evidence(Misbehaviour),
     /// A member's decision.
     Decision(SignedStatement),
-    /// A member's word that a ballot is aborted.
+    /// A member's signed statement that a ballot is aborted.
     Abort(SignedStatement),
     /// What a member saw on the chain.
     Observation(SignedStatement),
@@ -26,11 +26,11 @@ pub enum Said {
 }
 
 impl Said {
-    /// All that a batch says: votes, evidence, decisions, aborts, observations,
-    /// accusations, operators' acts, heads of the log. That is the order in which a receiver takes a batch
-    /// in; within each kind it is the batch's own.
+    /// All items of a batch, in the order in which a receiver processes them: votes, evidence,
+    /// decisions, aborts, observations, accusations, operators' acts, heads. Items of one kind keep
+    /// their order.
     pub fn all_of(batch: Batch) -> impl Iterator<Item = Self> {
-        // Named one by one: a new list that is forgotten here does not compile.
+        // List every field, so that the compiler reports a new field that is not handled.
         let Batch {
             votes,
             decisions,
@@ -52,8 +52,8 @@ impl Said {
             .chain(heads.into_iter().map(Self::Head))
     }
 
-    /// The one statement that it is. None for evidence, which is made of several, and
-    /// for a vote that is not there.
+    /// The signed statement of this item. Returns `None` for evidence, which consists of several
+    /// statements, and for a missing vote.
     pub fn signed(&self) -> Option<&SignedStatement> {
         match self {
             Self::Vote(traced) => traced.vote.as_ref(),
@@ -67,7 +67,7 @@ impl Said {
         }
     }
 
-    /// Says it in this batch as well, after all of its kind that are there.
+    /// Appends this item to the batch's list for its kind.
     pub fn put_into(self, batch: &mut Batch) {
         match self {
             Self::Vote(traced) => batch.votes.push(traced),

@@ -1,4 +1,4 @@
-//! What a trustee can say: a value, or that it cannot tell.
+//! The content of a vote. A trustee either votes for a [`Value`] or abstains.
 
 use std::fmt;
 
@@ -19,9 +19,10 @@ pub enum Value {
 /// What a trustee says about a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Choice {
-    /// "It is this."
+    /// A vote for this value.
     Value(Value),
-    /// "I cannot tell": final, neither silence nor dissent.
+    /// The trustee declines to choose. An abstention is final, and counts as neither silence nor
+    /// dissent.
     Abstention,
 }
 
@@ -34,8 +35,8 @@ pub enum ChoiceError {
     /// No bytes, or too many.
     #[error("data must be 1 to {MAX_DATA_LEN} bytes long, not {0}")]
     DataLength(usize),
-    /// An abstention where only a value will do.
-    #[error("an abstention is not a value")]
+    /// An abstention was given where a value is required.
+    #[error("expected a value, but found an abstention")]
     NotAValue,
 }
 

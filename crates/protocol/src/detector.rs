@@ -1,4 +1,5 @@
-//! What proves a lie, and what a proof is worth.
+//! Finds and verifies evidence of misbehaviour (double voting and minority votes), and decides
+//! whether that evidence leads to a ban.
 
 use std::collections::BTreeMap;
 
@@ -15,28 +16,28 @@ use crate::verifier::Verifier;
 use crate::wire::misbehaviour::Kind;
 use crate::wire::{self, Misbehaviour, SignedStatement, ViolationType};
 
-/// Why a proof of misbehaviour proves nothing.
+/// Why evidence of misbehaviour was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DetectorError {
     /// No kind of misbehaviour is set.
-    #[error("no misbehaviour is named")]
+    #[error("the evidence does not name a kind of misbehaviour")]
     Missing,
-    /// One of its statements is no good.
-    #[error("a statement of the evidence is no good: {0}")]
+    /// One of its statements is invalid.
+    #[error("the evidence contains an invalid statement: {0}")]
     Statement(#[from] StatementError),
-    /// The statements are good and prove nothing.
-    #[error("the statements prove nothing: {0}")]
+    /// The statements are valid but do not prove misbehaviour.
+    #[error("the statements do not prove misbehaviour: {0}")]
     ProvesNothing(&'static str),
 }
 
-/// Misbehaviour that was checked.
+/// Misbehaviour whose evidence has been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conviction {
-    /// Whose.
+    /// The member that misbehaved.
     pub node_id: NodeId,
-    /// Which.
+    /// The kind of misbehaviour.
     pub kind: ViolationType,
-    /// In which ballot; of a vote of PBFT, `pbft:<view>:<segment>`.
+    /// The ballot in which it happened. For a PBFT vote this is `pbft:<view>:<segment>`.
     pub tx_id: crate::TxId,
 }
 
@@ -69,7 +70,7 @@ fn convict_double_vote(
         let first = open_field::<PbftVoteBody>(&proof.first, rules, verifier)?;
         let second = open_field::<PbftVoteBody>(&proof.second, rules, verifier)?;
         if first.node_id != second.node_id || !first.body.contradicts(&second.body) {
-            return proves_nothing("they are not one member's votes for two segments in one place");
+            return proves_nothing("they are not conflicting PBFT votes of one member");
         }
         return Ok(Conviction {
             node_id: first.node_id,
@@ -80,14 +81,15 @@ fn convict_double_vote(
     let first: Vote = open_field(&proof.first, rules, verifier)?;
     let second: Vote = open_field(&proof.second, rules, verifier)?;
     if first.node_id != second.node_id {
-        return proves_nothing("the two votes are of two trustees");
+        return proves_nothing("the two votes are from different trustees");
     }
     if first.body.tx_id != second.body.tx_id {
-        return proves_nothing("the two votes are for two transactions");
+        return proves_nothing("the two votes are for different transactions");
     }
     if !contradict(&first.body, &second.body, rules) {
         return proves_nothing(
-            "the two votes make one choice, or were signed so far apart that the trustee may have lost its memory between them",
+            "the two votes are for the same choice, or were signed so far apart that the trustee \
+             may have lost its disk between them",
         );
     }
     Ok(Conviction {
@@ -97,9 +99,9 @@ fn convict_double_vote(
     })
 }
 
-/// Whether two votes of one trustee for one transaction prove DOUBLE_VOTING: two
-/// choices, signed within [`Rules::vote_lifetime_ms`] of each other, for a trustee
-/// that lost its disk is no liar.
+/// Whether two votes of one trustee for one transaction prove DOUBLE_VOTING. They do if the choices
+/// differ and were signed within [`Rules::vote_lifetime_ms`] of each other. Further apart, the
+/// trustee may simply have lost its disk.
 pub fn contradict(a: &VoteBody, b: &VoteBody, rules: &Rules) -> bool {
     a.choice != b.choice && a.time_ms.abs_diff(b.time_ms) <= rules.vote_lifetime_ms()
 }
@@ -111,7 +113,7 @@ fn convict_minority_vote(
 ) -> Result<Conviction, DetectorError> {
     let dissent: Vote = open_field(&proof.dissent, rules, verifier)?;
     let Some(own) = dissent.body.choice.value() else {
-        return proves_nothing("an abstention is no dissent");
+        return proves_nothing("an abstention does not count as dissent");
     };
     if proof.majority.len() != rules.threshold() {
         return proves_nothing("there must be exactly t votes for the other value");
@@ -131,10 +133,10 @@ fn convict_minority_vote(
                 return proves_nothing("the dissent is a vote for the same value");
             }
             (Some(value), Some(last)) if last.body.choice.value() != Some(value) => {
-                return proves_nothing("the t votes are not for one value");
+                return proves_nothing("the t votes are not all for the same value");
             }
             (_, Some(last)) if last.node_id >= vote.node_id => {
-                return proves_nothing("the t votes must ascend by node_id");
+                return proves_nothing("the t votes must be in ascending order of node_id");
             }
             _ => majority = Some(vote),
         }
@@ -146,16 +148,15 @@ fn convict_minority_vote(
     })
 }
 
-/// All misbehaviour that a ballot's recorded votes prove, ascending by member.
+/// All misbehaviour that a ballot's recorded votes prove, in ascending order of member.
 ///
-/// Every statement on record is weighed, late and second ones too: what is proven
-/// then depends on what was signed, and not on the order of arrival, which a liar
-/// may choose.
+/// Late votes and second votes are included. The result therefore depends only on what was signed,
+/// and not on the order of arrival, which a faulty member can influence.
 pub fn misbehaviour_in(ballot: &Ballot) -> Vec<(NodeId, ViolationType, Misbehaviour)> {
     misbehaviour_but(ballot, &|_, _| false)
 }
 
-/// [`misbehaviour_in`] without what `known` says is known already.
+/// Like [`misbehaviour_in`], but skips the misbehaviour for which `known` returns true.
 pub(crate) fn misbehaviour_but(
     ballot: &Ballot,
     known: &dyn Fn(&NodeId, ViolationType) -> bool,
@@ -194,7 +195,7 @@ pub(crate) fn misbehaviour_but(
     found
 }
 
-/// All recorded votes are for one value, abstentions apart: nobody dissents.
+/// Whether all recorded votes, apart from abstentions, are for the same value.
 fn is_of_one_mind(ballot: &Ballot) -> bool {
     let votes = ballot.votes.values();
     let mut values = votes.filter_map(|recorded| recorded.vote.body.choice.value());
@@ -246,8 +247,8 @@ fn dissent(
         })
 }
 
-/// Whether proven misbehaviour of this kind bans: DOUBLE_VOTING always,
-/// MINORITY_VOTE only if 2t > N, for else the majority may be the smaller half.
+/// Whether proven misbehaviour of this kind leads to a ban. DOUBLE_VOTING always does.
+/// MINORITY_VOTE does only if 2t > N, because otherwise t votes need not be a majority.
 pub fn bans(kind: ViolationType, rules: &Rules) -> bool {
     match kind {
         ViolationType::DoubleVoting => true,
@@ -256,7 +257,7 @@ pub fn bans(kind: ViolationType, rules: &Rules) -> bool {
     }
 }
 
-/// BLAKE3-256 of a ban proof's canonical bytes: what a pardon names.
+/// BLAKE3-256 of a ban proof's canonical bytes. A pardon identifies the proof by this digest.
 pub fn proof_digest(proof: &wire::BanProof) -> [u8; 32] {
     *blake3::hash(&proof.encode_to_vec()).as_bytes()
 }
@@ -270,7 +271,7 @@ pub fn accused_vote(misbehaviour: &Misbehaviour) -> Option<&SignedStatement> {
     }
 }
 
-/// Who is accused under which rules, and in which ballot or place of PBFT. Nothing is verified.
+/// The header of the accused vote, and its ballot or PBFT position. Nothing is verified.
 pub fn subject(misbehaviour: &Misbehaviour) -> Option<(Header, crate::TxId)> {
     let vote = accused_vote(misbehaviour)?;
     match parse::<VoteBody>(&vote.statement) {
@@ -279,7 +280,7 @@ pub fn subject(misbehaviour: &Misbehaviour) -> Option<(Header, crate::TxId)> {
     }
 }
 
-/// Whether misbehaviour is about the order of the log, and so about no ballot.
+/// Whether the evidence is about PBFT votes, which order the log, rather than about a ballot.
 pub fn is_equivocation(misbehaviour: &Misbehaviour) -> bool {
     accused_vote(misbehaviour).and_then(place_in_pbft).is_some()
 }

@@ -1,9 +1,9 @@
-//! The ballot's table of moves.
+//! The state machine of a ballot, defined as a table of moves.
 //!
-//! `count(v)`: recorded votes for v, without those struck and those that came late.
-//! `open`: members who have neither voted nor been banned. A *dissenter* is an
-//! unbanned, unstruck trustee whose recorded vote is for another value; an
-//! abstention is no dissent. Guards are tried from top to bottom.
+//! `count(v)` is the number of recorded votes for v, without struck and late votes. `open` is the
+//! number of members that have neither voted nor been banned. A *dissenter* is a trustee that is
+//! neither banned nor struck and whose recorded vote is for another value. An abstention is not
+//! dissent. The first row whose guard holds applies.
 //!
 //! | # | from | on, guard | to | also |
 //! |---|---|---|---|---|
@@ -25,9 +25,9 @@
 //! | 16 | COLLECTING, THRESHOLD_REACHED | the rules have changed, and it cannot go on under its own | FAILED | |
 //! | 17 | SUBMITTED | a change of rules on the ledger: certified, and nothing else is SUBMITTED | CONFIRMED | the next epoch |
 //!
-//! [`next_move`] gives rows 2 to 6 and 8, which follow from the votes alone. The
-//! others are operations of their own on the [state](crate::state), for they need a
-//! vote (1, 9, 14), a proof (10 to 13, 16, 17) or a clock and nothing else (7, 15).
+//! [`next_move`] implements rows 2 to 6 and 8, which follow from the recorded votes. The other rows
+//! are separate operations on the [state](crate::state), because they need a new vote (1, 9, 14), a
+//! proof (10 to 13, 16, 17) or only the time (7, 15).
 
 use crate::ballot::Ballot;
 use crate::choice::Value;
@@ -44,7 +44,8 @@ pub struct Move {
     pub to: BallotState,
     /// The value with t votes, if there is one.
     pub value: Option<Value>,
-    /// One sentence for people.
+    /// A human-readable reason. It is stored in events and snapshots, so its wording must not
+    /// change between versions.
     pub reason: String,
 }
 
@@ -65,8 +66,8 @@ pub fn next_move(
     let threshold = rules.threshold();
     let outvote = rules.dissent() == DissentPolicy::Outvote;
     let leading = ballot.leading();
-    // Once t votes were seen for a value, it is that value's votes that matter,
-    // even if (2t <= N, `outvote`) another one gets more.
+    // Once a value has reached t votes, only its votes matter, even if another value gets more.
+    // That can happen under `outvote` with 2t <= N.
     let candidate = match (&ballot.value, ballot.state) {
         (Some(value), ThresholdReached) => {
             let count = ballot.counts().get(value).copied().unwrap_or(0);
@@ -184,8 +185,8 @@ fn against(rules: &Rules, dissenters: &[&NodeId], reached: Option<(&Value, usize
     }
 }
 
-/// The first names, and how many more there are: a sentence stays a sentence with
-/// 200 members too.
+/// Lists the first few names and counts the rest, so that a message stays short even with 200
+/// members.
 pub(crate) fn names<'a>(ids: impl Iterator<Item = &'a NodeId>) -> String {
     const SHOWN: usize = 8;
     let ids: Vec<&NodeId> = ids.collect();

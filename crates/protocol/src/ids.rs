@@ -1,5 +1,5 @@
-//! Names that could be confused get types; their constructors check them, so that
-//! what is parsed at the edge is trusted inside.
+//! Types for identifiers and digests. Separate types keep them from being confused, and their
+//! constructors validate the input, so other code does not need to.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -20,7 +20,7 @@ pub enum NameError {
         len: usize,
     },
     /// A character that the name may not hold.
-    #[error("{what} may hold {allowed} only, not {found:?}")]
+    #[error("{what} may contain only {allowed}, not {found:?}")]
     Character {
         /// Which name.
         what: &'static str,
@@ -31,8 +31,8 @@ pub enum NameError {
     },
 }
 
-/// `ok` is asked about bytes: the characters allowed are ASCII, and no byte of another
-/// one is.
+/// `ok` tests single bytes. That is enough because all allowed characters are ASCII, and no byte of
+/// any other character is.
 fn check(
     what: &'static str,
     text: &str,
@@ -55,17 +55,17 @@ fn check(
     }
 }
 
-/// How many characters a [`Name`] holds in place.
+/// How many characters a [`Name`] stores inline.
 const HEAD: usize = 31;
 
-/// A name that was checked. Engines and states look everything up by names, so those that are
-/// short, as most are, need no allocation and are compared as numbers.
+/// A validated name. Names are the keys of most lookups, so short names are stored without an
+/// allocation and compared as integers.
 #[derive(Clone, PartialEq, Eq)]
 struct Name {
-    /// The first characters, zeros behind a shorter name, and last how many they are: no name
-    /// holds a zero, so names are in the order of their heads.
+    /// The first characters, padded with zeros, and their count in the last byte. No name contains
+    /// a zero byte, so heads sort in the same order as names.
     head: [u8; HEAD + 1],
-    /// All of a longer one.
+    /// The full text, if it does not fit in `head`.
     long: Option<Arc<String>>,
 }
 
@@ -109,7 +109,7 @@ impl Ord for Name {
     }
 }
 
-/// As its text's, for it can be looked up by that.
+/// Hashes like the text, because maps are queried by `&str`.
 impl Hash for Name {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.text().hash(state);
@@ -194,7 +194,7 @@ impl TxId {
     pub fn rules_change(&self) -> Option<(u64, u64)> {
         let (epoch, attempt) = self.as_str().strip_prefix("rules:")?.split_once(':')?;
         let (epoch, attempt) = (epoch.parse().ok()?, attempt.parse().ok()?);
-        // The way back refuses what parsing tolerates: leading zeros and a plus sign.
+        // The round trip rejects leading zeros and a plus sign, which `parse` accepts.
         (Self::rules(epoch, attempt) == *self).then_some((epoch, attempt))
     }
 }
@@ -223,7 +223,7 @@ pub fn check_cluster_name(text: &str) -> Result<(), NameError> {
     })
 }
 
-/// Why 32 bytes were not.
+/// The input is not a valid 32-byte digest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what} must be 32 bytes (64 hexadecimal digits)")]
 pub struct DigestError {

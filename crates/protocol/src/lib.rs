@@ -1,13 +1,20 @@
-//! The pure heart of Quorate: what a vote, a ballot, a rules document, a proof and
-//! the state mean. No clock, no randomness, no socket, no file, no async; hashes
-//! are computed here, signatures come in through [`Verifier`].
+//! The Quorate protocol: votes, ballots, rules documents, proofs, and the state that is derived
+//! from the replicated log.
 //!
-//! Reading order: [`ids`] and [`choice`] are the words, [`statement`] what somebody
-//! signed, [`rules`] who may decide, [`ballot`] one transaction's votes, [`fsm`] the
-//! table of moves, [`detector`] what proves a lie, [`state`] the ordered record,
-//! [`segment`] the log that it comes from, [`log`] its digest, [`proof`] what a third party can
-//! check offline, [`evm`] what that means on Ethereum, [`batch`] what peers say to each other,
-//! [`words`] what people read.
+//! The crate is pure. It uses no clock, randomness, I/O or async. It computes hashes itself and
+//! verifies signatures through the [`Verifier`] trait.
+//!
+//! A good reading order is:
+//!
+//! - [`ids`] and [`choice`] define the basic types.
+//! - [`statement`] parses and verifies signed statements.
+//! - [`rules`] says who the members are and how they decide.
+//! - [`ballot`] holds the votes on one transaction, and [`fsm`] is its state machine.
+//! - [`detector`] verifies evidence of misbehaviour.
+//! - [`state`] is the replicated state machine. [`segment`] encodes its input, and [`log`] hashes
+//!   its entries.
+//! - [`proof`] verifies proofs offline, and [`evm`] adds what they need on Ethereum.
+//! - [`batch`] handles the batches that peers exchange, and [`words`] formats names for messages.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -1,13 +1,13 @@
-//! The digest over the log: over each entry and all before it. Two logs with
-//! the same digest at a revision are the same up to there, so whoever keeps a part of the
-//! log can tell whether it is of the one that somebody else knows.
+//! The hash chain over log entries. Each digest covers one entry and all earlier entries. Two logs
+//! with the same digest at a revision are identical up to that revision, so a holder of part of a
+//! log can compare it with another copy.
 
 use prost::Message;
 
 use crate::ids::ClusterId;
 use crate::wire::{BoardEntry, BoardOp};
 
-/// Says what is hashed, and in which version. Audit stores had it first.
+/// The domain tag and version of the hash. It says "audit" because audit stores used it first.
 const TAG: &[u8] = b"quorate.audit.log.v1\0";
 
 /// The digest before the first entry.
@@ -15,8 +15,8 @@ pub fn first(cluster_id: ClusterId) -> [u8; 32] {
     cluster_id.0
 }
 
-/// The digest over an entry and all before it. By what was ordered, and when, for that
-/// makes the log; the events in an entry are derived from it.
+/// The digest over an entry and all earlier entries. It covers the revision, the time and the
+/// operation, but not the events, which are derived from them.
 pub fn next(before: &[u8; 32], entry: &BoardEntry) -> [u8; 32] {
     after(before, &link(entry))
 }
@@ -26,7 +26,7 @@ pub fn link(entry: &BoardEntry) -> [u8; 32] {
     link_with(entry, &operation(entry))
 }
 
-/// [`link`] for who has the entry's [`operation`] already.
+/// Like [`link`], for a caller that already has the entry's [`operation`].
 pub fn link_with(entry: &BoardEntry, operation: &[u8]) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&entry.revision.to_be_bytes());
@@ -41,7 +41,7 @@ pub fn operation(entry: &BoardEntry) -> Vec<u8> {
     operation.unwrap_or_default()
 }
 
-/// The digest over what was before, and one entry more.
+/// Extends the digest `before` by one entry's [`link`].
 pub fn after(before: &[u8; 32], link: &[u8; 32]) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(TAG);

@@ -1,8 +1,8 @@
-//! What a third party can check offline, knowing nothing but the cluster id.
+//! Builds and verifies the proofs that a third party can check offline with only the cluster id.
 //!
-//! A proof is accepted only in the one form that its content has: canonical bytes,
-//! exactly t statements of each kind, ascending by node_id, every one of them
-//! verified. So no bit of it can change and leave a proof.
+//! Each proof has exactly one accepted encoding: canonical bytes, and exactly t statements of each
+//! kind in ascending order of node_id. Every statement is verified. Changing any bit therefore
+//! makes the proof invalid.
 //!
 //! | proof | under the last rules of its chain |
 //! |---|---|
@@ -28,13 +28,13 @@ use crate::statement::{
 use crate::verifier::Verifier;
 use crate::wire::{self, SignedStatement, proof::Kind};
 
-/// Why a proof does not hold.
+/// Why a proof is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
     /// Not a proof, or its bytes are not canonical.
-    #[error("these bytes are no proof: {0}")]
+    #[error("these bytes are not a valid proof: {0}")]
     Undecodable(String),
-    /// A rules document is no good.
+    /// A rules document is invalid.
     #[error("rules of epoch {epoch}: {error}")]
     Rules {
         /// Which epoch.
@@ -42,37 +42,37 @@ pub enum ProofError {
         /// Why.
         error: RulesError,
     },
-    /// A later rules document that the epoch before did not decide.
-    #[error("the rules of epoch {epoch} lack their justification: {reason}")]
+    /// A rules document was not decided by the members of the previous epoch.
+    #[error("the rules of epoch {epoch} have no valid justification: {reason}")]
     Unjustified {
         /// Which epoch.
         epoch: u64,
         /// What is missing.
         reason: String,
     },
-    /// Its rules are of an epoch before the least that was asked for.
-    #[error("the proof stands under epoch {found}, before the least epoch {least}")]
+    /// The proof is from an epoch before the minimum that the caller asked for.
+    #[error("the proof is from epoch {found}, but the minimum epoch is {least}")]
     OldEpoch {
-        /// The proof's.
+        /// The epoch of the proof.
         found: u64,
-        /// The least that was asked for.
+        /// The minimum epoch.
         least: u64,
     },
-    /// A statement is no good.
-    #[error("a statement is no good: {0}")]
+    /// A statement is invalid.
+    #[error("the proof contains an invalid statement: {0}")]
     Statement(#[from] StatementError),
     /// Evidence proves nothing.
     #[error(transparent)]
     Evidence(#[from] DetectorError),
-    /// The statements are good and do not make the proof.
-    #[error("the statements do not make the proof: {0}")]
+    /// The statements are valid but do not form the proof.
+    #[error("the statements do not form a proof: {0}")]
     Incomplete(String),
 }
 
 /// What a proof proves.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fact {
-    /// The transaction was decided for this value and reserved so.
+    /// The transaction was decided with this value and reservation.
     Decided {
         /// The transaction.
         tx_id: TxId,
@@ -80,29 +80,29 @@ pub enum Fact {
         value: Value,
         /// The reservation; none for a change of rules on the ledger.
         reservation: Option<wire::Reservation>,
-        /// Whose votes.
+        /// The members whose votes are in the proof.
         voters: Vec<NodeId>,
     },
-    /// The transaction is dead: no certificate for it can exist, as long as t is more
-    /// than half of the members and fewer than 2t − N of them lie.
+    /// The transaction was aborted. No certificate for it can exist, as long as t is more than half
+    /// of the members and fewer than 2t − N of them lie.
     Dead {
         /// The transaction.
         tx_id: TxId,
-        /// Why, and who says so.
+        /// The members that signed the abort, each with its reason.
         reasons: Vec<(NodeId, wire::AbortReason)>,
     },
     /// A trustee lied.
     Lied(Conviction),
     /// t members accuse one.
     Accused {
-        /// Who.
+        /// The accused member.
         node_id: NodeId,
-        /// By whom.
+        /// The accusers.
         by: Vec<NodeId>,
     },
 }
 
-/// A proof that holds.
+/// A verified proof.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Verified {
     /// What it proves.
@@ -120,7 +120,7 @@ pub struct Decided {
     pub value: Value,
     /// The reservation; none for a change of rules on the ledger.
     pub reservation: Option<wire::Reservation>,
-    /// Whose votes, ascending.
+    /// The members whose votes are in the proof, in ascending order.
     pub voters: Vec<NodeId>,
 }
 
@@ -143,7 +143,7 @@ pub fn verify(
         Kind::Accusation(proof) => &proof.rules,
     };
     let Some(rules) = verify_rules(required(chain, "rules")?, cluster_id, verifier)?.pop() else {
-        return incomplete("it holds no rules document");
+        return incomplete("it contains no rules document");
     };
     if let Some(least) = least_epoch.filter(|least| rules.epoch() < *least) {
         let found = rules.epoch();
@@ -189,7 +189,7 @@ pub fn verify_rules(
     verifier: &dyn Verifier,
 ) -> Result<Vec<Arc<Rules>>, ProofError> {
     let Some((genesis, later)) = chain.links.split_first() else {
-        return incomplete("it holds no rules document");
+        return incomplete("it contains no rules document");
     };
     let mut last = Arc::new(verify_genesis(genesis, cluster_id, verifier)?);
     let mut all = vec![last.clone()];
@@ -205,7 +205,7 @@ fn verify_genesis(
     cluster_id: &ClusterId,
     verifier: &dyn Verifier,
 ) -> Result<Rules, ProofError> {
-    // Before the document is read: one that is not pinned is not worth a look.
+    // Compare the digest first, so that a document of another cluster is never parsed.
     let found = ClusterId(digest_of(&link.document).0);
     let genesis = if found == *cluster_id {
         Rules::genesis(&link.document, verifier)
@@ -215,17 +215,19 @@ fn verify_genesis(
     };
     let genesis = genesis.map_err(|error| ProofError::Rules { epoch: 1, error })?;
     if link.justification.is_some() || !link.observations.is_empty() {
-        return unjustified(1, "a genesis certifies itself and carries none");
+        return unjustified(
+            1,
+            "a genesis is identified by its digest and must not carry a justification",
+        );
     }
     Ok(genesis)
 }
 
-/// Checks the document of the epoch after `rules` together with its justification:
-/// `rules`' own members decided it.
+/// Verifies the next epoch's document and the proof that the members of `rules` decided it.
 ///
 /// # Errors
-/// [`ProofError::Unjustified`] when they did not, [`ProofError::Rules`] when the
-/// document is no good all the same.
+/// [`ProofError::Unjustified`] if they did not, or [`ProofError::Rules`] if the document itself is
+/// invalid.
 pub fn verify_successor(
     rules: &Rules,
     link: &wire::RulesLink,
@@ -238,23 +240,27 @@ pub fn verify_successor(
     let decided = verify_decision_proof(justification, rules, verifier)
         .or_else(|error| unjustified(epoch, error.to_string()))?;
     if !decided.tx_id.is_rules() {
-        return unjustified(epoch, format!("{} is no change of rules", decided.tx_id));
+        return unjustified(epoch, format!("{} is not a change of rules", decided.tx_id));
     }
     if decided.value != rules_value(digest_of(&link.document)) {
-        return unjustified(epoch, "another document was decided");
+        return unjustified(epoch, "the trustees decided on a different document");
     }
     let next = rules
         .successor(&link.document, verifier)
         .map_err(|error| ProofError::Rules { epoch, error })?;
     if decided.reservation.as_ref().map(|it| &it.payload) != next.handover().as_ref() {
-        return unjustified(epoch, "the account was handed to other owners");
+        return unjustified(
+            epoch,
+            "the decision hands the account to owners other than those in the document",
+        );
     }
     check_handed_over(&decided, &link.observations, rules, verifier)
         .or_else(|error| unjustified(epoch, error.to_string()))?;
     Ok(next.enacted(link.justification.clone(), link.observations.clone()))
 }
 
-/// A change that failed on the chain has a certificate too, and its keys never counted.
+/// Checks that t members saw the handover confirmed. A certificate is not enough, because a change
+/// that failed on the chain also has one, and its keys never became valid.
 fn check_handed_over(
     decided: &Decided,
     observations: &[SignedStatement],
@@ -275,9 +281,8 @@ fn check_handed_over(
     }
 }
 
-/// Checks t votes and t decisions under the rules that the ballot opened under:
-/// every statement is good, all are for one transaction and value, and the one
-/// reservation is what the rules give for them.
+/// Verifies t votes and t decisions under the ballot's rules. All must be valid and for the same
+/// transaction and value, and the reservation must be the one that the rules define.
 ///
 /// # Errors
 /// [`ProofError::Statement`] or [`ProofError::Incomplete`].
@@ -290,7 +295,7 @@ pub fn verify_decision_proof(
     let decisions: Vec<Decision> =
         exactly_t::<DecisionBody>("decisions", &proof.decisions, rules, verifier)?;
     let Some(Signed { body: decided, .. }) = decisions.first() else {
-        return incomplete("it holds no decision");
+        return incomplete("it contains no decision");
     };
     if decisions.iter().any(|decision| decision.body != *decided) {
         return incomplete("the decisions differ in transaction, value or reservation");
@@ -305,7 +310,9 @@ pub fn verify_decision_proof(
         }
         if vote.body.choice != choice {
             let (node_id, found) = (&vote.node_id, &vote.body.choice);
-            return incomplete(format!("{node_id} voted {found}, but {choice} is decided"));
+            return incomplete(format!(
+                "{node_id} voted {found}, but the decisions are for {choice}"
+            ));
         }
     }
     check_reservation(decided, rules)?;
@@ -327,33 +334,36 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
         let next = rules.epoch() + 1;
         if tx_id.rules_change().is_none_or(|(epoch, _)| epoch != next) {
             return incomplete(format!(
-                "{tx_id} cannot be decided in epoch {}: a change of rules is rules:{next}:<try>",
+                "{tx_id} cannot be decided in epoch {}: a change of rules must be named \
+                 rules:{next}:<try>",
                 rules.epoch()
             ));
         }
         let Some(digest) = rules_digest(value) else {
-            return incomplete("a change of rules is for the digest of a document");
+            return incomplete("the value of a change of rules must be the digest of a document");
         };
-        // Its calls can be checked only with the document; its mark names that.
+        // The handover's calls can only be checked against the document, which the marker names.
         let hands_over = |safe: &Safe, it: &wire::Reservation| {
             it.account == rules.chain().account
                 && it.payload.starts_with(&safe.handover(next, &digest.0, &[]))
         };
         return match (rules.safe(), reservation) {
             (None, None) => Ok(()),
-            (None, Some(_)) => incomplete("a change of rules needs no chain, and no reservation"),
+            (None, Some(_)) => incomplete("a change of rules on the ledger needs no reservation"),
             (Some(safe), Some(it)) if hands_over(safe, it) => Ok(()),
-            (Some(_), _) => incomplete("a change of rules hands the paying account over"),
+            (Some(_), _) => {
+                incomplete("a change of rules on Ethereum must hand over the paying account")
+            }
         };
     }
     let Some(reservation) = reservation else {
         return incomplete("the decisions name no reservation");
     };
     if reservation.account != rules.chain().account {
-        return incomplete("the reservation is of another account than the rules'");
+        return incomplete("the reservation is for a different account than the rules name");
     }
     if reservation.nonce < rules.chain().first_nonce {
-        return incomplete("the reservation's nonce is before the rules' first");
+        return incomplete("the reservation's nonce is below the first nonce in the rules");
     }
     if reservation.payload != rules.payload(tx_id, value) {
         return incomplete("the reservation's payload is not what the rules give for the value");
@@ -361,7 +371,8 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
     Ok(())
 }
 
-/// Checks t abort statements for one transaction, and gives it with who says why.
+/// Verifies t abort statements for one transaction. Returns the transaction and each signer's
+/// reason.
 ///
 /// # Errors
 /// [`ProofError::Statement`] or [`ProofError::Incomplete`].
@@ -378,8 +389,8 @@ pub fn verify_aborts(
     Ok((tx_id, reasons.collect()))
 }
 
-/// Checks that t members accuse one other member, and gives it with its accusers.
-/// They need not accuse it of the same.
+/// Verifies that t members accuse the same other member, and returns that member and its accusers.
+/// The accusations may be of different kinds.
 ///
 /// # Errors
 /// [`ProofError::Statement`] or [`ProofError::Incomplete`].
@@ -400,7 +411,7 @@ pub fn verify_accusations(
     Ok((accused, by))
 }
 
-/// What is voted for to make a document the rules: its digest.
+/// The value that trustees vote for to adopt a rules document, which is its digest.
 pub fn rules_value(document: RulesDigest) -> Value {
     Value::Data(Box::new(document.0))
 }
@@ -449,13 +460,13 @@ fn wrap(kind: Kind) -> wire::Proof {
 
 fn decode(bytes: &[u8]) -> Result<Kind, ProofError> {
     let proof = wire::Proof::decode(bytes).map_err(|e| ProofError::Undecodable(e.to_string()))?;
-    // The re-encoding lacks whatever this version does not know, at any depth.
+    // Encoding again drops unknown fields at any depth, so the comparison detects them.
     if proof.encoded_len() != bytes.len() || proof.encode_to_vec() != bytes {
         let reason = "they are not canonical, or something was added to them";
         return Err(ProofError::Undecodable(reason.into()));
     }
     let kind = proof.kind;
-    kind.ok_or_else(|| ProofError::Undecodable("they are of no known kind".into()))
+    kind.ok_or_else(|| ProofError::Undecodable("the kind of proof is missing or unknown".into()))
 }
 
 /// Opens every statement of a list that must hold exactly t of them, by members
@@ -468,7 +479,9 @@ fn exactly_t<B: Body>(
 ) -> Result<Vec<Signed<B>>, ProofError> {
     let (found, needed) = (list.len(), rules.threshold());
     if found != needed {
-        return incomplete(format!("{found} {what} where {needed} are needed"));
+        return incomplete(format!(
+            "found {found} {what}, but exactly {needed} are needed"
+        ));
     }
     let mut opened: Vec<Signed<B>> = Vec::with_capacity(found);
     for signed in list {
@@ -476,7 +489,8 @@ fn exactly_t<B: Body>(
         if let Some(last) = opened.last().filter(|last| last.node_id >= next.node_id) {
             let (before, after) = (&last.node_id, &next.node_id);
             return incomplete(format!(
-                "the {what} must ascend by member without repetition, not {before}, {after}"
+                "the {what} must be in ascending order of node_id without repetition, but {after} \
+                 follows {before}"
             ));
         }
         opened.push(next);
@@ -484,7 +498,7 @@ fn exactly_t<B: Body>(
     Ok(opened)
 }
 
-/// What all of the statements name, if it is one and the same.
+/// The value that all statements have in common. Fails if they differ.
 fn one_of_all<B, T: Clone + PartialEq>(
     what: &'static str,
     statements: &[Signed<B>],
@@ -500,7 +514,7 @@ fn one_of_all<B, T: Clone + PartialEq>(
 fn required<'a, T>(part: &'a Option<T>, what: &str) -> Result<&'a T, ProofError> {
     match part {
         Some(part) => Ok(part),
-        None => incomplete(format!("it holds no {what}")),
+        None => incomplete(format!("it contains no {what}")),
     }
 }
 

@@ -1,6 +1,7 @@
-//! The rules document: who may decide, and how. Epoch 1 certifies itself, for its
-//! digest is the cluster id; [`crate::proof::verify_rules`] checks the epochs after
-//! it.
+//! The rules document, which names the members and says how they decide.
+//!
+//! The document of epoch 1, the genesis, needs no proof because its digest is the cluster id.
+//! [`crate::proof::verify_rules`] verifies the later epochs.
 
 mod change;
 mod read;
@@ -37,7 +38,7 @@ pub struct Member {
     pub peer_id: PeerId,
     /// The key that signs its votes.
     pub vote_key: PublicKey,
-    /// The key that signs what its node says.
+    /// The key that signs all other statements of its node.
     pub node_key: PublicKey,
     /// The key that approves payments, where trustees own the paying account.
     pub chain_address: Option<ChainAddress>,
@@ -55,7 +56,7 @@ pub enum RulesError {
     /// Decodes, but is not what its own re-encoding gives.
     #[error("the rules document's bytes are not canonical")]
     NotCanonical,
-    /// A field holds what it must not.
+    /// A field has an invalid value.
     #[error("{field}: {reason}")]
     Field {
         /// The field's name in the .proto file.
@@ -66,11 +67,11 @@ pub enum RulesError {
     /// A member record that its own keys did not sign.
     #[error("the record of {0} is not signed by all of its keys")]
     NoPossession(NodeId),
-    /// A key under which a signature can fit many messages, or no key at all.
+    /// A key is malformed, or is so weak that one signature can match many messages.
     #[error("a key of {0} is weak or malformed")]
     WeakKey(NodeId),
     /// The genesis does not have the digest that was pinned.
-    #[error("these rules belong to cluster {found}, not to the pinned {pinned}")]
+    #[error("these rules belong to cluster {found}, not to the pinned cluster {pinned}")]
     OtherCluster {
         /// The genesis' digest.
         found: ClusterId,
@@ -162,7 +163,7 @@ pub fn digest_of(document: &[u8]) -> RulesDigest {
     RulesDigest(*hasher.finalize().as_bytes())
 }
 
-/// A rules document that was checked, with those before it.
+/// A validated rules document, linked to the documents of all earlier epochs.
 #[derive(Clone, Debug)]
 pub struct Rules {
     previous: Option<Arc<Rules>>,
@@ -184,7 +185,7 @@ pub struct Rules {
     safe: Option<Safe>,
 }
 
-/// The digest covers the document, and by it all before.
+/// Comparing digests is enough, because a digest covers the document and all earlier ones.
 impl PartialEq for Rules {
     fn eq(&self, other: &Self) -> bool {
         self.digest == other.digest
@@ -201,12 +202,13 @@ impl Rules {
     pub fn genesis(document: &[u8], verifier: &dyn Verifier) -> Result<Self, RulesError> {
         let rules = Self::read(document, None, verifier)?;
         within("epoch", rules.epoch, 1, 1)?;
-        // Whoever makes an account can hide owners in it: only this one is the cluster's.
+        // The creator of an account can hide extra owners in it, so only the derived address is
+        // accepted.
         if let (Some(safe), Some(creation)) = (&rules.safe, rules.account()) {
             let account = creation.address();
             if safe.account != account {
                 let why = format!(
-                    "must follow from the rest of the document: {}",
+                    "must be the address that is derived from the rest of the document: {}",
                     account.to_lower()
                 );
                 return wrong("chain.account", why);
@@ -224,7 +226,10 @@ impl Rules {
         let next = Self::read(document, Some(self.cluster_id), verifier)?;
         within("epoch", next.epoch, self.epoch + 1, self.epoch + 1)?;
         if next.predecessor != Some(self.digest) {
-            return wrong("predecessor", "is not the digest of the epoch before");
+            return wrong(
+                "predecessor",
+                "is not the digest of the previous epoch's rules",
+            );
         }
         if next.cluster_name != self.cluster_name {
             return wrong("cluster_name", "must not change");
@@ -242,7 +247,7 @@ impl Rules {
         Ok(Self { previous, ..next })
     }
 
-    /// The same with the proof that it came into force, which the caller has checked.
+    /// Attaches the proof that these rules came into force. The caller must have verified it.
     pub(crate) fn enacted(
         mut self,
         justification: Option<wire::DecisionProof>,
@@ -277,7 +282,7 @@ impl Rules {
         &self.link
     }
 
-    /// The way from the genesis to these rules, for a third party to check.
+    /// The chain of documents from the genesis to these rules, for a third party to verify.
     pub fn proof(&self) -> wire::RulesChain {
         let all = std::iter::successors(Some(self), |rules| rules.previous.as_deref());
         let mut links: Vec<_> = all.map(|rules| rules.link.clone()).collect();
@@ -285,14 +290,14 @@ impl Rules {
         wire::RulesChain { links }
     }
 
-    /// Whether a member of `other` is one here too, with the same keys.
+    /// Whether `node_id` is a member of both these rules and `other`, with the same keys.
     #[inline]
     pub fn keeps(&self, other: &Self, node_id: &NodeId) -> bool {
         let own = self.member(node_id);
         own.is_some() && (self == other || own == other.member(node_id))
     }
 
-    /// Without a cluster's id the document is one's genesis.
+    /// If `cluster_id` is `None`, the document is read as a genesis.
     fn read(
         document: &[u8],
         cluster_id: Option<ClusterId>,
@@ -310,7 +315,7 @@ impl Rules {
         let predecessor = match (wire.epoch, &*wire.predecessor) {
             (0, _) => return wrong("epoch", "must be at least 1"),
             (1, []) => None,
-            (1, _) => return wrong("predecessor", "a genesis has none"),
+            (1, _) => return wrong("predecessor", "must be empty in a genesis"),
             (_, bytes) => Some(
                 RulesDigest::try_from(bytes).or_else(|e| wrong("predecessor", e.to_string()))?,
             ),
@@ -327,7 +332,7 @@ impl Rules {
         let digest = digest_of(document);
         let chain = read_chain(wire.chain.as_ref())?;
         let own = chain.kind() == ChainKind::Ethereum;
-        // First, for the account follows from its owners.
+        // Check the owners first, because the account is derived from them.
         read_owners(&members, own)?;
         let safe = own.then(|| read_safe(&chain)).transpose()?;
         Ok(Self {
@@ -398,7 +403,7 @@ impl Rules {
         self.members.len()
     }
 
-    /// t: votes that decide.
+    /// t: the number of votes that decide a ballot.
     pub fn threshold(&self) -> usize {
         self.threshold
     }
@@ -408,17 +413,17 @@ impl Rules {
         (self.total() - self.threshold) / 2
     }
 
-    /// N − t + 1: so many members could block a ballot, and so many start it.
+    /// N − t + 1: the number of votes that start a ballot. That many members could block it anyway.
     pub fn starters(&self) -> usize {
         self.total() - self.threshold + 1
     }
 
-    /// What dissent means.
+    /// The policy for dissenting votes.
     pub fn dissent(&self) -> DissentPolicy {
         self.dissent
     }
 
-    /// What silence means.
+    /// The policy for members that do not vote.
     pub fn silence(&self) -> SilencePolicy {
         self.silence
     }
@@ -438,9 +443,9 @@ impl Rules {
         self.clock_skew_ms
     }
 
-    /// Vote timeout + 2 × skew, in milliseconds: how old a vote may be to be
-    /// recorded, how long an unstarted ballot lives, and how far apart two choices may
-    /// be signed and still be a lie. A node that lost its guard waits a little longer.
+    /// The vote timeout + 2 × skew, in milliseconds. It limits the age of a vote that is recorded,
+    /// the life of an unstarted ballot, and the time between two choices that count as double
+    /// voting. A node that lost its sign guard waits somewhat longer than this.
     pub fn vote_lifetime_ms(&self) -> u64 {
         self.vote_timeout_ms + 2 * self.clock_skew_ms
     }
@@ -455,22 +460,22 @@ impl Rules {
         self.safe.as_ref()
     }
 
-    /// What the account is made with: its first owners, t and the salt. None where
-    /// the trustees own none.
+    /// The creation parameters of the paying account, or `None` if the trustees do not own one.
     pub fn account(&self) -> Option<Creation> {
         self.safe.as_ref()?;
         let genesis = self.previous().map_or(self, |previous| previous.first());
         Creation::of(&RulesDocument::decode(genesis.document()).ok()?)
     }
 
-    /// A value as people read it: what it does, where it is a call.
+    /// A human-readable form of a value. A call is described by what it does. This text is part of
+    /// a ballot's stored reason, so it must not change between versions.
     pub fn words(&self, value: &Value) -> String {
         let call = self.safe.as_ref().and_then(|safe| safe.call(value).ok());
         call.map_or_else(|| value.to_string(), |call| call.to_string())
     }
 
-    /// Exactly what is sent for a decided value. Nothing for one that the chain can do
-    /// nothing with: votes for it are refused.
+    /// The exact bytes that are sent for a decided value. They are empty for a value that the chain
+    /// cannot use, but votes for such a value are refused.
     pub fn payload(&self, tx_id: &TxId, value: &Value) -> Vec<u8> {
         if let Some(safe) = &self.safe {
             return safe.payload(tx_id, value).unwrap_or_default();
@@ -484,7 +489,7 @@ impl Rules {
         .encode_to_vec()
     }
 
-    /// The same in a few numbers.
+    /// A summary of these rules for clients.
     pub fn summary(&self) -> wire::RulesSummary {
         wire::RulesSummary {
             total_nodes: self.total() as u32,
@@ -498,8 +503,8 @@ impl Rules {
     }
 }
 
-/// Writes the paying account into a genesis, if the trustees own it: it follows from the
-/// rest of the document.
+/// Derives the paying account from the rest of a genesis and writes it into the document, if the
+/// trustees own the account.
 pub fn name_account(document: &mut RulesDocument) {
     let account = Creation::of(document).map(|creation| creation.address().to_lower());
     if let (Some(account), Some(chain)) = (account, &mut document.chain)

@@ -1,5 +1,5 @@
-//! A segment of the replicated log as bytes: how it is put together, how it is read, and
-//! what it is digested as. What it means is the [state](crate::state)'s business.
+//! Encodes, decodes and hashes the segments of the replicated log. The [state](crate::state)
+//! defines what a segment means.
 
 use prost::Message;
 
@@ -12,8 +12,8 @@ use crate::wire::{LogBatch, LogMessage, LogMessages, Segment, SegmentHeader};
 /// The most messages in one batch.
 pub const MAX_MESSAGES: usize = 4_096;
 
-/// The most bytes of messages that a writer puts into a batch, but for those that count
-/// only together.
+/// The most bytes of messages that a writer puts into a batch. Statements that must be in one batch
+/// to count may exceed this limit.
 pub const MAX_BATCH_LEN: usize = 256 * 1_024;
 
 /// The most batches in one segment.
@@ -22,7 +22,7 @@ pub const MAX_BATCHES: usize = 200;
 /// The most bytes in one segment: etcd takes no value of more than 1.5 MiB.
 pub const MAX_SEGMENT_LEN: usize = 1_280 * 1_024;
 
-/// The end of a log: it stands for all that is before, too.
+/// The end of a log. Its digest covers all segments up to that point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Head {
     /// Number of the last segment; 0 before the first.
@@ -40,7 +40,7 @@ impl Head {
         }
     }
 
-    /// The head of a log that goes on from one of entries, with this digest at its end.
+    /// The head of a log that continues an older log of entries, whose final digest is `entries`.
     pub fn behind(entries: &[u8; 32]) -> Self {
         Self {
             number: 0,
@@ -48,7 +48,7 @@ impl Head {
         }
     }
 
-    /// The head that a segment says it stands behind. Nothing is verified.
+    /// The head that a segment claims to follow. Nothing is verified.
     pub fn before(bytes: &[u8]) -> Option<Self> {
         let segment = Segment::decode(bytes).ok()?;
         let header = SegmentHeader::decode(&*segment.header).ok()?;
@@ -58,14 +58,14 @@ impl Head {
         })
     }
 
-    /// The head when these bytes stand behind this one, whatever they mean: so a log can be
-    /// checked by who does not know its rules yet.
+    /// The head after appending these bytes, whatever they contain. This lets a node check a log
+    /// before it knows the rules.
     #[must_use]
     pub fn next(&self, bytes: &[u8]) -> Self {
         unpack(bytes, self).map_or_else(|_| self.void(bytes), |(head, ..)| head)
     }
 
-    /// The head when these bytes stand behind this one and are no segment there.
+    /// The head after appending bytes that are not a valid next segment.
     fn void(&self, bytes: &[u8]) -> Self {
         let bytes = blake3::hash(bytes);
         Self {
@@ -78,18 +78,18 @@ impl Head {
 /// Why a segment, or a batch of it, has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Void {
-    /// Its bytes are no segment.
+    /// The bytes are not a valid segment.
     #[error("it cannot be read: {0}")]
     Unreadable(String),
     /// It was made for another place in a log, or for another log.
-    #[error("it does not follow the segment before")]
+    #[error("it does not follow the previous segment")]
     Elsewhere,
-    /// No member's node says that it has put it together.
+    /// The batch has no valid signature of a member.
     #[error("no member has signed it: {0}")]
     Unsigned(#[from] StatementError),
 }
 
-/// A batch that was read: a member has signed it.
+/// A decoded batch with a valid signature of a member.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Read {
     /// Who put the batch together.
@@ -117,14 +117,14 @@ pub fn header_digest(header: &[u8]) -> [u8; 32] {
     tagged(b"quorate.segment.v1\0", &[header])
 }
 
-/// Messages as a batch holds them, and their digest, for a node to sign.
+/// Encodes messages for a batch. Returns the bytes and the digest that the node signs.
 pub fn pack(messages: Vec<LogMessage>) -> (Vec<u8>, [u8; 32]) {
     let messages = LogMessages { messages }.encode_to_vec();
     let digest = *blake3::hash(&messages).as_bytes();
     (messages, digest)
 }
 
-/// The segment that holds this batch behind `head`, with the clock of its taker.
+/// Builds the segment that follows `head` and contains this batch. `time_ms` is the writer's clock.
 pub fn compose(head: &Head, batch: &LogBatch, time_ms: u64) -> Vec<u8> {
     let batch = batch.encode_to_vec();
     let header = SegmentHeader {
@@ -140,10 +140,10 @@ pub fn compose(head: &Head, batch: &LogBatch, time_ms: u64) -> Vec<u8> {
     segment.encode_to_vec()
 }
 
-/// Who has signed a batch, and its messages as bytes.
+/// Verifies a batch's signature. Returns the signed statement and the encoded messages.
 ///
 /// # Errors
-/// [`Void`], the first that applies; every reader finds the same.
+/// The first [`Void`] that applies. Every reader gets the same error.
 pub fn open_batch(
     batch: &[u8],
     rules: &Rules,
@@ -152,7 +152,7 @@ pub fn open_batch(
     let batch = LogBatch::decode(batch).map_err(unreadable)?;
     let taker = open_field::<BatchBody>(&batch.taker, rules, verifier)?;
     if taker.body.messages_digest != *blake3::hash(&batch.messages).as_bytes() {
-        return Err(unreadable("the messages are not those that were signed"));
+        return Err(unreadable("the messages do not match the signed digest"));
     }
     Ok((taker, batch.messages))
 }
@@ -173,13 +173,13 @@ fn unreadable(why: impl ToString) -> Void {
     Void::Unreadable(why.to_string())
 }
 
-/// The head with a segment, and its batches, if its digests fit.
+/// Checks a segment's digests, and returns the new head and the batches.
 pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, Vec<Vec<u8>>), Void> {
     if bytes.len() > MAX_SEGMENT_LEN {
         return Err(unreadable("it is too large"));
     }
     let segment = Segment::decode(bytes).map_err(unreadable)?;
-    // The digest covers header and batch, and so these very bytes only if nothing pads them.
+    // The digest covers only header and batches, so any extra bytes must be rejected.
     if segment.encode_to_vec() != bytes {
         return Err(unreadable("it is not canonical"));
     }
@@ -192,7 +192,7 @@ pub(crate) fn unpack(bytes: &[u8], head: &Head) -> Result<(Head, Vec<Vec<u8>>), 
     }
     let digests = segment.batches.iter().map(|batch| batch_digest(batch));
     if !header.batches.into_iter().eq(digests) {
-        return Err(unreadable("the batch is not the header's"));
+        return Err(unreadable("the batches do not match the header"));
     }
     let head = Head {
         number: header.number,

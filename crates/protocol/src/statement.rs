@@ -1,9 +1,7 @@
-//! Signed statements: parsed from the bytes that were signed, checked against the
-//! rules, and never trusted before both.
+//! Parses and verifies signed statements.
 //!
-//! [`open`] is the only way from bytes to a [`Signed`] body, so holding one means
-//! that its signer is a member under the rules given, that the bytes are canonical,
-//! and that the signature is good.
+//! [`open`] turns bytes into a [`Signed`] body. It guarantees that the bytes are canonical, that
+//! the signer is a member under the given rules, and that the signature is valid.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -50,10 +48,11 @@ pub enum StatementError {
     Undecodable(String),
     /// Decodes, but is not what its own re-encoding gives.
     #[error(
-        "the statement's bytes are not canonical: fields must be in order, none unknown or repeated, none with its default value"
+        "the statement's bytes are not canonical: fields must be in order, and no field may be \
+         unknown, repeated or encoded with its default value"
     )]
     NotCanonical,
-    /// A field holds what it must not.
+    /// A field has an invalid value.
     #[error("field {field}: {reason}")]
     Field {
         /// The field's name in the .proto file.
@@ -69,20 +68,22 @@ pub enum StatementError {
     WrongRules {
         /// The digest in the statement.
         found: RulesDigest,
-        /// The digest of the rules it was held against.
+        /// The digest of the rules that it was checked against.
         expected: RulesDigest,
     },
-    /// Signed by somebody who is no member.
+    /// The signer is not a member.
     #[error("{0} is not a member under these rules")]
     UnknownMember(NodeId),
     /// The signature does not verify.
     #[error("the signature of {0} does not verify")]
     BadSignature(NodeId),
-    /// The rules' chain can do nothing with the value.
-    #[error("the chain can do nothing with this value: {0}")]
+    /// The value cannot be used on the chain that the rules name.
+    #[error("this value cannot be sent to the chain: {0}")]
     NoPayload(#[from] CallError),
-    /// The approval beside it is missing or wrong, or stands where none belongs.
-    #[error("{0} must approve just what it decides for the paying account, and nothing else")]
+    /// The chain approval is missing or invalid, or is attached to a statement that needs none.
+    #[error(
+        "the chain approval of {0} is missing, invalid, or attached to a statement that needs none"
+    )]
     BadApproval(NodeId),
 }
 
@@ -104,8 +105,8 @@ impl StatementError {
         }
     }
 
-    /// Whether a peer that sends this breaks the protocol. Only other rules are
-    /// excused: a peer may have moved to an epoch that this node has not seen.
+    /// Whether a peer that sends such a statement breaks the protocol. Only different rules are
+    /// excused, because the peer may be in an epoch that this node has not seen.
     pub fn accuses_sender(&self) -> bool {
         !matches!(self, Self::WrongRules { .. })
     }
@@ -140,31 +141,31 @@ pub trait Body: Sized {
     /// The key that signs it.
     const KEY: KeyRole;
 
-    /// Checks every field.
+    /// Validates every field.
     ///
     /// # Errors
-    /// [`StatementError::Field`] for the first field that holds what it must not.
+    /// [`StatementError::Field`] for the first invalid field.
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError>;
 
     /// The message to sign.
     fn to_wire(&self, header: &Header) -> Self::Wire;
 
-    /// The ballot under whose rules it stands; none for what stands under those in force.
+    /// The ballot whose rules apply to this statement, or `None` if the current rules apply.
     fn ballot(&self) -> Option<TxId> {
         None
     }
 
-    /// Reads a canonical message without decoding it first, for the kinds that there are
-    /// many of. Where it gives none [`parse`] decodes, and says what is wrong.
+    /// A fast path for frequent kinds of statement, which reads canonical bytes directly. If it
+    /// returns `None`, [`parse`] decodes the message normally and reports the error.
     fn read(_fields: &mut Fields<'_>) -> Option<(Header, Self)> {
         None
     }
 
-    /// What the signer's chain key signs the Keccak-256 of, beside the statement: where
-    /// trustees own the paying account, a decision approves the payment.
+    /// The message whose Keccak-256 the signer's chain key must also sign, if any. If the trustees
+    /// own the paying account, a decision approves the payment in this way.
     ///
     /// # Errors
-    /// [`StatementError::NoPayload`] for a value that does nothing there, or
+    /// [`StatementError::NoPayload`] for a value that the chain cannot use, or
     /// [`StatementError::Field`].
     fn approves(&self, _rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
         Ok(None)
@@ -226,11 +227,11 @@ pub fn parse<B: Body>(statement: &[u8]) -> Result<(Header, B), StatementError> {
     if let Some((header, body)) = B::read(&mut fields)
         && fields.end().is_some()
     {
-        // That is what canonical means: no test or fuzzer gets past a reader that errs.
+        // This is the definition of canonical. It makes tests and fuzzers catch a faulty fast path.
         debug_assert!(is_encoded_as(&body.to_wire(&header), statement));
         return Ok((header, body));
     }
-    // From a copy that its fields can share for a while.
+    // Decode from one copy, which the fields can share.
     let wire = B::Wire::decode(Bytes::copy_from_slice(statement))
         .map_err(|e| StatementError::Undecodable(e.to_string()))?;
     if !is_encoded_as(&wire, statement) {
@@ -315,8 +316,8 @@ pub fn open_parsed<B: Body>(
     })
 }
 
-/// The approvals beside these statements, as the paying account takes them: ascending by
-/// their signer's address. Who signed is what each statement says.
+/// The chain approvals of these statements, in ascending order of the signer's address, as the
+/// paying account requires. The signers are read from the statements without verification.
 pub fn approvals<B: Body>(signed: &[SignedStatement], rules: &Rules) -> Vec<u8> {
     let mut all: Vec<_> = signed
         .iter()

@@ -1,11 +1,12 @@
-//! Where signatures come in: the pure crates know a trait, not an algorithm.
+//! The interface for signature verification. The pure crates use the [`Verifier`] trait and do not
+//! link a signature algorithm.
 
 use crate::evm::ChainAddress;
 use crate::ids::PeerId;
 use crate::wire::SignatureScheme;
 
-/// What a signature is for. Its tag precedes the signed bytes, so that bytes
-/// signed for one purpose are worth nothing for another.
+/// The purpose of a signature. Its tag precedes the signed bytes, so a signature for one purpose is
+/// invalid for any other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Domain {
     /// A vote, by a vote key.
@@ -90,8 +91,8 @@ impl PublicKey {
     }
 }
 
-/// Checks signatures. There is one predicate for the whole cluster: two
-/// implementations that disagree about one signature break agreement.
+/// Verifies signatures. All nodes must accept exactly the same signatures, because two nodes that
+/// disagree about one signature derive different states.
 pub trait Verifier: Send + Sync {
     /// Whether `signature` is `key`'s over `domain.tag() || statement`.
     fn verify(&self, key: &PublicKey, domain: Domain, statement: &[u8], signature: &[u8]) -> bool;
@@ -100,7 +101,7 @@ pub trait Verifier: Send + Sync {
     /// under which a signature can fit many messages.
     fn is_sound_key(&self, key: &PublicKey) -> bool;
 
-    /// Whether `signer`'s chain key has signed the Keccak-256 of `message`. One form counts:
-    /// 65 bytes r, s, v with the lower s, and v 27 or 28.
+    /// Whether `signer`'s chain key has signed the Keccak-256 of `message`. The only accepted form
+    /// is 65 bytes r, s, v, with s in the lower half and v 27 or 28.
     fn approves(&self, signer: &ChainAddress, message: &[u8], signature: &[u8]) -> bool;
 }

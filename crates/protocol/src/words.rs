@@ -1,7 +1,8 @@
-//! The words that people read: the names in the .proto files without the prefix that
-//! protobuf wants of them, `DOUBLE_VOTING` for `VIOLATION_TYPE_DOUBLE_VOTING`. Messages,
-//! logs, spans, metrics and SQL have them; proto JSON keeps the whole names. A ballot's
-//! states: [`crate::ballot::state_name`].
+//! Formats enum values and durations for people to read.
+//!
+//! An enum value loses its protobuf prefix, so `VIOLATION_TYPE_DOUBLE_VOTING` becomes
+//! `DOUBLE_VOTING`. Messages, log output, spans, metrics and SQL use the short names, and proto
+//! JSON keeps the full names. For ballot states see [`crate::ballot::state_name`].
 
 use crate::wire::{AbortReason, AccusationKind, ChainOutcome, GoodbyeReason, ViolationType};
 
@@ -47,6 +48,21 @@ pub fn goodbye_word(reason: GoodbyeReason) -> &'static str {
     without("GOODBYE_REASON_", reason.as_str_name())
 }
 
+/// Formats milliseconds for a message, such as `250 ms`, `30 s` or `24 h 2 min`. Longer durations
+/// are rounded up, so a reader who waits that long has waited long enough.
+pub fn duration(ms: u64) -> String {
+    let seconds = ms.div_ceil(1_000);
+    let minutes = seconds.div_ceil(60);
+    match seconds {
+        0..=10 if !ms.is_multiple_of(1_000) => format!("{ms} ms"),
+        0..60 => format!("{seconds} s"),
+        60..3_600 if seconds.is_multiple_of(60) => format!("{minutes} min"),
+        60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        _ if minutes.is_multiple_of(60) => format!("{} h", minutes / 60),
+        _ => format!("{} h {} min", minutes / 60, minutes % 60),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,6 +72,21 @@ mod tests {
     /// Every value of an enum.
     fn all<E: TryFrom<i32>>() -> impl Iterator<Item = E> {
         (0..64).filter_map(|number| E::try_from(number).ok())
+    }
+
+    #[test]
+    fn durations_are_rounded_up() {
+        for (ms, text) in [
+            (250, "250 ms"),
+            (1_500, "1500 ms"),
+            (30_000, "30 s"),
+            (59_001, "1 min"),
+            (330_000, "5 min 30 s"),
+            (86_400_000, "24 h"),
+            (86_487_795, "24 h 2 min"),
+        ] {
+            assert_eq!(super::duration(ms), text);
+        }
     }
 
     #[test]
@@ -83,7 +114,7 @@ mod tests {
         let (from, to) = (BallotState::Submitted, BallotState::AbortedSplit);
         assert_eq!(
             Refusal::IllegalMove { from, to }.to_string(),
-            "the table does not move SUBMITTED to ABORTED_SPLIT"
+            "the ballot cannot move from SUBMITTED to ABORTED_SPLIT"
         );
         let collected = Refusal::Collected(BallotState::Confirmed).to_string();
         assert_eq!(collected, "the ballot ended as CONFIRMED");

@@ -1,5 +1,5 @@
-//! What is signed and sent on Ethereum, against `proto/vectors/ethereum.json`: made by
-//! ethers 5.4 and the Safe's own contracts, and carried out by them.
+//! Compares what Quorate signs and sends on Ethereum with `proto/vectors/ethereum.json`. Those
+//! vectors were made with ethers 5.4 and the Safe contracts, which also executed them.
 
 use proptest::prelude::*;
 use quorate_protocol::evm::{

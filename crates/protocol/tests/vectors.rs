@@ -1,6 +1,6 @@
-//! The bytes that are signed, for good: `proto/vectors/statements.json` was made
-//! once, by another implementation, and clients in other languages test against it.
-//! A change that fails here breaks every signature made before it.
+//! Compares the signed bytes with `proto/vectors/statements.json`. Another implementation made
+//! those vectors, and clients in other languages test against them. A change that fails here
+//! invalidates every existing signature.
 
 use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::proof::{Fact, verify};

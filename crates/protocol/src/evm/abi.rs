@@ -1,9 +1,8 @@
-//! Writes calls of contracts: a selector and arguments, as the ABI of Solidity lays them
-//! out.
+//! Encodes contract calls in the Solidity ABI: a function selector followed by the arguments.
 
 use super::{ChainAddress, Word, keccak};
 
-/// An argument, as far as the contracts here need any.
+/// The argument types that Quorate's contract calls need.
 #[derive(Clone, Debug)]
 pub enum Arg<'a> {
     /// A value of one word.
@@ -28,7 +27,7 @@ pub fn address(address: &ChainAddress) -> Word {
     word
 }
 
-/// The first 4 bytes of a call: which function, such as `transfer(address,uint256)`.
+/// The 4-byte selector of a function signature such as `transfer(address,uint256)`.
 pub fn selector(function: &str) -> [u8; 4] {
     let [a, b, c, d, ..] = keccak(&[function.as_bytes()]);
     [a, b, c, d]

@@ -1,5 +1,5 @@
-//! Addresses on the chain, as people type them: a mixed-case one holds its own checksum
-//! (ERC-55).
+//! Parses and formats Ethereum addresses. An address in mixed case carries an ERC-55 checksum,
+//! which is verified.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,22 +10,22 @@ use super::keccak;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChainAddress(pub [u8; 20]);
 
-/// Why a text is no address.
+/// Why a text is not a valid address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainAddressError {
     /// Too long, too short, or other characters.
     #[error("an address is 0x and 40 hexadecimal digits")]
     Form,
-    /// Upper and lower case are not where the address itself wants them.
-    #[error("the address has a typing error: its checksum does not fit. Copy it once more")]
+    /// The upper and lower case letters do not match the ERC-55 checksum.
+    #[error("the address has a typing error, because its checksum does not match: copy it again")]
     Checksum,
 }
 
 impl ChainAddress {
-    /// Nobody's.
+    /// The zero address.
     pub const ZERO: Self = Self([0; 20]);
 
-    /// In lower case: as the rules and all that is signed have it.
+    /// The address in lower case, as it appears in the rules and in signed data.
     pub fn to_lower(self) -> String {
         let mut text = String::with_capacity(42);
         text.push_str("0x");
@@ -50,7 +50,7 @@ impl TryFrom<&[u8]> for ChainAddress {
 impl FromStr for ChainAddress {
     type Err = ChainAddressError;
 
-    /// Takes one case throughout without a checksum; who wants payees to have one asks
+    /// An address in a single case is accepted without a checksum. To require a checksum, call
     /// [`has_checksum`].
     fn from_str(text: &str) -> Result<Self, ChainAddressError> {
         let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
@@ -73,7 +73,8 @@ impl FromStr for ChainAddress {
     }
 }
 
-/// Whether an address is written in both cases, and so guards itself against typing errors.
+/// Whether an address is written in mixed case, and so carries a checksum that detects typing
+/// errors.
 pub fn has_checksum(text: &str) -> bool {
     let digits = || text.chars().skip(2);
     digits().any(|c| c.is_ascii_uppercase()) && digits().any(|c| c.is_ascii_lowercase())

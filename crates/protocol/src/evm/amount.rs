@@ -1,4 +1,5 @@
-//! What is paid: whole wei, with the units that people type.
+//! Parses and formats amounts of ether. An amount is a whole number of wei, and users write it with
+//! a unit.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,20 +7,21 @@ use std::str::FromStr;
 /// The units, largest first, and how many decimals each has.
 const UNITS: [(&str, usize); 4] = [("ether", 18), ("eth", 18), ("gwei", 9), ("wei", 0)];
 
-/// Wei. 16 bytes hold some 10¹² times what there is.
+/// An amount in wei. 16 bytes hold about 10¹² times the total supply of ether.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Amount(pub u128);
 
-/// Why a text is no amount.
+/// Why a text is not a valid amount.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AmountError {
-    /// A bare number: wei or ether, that is a factor of 10¹⁸.
-    #[error("say the unit: 0.1ether, 25gwei or 17wei")]
+    /// The number has no unit. No default is safe, because wei and ether differ by a factor of
+    /// 10¹⁸.
+    #[error("the amount needs a unit, such as 0.1ether, 25gwei or 17wei")]
     Unit,
     /// Not a number.
     #[error("an amount is a decimal number and its unit, such as 0.1ether")]
     Form,
-    /// Parts of a wei.
+    /// The amount includes a fraction of a wei.
     #[error("{unit} has at most {decimals} decimals")]
     Decimals {
         /// The unit.
@@ -28,7 +30,7 @@ pub enum AmountError {
         decimals: usize,
     },
     /// More than an amount can hold.
-    #[error("that is more than there is")]
+    #[error("the amount is too large")]
     TooLarge,
 }
 

@@ -1,4 +1,4 @@
-//! What a value does on the chain: a payment or a call, as it was voted for.
+//! Translates the value of a vote into the payment or contract call that it causes on the chain.
 
 use std::fmt;
 
@@ -11,47 +11,48 @@ use crate::choice::Value;
 use crate::ids::TxId;
 use crate::wire;
 
-/// One call in the account's name.
+/// One call that the paying account makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// The payee, or the contract.
     pub to: ChainAddress,
-    /// What it is paid.
+    /// The amount that is sent with the call.
     pub amount: Amount,
-    /// What it is called with; empty for a plain payment.
+    /// The call data, which is empty for a plain payment.
     pub data: Vec<u8>,
-    /// Whose mark it leaves, if not its own.
+    /// The earlier transaction whose payment marker this call uses instead of its own. At most one
+    /// of the two is then paid.
     pub again: Option<TxId>,
 }
 
-/// Why a value does nothing on this chain.
+/// Why a value cannot be used on this chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// A number, where calls are voted for.
-    #[error("here a payment or a call is voted for, not a number: see `quorate vote --call`")]
+    /// The value is a number, but this cluster votes on calls.
+    #[error("this cluster votes on payments and calls, not on numbers: see `quorate vote --call`")]
     Number,
-    /// Bytes, where numbers are voted for.
-    #[error("here a number is voted for, and handed to {0}")]
+    /// The value is bytes, but this cluster votes on numbers.
+    #[error("this cluster votes on numbers, which it passes to {0}: vote for a number")]
     Bytes(String),
-    /// No call.
-    #[error("the value is no call: {0}")]
+    /// The value is not a valid call.
+    #[error("the value is not a valid call: {0}")]
     Undecodable(String),
-    /// No address.
-    #[error("the payee: {0}")]
+    /// The payee is not a valid address.
+    #[error("invalid payee: {0}")]
     Address(#[from] ChainAddressError),
-    /// More than there is.
+    /// The amount is too long or has leading zeros.
     #[error("the amount must have 1 to 16 bytes without leading zeros")]
     Amount,
-    /// Some payees must not be.
+    /// The payee is not allowed.
     #[error("{0} cannot be paid or called: {1}")]
     Forbidden(ChainAddress, &'static str),
-    /// It would leave another's mark that cannot be.
+    /// The `again` field does not name a valid payment.
     #[error("again: {0}")]
     Again(String),
 }
 
 impl Call {
-    /// What is voted for to make this call.
+    /// Encodes this call as the value of a vote.
     pub fn to_value(&self) -> Vec<u8> {
         let amount = self.amount.0.to_be_bytes();
         let zeros = amount.iter().take_while(|byte| **byte == 0).count();
@@ -64,7 +65,7 @@ impl Call {
         .encode_to_vec()
     }
 
-    /// Reads a value; whom the account may pay is checked by [`Call::check`].
+    /// Decodes a value. [`Call::check`] checks whether the payee is allowed.
     ///
     /// # Errors
     /// [`CallError`] unless it is the canonical bytes of an `EvmCall`.
@@ -89,7 +90,9 @@ impl Call {
             again => Some(TxId::new(again).map_err(|error| CallError::Again(error.to_string()))?),
         };
         if again.as_ref().is_some_and(TxId::is_rules) {
-            return Err(CallError::Again("a change of rules is no payment".into()));
+            return Err(CallError::Again(
+                "a change of rules is not a payment and cannot be repeated".into(),
+            ));
         }
         Ok(Self {
             to: ChainAddress::try_from(&*call.to)?,
@@ -99,27 +102,28 @@ impl Call {
         })
     }
 
-    /// Whether `account` may make this call: its owners change by the rules only, and a
-    /// mark is left by a payment only.
+    /// Checks that `account` may make this call. It may not call the zero address. It may not call
+    /// itself, because only a change of rules may change its owners. It may not call the courier,
+    /// because only a payment may set a payment marker.
     ///
     /// # Errors
     /// [`CallError::Forbidden`].
     pub fn check(&self, account: &ChainAddress) -> Result<(), CallError> {
         let why = match self.to {
-            ChainAddress::ZERO => "that is nobody's address",
-            to if to == *account => "that is the paying account itself",
-            to if to == COURIER.address => "it keeps the marks of what was paid",
+            ChainAddress::ZERO => "it is the zero address",
+            to if to == *account => "it is the paying account itself",
+            to if to == COURIER.address => "it is the contract that stores the payment markers",
             _ => return Ok(()),
         };
         Err(CallError::Forbidden(self.to, why))
     }
 
-    /// As `MultiSendCallOnly` reads it.
+    /// The call in the packed format of `MultiSendCallOnly`.
     pub(super) fn packed(&self) -> Vec<u8> {
         pack(&self.to, self.amount, &self.data)
     }
 
-    /// Under what the chain remembers that it was paid.
+    /// The key of this payment's marker on the chain.
     pub(super) fn thing(&self, tx_id: &TxId) -> Word {
         keccak(&[self.again.as_ref().unwrap_or(tx_id).as_str().as_bytes()])
     }
@@ -130,8 +134,8 @@ pub(super) fn pack(to: &ChainAddress, amount: Amount, data: &[u8]) -> Vec<u8> {
     [&[0][..], &to.0, &abi::number(amount.0), &len, data].concat()
 }
 
-/// The calls that most tokens know, with how many of their words are addresses: the rest
-/// are numbers.
+/// Common token functions, each with its number of address arguments and its total number of
+/// arguments. The other arguments are numbers.
 const KNOWN: [(&str, usize, usize); 3] = [
     ("transfer(address,uint256)", 1, 2),
     ("approve(address,uint256)", 1, 2),
@@ -139,7 +143,8 @@ const KNOWN: [(&str, usize, usize); 3] = [
 ];
 
 impl fmt::Display for Call {
-    /// What it does, whole: whoever votes for it must see that.
+    /// Describes the whole call, because a voter must see everything that it does. This text is
+    /// also part of a ballot's stored reason, so it must not change between versions.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let to = self.to;
         match (self.amount.0, self.data.split_first_chunk::<4>()) {
@@ -207,7 +212,7 @@ impl fmt::Display for Hex<'_> {
     }
 }
 
-/// One function of one contract, which takes the number that is voted for.
+/// A fixed contract function that is called with the number that the trustees vote for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
     to: ChainAddress,
@@ -218,7 +223,7 @@ impl Template {
     /// Reads the rules' `destination` and `function`.
     ///
     /// # Errors
-    /// What is wrong, for people.
+    /// A human-readable description of what is wrong.
     pub fn new(destination: &str, function: &str) -> Result<Self, String> {
         let to = destination.parse::<ChainAddress>();
         let to = to.map_err(|error| format!("destination: {error}"))?;
@@ -229,8 +234,8 @@ impl Template {
                 .is_some_and(|c| is_word(c) && !c.is_ascii_digit())
                 && all.all(is_word)
         };
-        // Any other spelling, "uint" too, gives another selector, and a contract with a
-        // fallback function takes that without a word.
+        // Any other spelling, even "uint", gives a different selector, and a contract with a
+        // fallback function would accept that call silently.
         let types = ["(uint64)", "(uint128)", "(uint256)", "(int256)"];
         let name = types.iter().find_map(|types| function.strip_suffix(types));
         match name.is_some_and(is_name) {
@@ -239,7 +244,7 @@ impl Template {
                 function: function.to_owned(),
             }),
             false => Err(format!(
-                "function: must be a name and one of {}, such as updatePrice(uint256)",
+                "function: must be a name followed by one of {}, such as updatePrice(uint256)",
                 types.join(", ")
             )),
         }

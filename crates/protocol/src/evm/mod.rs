@@ -1,9 +1,10 @@
-//! Ethereum, as far as a certificate needs it: what a value does there, what the
-//! trustees' chain keys sign, and what their account, a Safe 1.4.1, is told. Nothing here
-//! asks a node, so a proof is checked offline.
+//! The Ethereum logic that a decision certificate depends on: the call that a value causes, the
+//! message that the trustees' chain keys sign, and the calls to their account, which is a Safe
+//! 1.4.1. This module never contacts an Ethereum node, so proofs can be verified offline.
 //!
-//! [`abi`] writes calls, [`address`] and [`amount`] are what people type, [`call`] is what
-//! is voted for, [`safe`] is the account, [`contracts`] are the facts it rests on.
+//! [`abi`] encodes calls. [`address`] and [`amount`] parse user input. [`call`] decodes the value
+//! of a vote. [`safe`] builds the account's transactions, and [`contracts`] lists the contracts
+//! that the account depends on.
 
 pub mod abi;
 pub mod address;
@@ -19,10 +20,10 @@ pub use call::{Call, CallError, Template};
 pub use owners::Owners;
 pub use safe::{ChainTransaction, Creation, Mark, Safe, SafeTx};
 
-/// 32 bytes, as the chain's machine has them: a hash, or a big-endian number.
+/// A 32-byte EVM word: a hash or a big-endian number.
 pub type Word = [u8; 32];
 
-/// The Keccak-256 of these bytes one after the other.
+/// The Keccak-256 of the concatenated parts.
 pub fn keccak(parts: &[&[u8]]) -> Word {
     use sha3::Digest;
     let mut hasher = sha3::Keccak256::new();

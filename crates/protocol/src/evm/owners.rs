@@ -1,5 +1,6 @@
-//! How a Safe gets other owners. It keeps them in a linked list, and whoever removes one must
-//! name the one before it: so their order is followed from the genesis on.
+//! Builds the calls that change the owners of a Safe. A Safe keeps its owners in a linked list, and
+//! a call that removes an owner must name the previous entry. This module therefore tracks the
+//! order of the list from the genesis on.
 
 use super::ChainAddress;
 use super::abi::{self, Arg};
@@ -9,8 +10,9 @@ use super::abi::{self, Arg};
 pub struct Owners(pub Vec<ChainAddress>);
 
 impl Owners {
-    /// Makes these the owners; gives the account's calls to itself that do the same. They are
-    /// one transaction, so nobody sees the threshold of 1 between them.
+    /// Changes the list to `owners`, and returns the calls that the account must make to itself for
+    /// the same change. The calls run in one transaction, so the intermediate threshold of 1 is
+    /// never visible.
     pub fn change(&mut self, owners: &[ChainAddress], threshold: usize) -> Vec<Vec<u8>> {
         let one = abi::number(1_u8);
         let mut calls = Vec::new();

@@ -1,6 +1,9 @@
-//! The trustees' account: a Safe 1.4.1 with their chain keys as its owners. What they
-//! approve is one delegate call to `MultiSendCallOnly` that leaves a mark and pays. The
-//! courier takes a mark once, so nothing is paid twice, whoever sends an approval.
+//! Builds the transactions of the paying account, a Safe 1.4.1 whose owners are the trustees' chain
+//! keys.
+//!
+//! The trustees approve one delegate call to `MultiSendCallOnly`, which sets a payment marker and
+//! makes the payment. The courier contract accepts each marker only once, so nothing is paid twice,
+//! no matter who sends the approvals.
 
 use std::cell::RefCell;
 
@@ -30,23 +33,23 @@ const MARK_GAS: u64 = 50_000;
 /// The signed gas for each byte of the calls that change the owners. It cannot change either.
 const HANDOVER_GAS: u64 = 400;
 
-/// Of so many payments the messages are remembered.
+/// The number of payments whose approval messages are cached.
 const REMEMBERED: usize = 16;
 
 thread_local! {
-    /// t owners approve the same, and everybody checks each of them: a message costs ten
-    /// times what the rest of a decision does. Each in the place that its nonce gives it.
+    /// A cache of approval messages, indexed by nonce. Every node verifies t approvals of the same
+    /// message, and building the message costs ten times as much as the rest of a decision.
     static KNOWN: RefCell<[Option<Known>; REMEMBERED]> = const { RefCell::new([const { None }; REMEMBERED]) };
 }
 
-/// A payment, and what approves it.
+/// A payment and its cached approval message.
 struct Known {
     safe: Safe,
     reservation: Reservation,
     message: Vec<u8>,
 }
 
-/// How long the part of a payload is that leaves the mark: 1 + 20 + 32 + 32 + 64 bytes.
+/// The length of the part of a payload that sets the payment marker: 1 + 20 + 32 + 32 + 64 bytes.
 const MARK_LEN: usize = 149;
 
 /// The paying account, and what is paid from it.
@@ -56,18 +59,21 @@ pub struct Safe {
     pub chain_id: u64,
     /// Its address.
     pub account: ChainAddress,
-    /// The gas that a payee surely gets.
+    /// The gas that each payee is guaranteed to get.
     pub call_gas: u64,
-    /// Takes numbers; without one, calls are voted for.
+    /// The function that is called with a voted number. Without a template, the trustees vote on
+    /// whole calls.
     pub template: Option<Template>,
 }
 
-/// Where the chain remembers that something was paid, and what it remembers then.
+/// A payment marker: an idempotency key that is stored on the chain, with the value stored under
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// Keccak-256 of the `tx_id` that it is for.
     pub thing: Word,
-    /// Tells the payment; the last 8 bytes are the block's, and 0 here.
+    /// Identifies the payment. On the chain the last 8 bytes hold the block number. Here they
+    /// are 0.
     pub payment: Word,
 }
 
@@ -82,13 +88,13 @@ impl Mark {
         })
     }
 
-    /// The courier's storage slot of this thing, paid by `account`.
+    /// The courier's storage slot for this marker and `account`.
     pub fn slot(&self, account: &ChainAddress) -> Word {
         keccak(&[&abi::address(account), &self.thing])
     }
 
-    /// Reads a slot's word: the block that paid, and whether it was this payment. None when
-    /// nothing was.
+    /// Decodes the content of the slot into the block of the payment and whether it was this
+    /// payment. Returns `None` if nothing was paid.
     pub fn read(&self, word: &Word) -> Option<(u64, bool)> {
         let (payment, block) = word.split_last_chunk::<8>()?;
         let block = u64::from_be_bytes(*block);
@@ -96,14 +102,14 @@ impl Mark {
     }
 }
 
-/// What the account does when t owners approve it.
+/// A transaction that the account executes once t owners approve it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SafeTx {
-    /// Which call.
+    /// The address that is called.
     pub to: ChainAddress,
-    /// With what.
+    /// The call data.
     pub data: Vec<u8>,
-    /// Delegate calls run in the account's name.
+    /// Whether this is a delegate call, which runs in the account's context.
     pub delegates: bool,
     /// The signed `safeTxGas`. The Safe runs the call only if it has this much gas left, and
     /// then gives it all that is left.
@@ -127,10 +133,10 @@ pub struct ChainTransaction {
 }
 
 impl Safe {
-    /// What a value does.
+    /// The call that a value causes.
     ///
     /// # Errors
-    /// [`CallError`] when it does nothing here.
+    /// [`CallError`] if the value cannot be used with this account.
     pub fn call(&self, value: &Value) -> Result<Call, CallError> {
         let call = match &self.template {
             Some(template) => template.call(value)?,
@@ -140,10 +146,10 @@ impl Safe {
         Ok(call)
     }
 
-    /// The payload of a reservation: mark and payment, as `MultiSendCallOnly` reads them.
+    /// The payload of a reservation: the marker and the payment, packed for `MultiSendCallOnly`.
     ///
     /// # Errors
-    /// [`CallError`] when the value does nothing here.
+    /// [`CallError`] if the value cannot be used with this account.
     pub fn payload(&self, tx_id: &TxId, value: &Value) -> Result<Vec<u8>, CallError> {
         let call = self.call(value)?;
         let packed = call.packed();
@@ -153,8 +159,8 @@ impl Safe {
         Ok([pack(&COURIER.address, Amount(0), &mark), packed].concat())
     }
 
-    /// The payload by which the account calls itself, for the rules with this digest. All tries
-    /// for one epoch leave one mark, so one of them counts.
+    /// The payload with which the account calls itself to adopt the rules with this digest. All
+    /// tries for one epoch use the same marker, so at most one takes effect.
     pub fn handover(&self, epoch: u64, digest: &Word, calls: &[Vec<u8>]) -> Vec<u8> {
         let mut mark = [keccak(&[format!("rules:{epoch}").as_bytes()]), *digest];
         mark[1][24..].fill(0);
@@ -167,9 +173,9 @@ impl Safe {
         payload
     }
 
-    /// What pays a reservation.
+    /// The Safe transaction that executes a reservation.
     pub fn payment(&self, reservation: &Reservation) -> SafeTx {
-        // No value may call the account itself.
+        // A voted value may never call the account itself, so such a payload is a handover.
         let calls = reservation.payload.get(MARK_LEN + 1..);
         let handover = calls.filter(|calls| calls.starts_with(&self.account.0));
         let call_gas = self.call_gas + HANDOVER_GAS * handover.map_or(0, <[u8]>::len) as u64;
@@ -177,14 +183,14 @@ impl Safe {
             to: MULTI_SEND.address,
             data: abi::call("multiSend(bytes)", &[Arg::Bytes(&reservation.payload)]),
             delegates: true,
-            // A call gives on 63 parts of 64.
+            // A call forwards only 63/64 of the remaining gas.
             gas: (call_gas * 64).div_ceil(63) + MARK_GAS,
             changes_owners: handover.is_some(),
             nonce: reservation.nonce,
         }
     }
 
-    /// What an owner's key signs the Keccak-256 of, to approve what pays a reservation.
+    /// The message whose Keccak-256 an owner signs to approve the payment of a reservation.
     pub fn approval(&self, reservation: &Reservation) -> Vec<u8> {
         let place = reservation.nonce as usize % REMEMBERED;
         let is_it = |known: &&Known| known.safe == *self && known.reservation == *reservation;
@@ -204,7 +210,8 @@ impl Safe {
         })
     }
 
-    /// What uses a nonce up and does nothing: the Safe's app sends the same for "reject".
+    /// A transaction that uses up a nonce and does nothing else. The Safe app sends the same for
+    /// "reject".
     pub fn cancellation(&self, nonce: u64) -> SafeTx {
         SafeTx {
             to: self.account,
@@ -216,7 +223,7 @@ impl Safe {
         }
     }
 
-    /// What an owner's key signs the Keccak-256 of, to approve a transaction.
+    /// The message whose Keccak-256 an owner signs to approve a transaction.
     pub fn message(&self, tx: &SafeTx) -> Vec<u8> {
         let domain = [
             keccak(&[DOMAIN_TYPE.as_bytes()]),
@@ -249,8 +256,8 @@ impl Safe {
         keccak(&[&self.message(tx)])
     }
 
-    /// What the account is called with to carry a transaction out. `approvals` are 65 bytes
-    /// each, ascending by their signer's address.
+    /// The call data that makes the account execute a transaction. `approvals` are 65 bytes each,
+    /// in ascending order of their signer's address.
     pub fn execution(&self, tx: &SafeTx, approvals: &[u8]) -> Vec<u8> {
         let [none, nobody] = [[0; 32]; 2].map(Arg::Word);
         let args = [
@@ -269,7 +276,8 @@ impl Safe {
     }
 }
 
-/// What an account is made with. Whoever makes it, it is the same one, at the same address.
+/// The parameters from which an account is created. They determine its address, no matter who
+/// creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Creation {
     /// Its owners, in the order of the members.
@@ -282,7 +290,7 @@ pub struct Creation {
 }
 
 impl Creation {
-    /// Reads a genesis; none if it is no document of a cluster with such an account.
+    /// Reads the parameters from a genesis. Returns `None` if the cluster has no such account.
     pub fn of(genesis: &RulesDocument) -> Option<Self> {
         let mut document = genesis.clone();
         document.chain.as_mut()?.account.clear();
@@ -324,7 +332,7 @@ impl Creation {
         abi::call("createProxyWithNonce(address,bytes,uint256)", &args)
     }
 
-    /// Where the factory makes it.
+    /// The address at which the factory creates the account.
     pub fn address(&self) -> ChainAddress {
         let salt = keccak(&[&keccak(&[&self.setup()]), &self.salt]);
         let made = keccak(&[&[0xff], &FACTORY.address.0, &salt, &ACCOUNT_CREATION_HASH]);

@@ -1,5 +1,5 @@
-//! From one epoch's rules to the next: what may change, what does, and what that takes on
-//! Ethereum.
+//! Changes of rules between epochs. This module checks that a proposed change is allowed, lists the
+//! differences, and builds the handover of the paying account on Ethereum.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,16 +13,17 @@ use crate::ids::NodeId;
 use crate::verifier::Verifier;
 use crate::wire::{RulesDocument, SignedMemberRecord};
 
-/// The most differences between two epochs: on Ethereum they all go into one decision, which
-/// has 16 KiB.
+/// The maximum number of changes in one epoch. On Ethereum they must all fit in one decision, which
+/// is limited to 16 KiB.
 pub const MAX_CHANGES: usize = 32;
 
-/// One difference to the epoch before.
+/// One difference from the previous epoch. Its `Display` text is stored in events, so it must not
+/// change between versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A new member.
     Added(NodeId),
-    /// A member no more.
+    /// A member that was removed.
     Removed(NodeId),
     /// The same member with new keys.
     Rekeyed(NodeId),
@@ -81,27 +82,32 @@ impl Rules {
         .encode_to_vec()
     }
 
-    /// Reads a document that is to be voted on as the next.
+    /// Reads a document that is proposed for the next epoch.
     ///
     /// # Errors
-    /// [`RulesError`] as for [`Rules::successor`]; or when it changes nothing, too much, or
-    /// more than members and t, or when a new record has a key that was used before.
+    /// [`RulesError`] as for [`Rules::successor`]. Also if the document changes nothing, has too
+    /// many changes, changes anything but members and t, or reuses an earlier key.
     pub fn proposed(
         self: &Arc<Self>,
         document: &[u8],
         verifier: &dyn Verifier,
     ) -> Result<Self, RulesError> {
         let next = self.successor(document, verifier)?;
-        // So what `rules diff` shows is all that there is to see.
+        // This guarantees that `rules diff` shows every change.
         if self.amended(next.records(), next.threshold) != document {
             return wrong("document", "only members and threshold can change");
         }
         match next.changes().len() {
             0 => return wrong("document", "changes nothing"),
             1..=MAX_CHANGES => {}
-            _ => return wrong("members", format!("at most {MAX_CHANGES} changes at once")),
+            _ => {
+                return wrong(
+                    "members",
+                    format!("at most {MAX_CHANGES} changes are allowed at once"),
+                );
+            }
         }
-        // Else a key that was stolen could count again, in the ballots of its old epoch too.
+        // Otherwise a stolen key could become valid again, even in ballots of its old epoch.
         for new in next.members_not_in(self) {
             let mut earlier = self.history().flat_map(|rules| rules.members());
             if let Some(old) = earlier.find(|old| old.shares_a_key(new)) {
@@ -109,7 +115,8 @@ impl Rules {
                 return wrong(
                     "members",
                     format!(
-                        "the new record of {new} has a key that {old} has had: make all its keys anew"
+                        "the new record of {new} reuses a key of {old}: replace all of its keys \
+                         with new ones"
                     ),
                 );
             }
@@ -117,7 +124,7 @@ impl Rules {
         Ok(next)
     }
 
-    /// The members that `other` has not, or has with other keys.
+    /// The members that are missing from `other`, or have different keys there.
     pub fn members_not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Member> {
         self.members()
             .filter(move |member| !other.keeps(self, &member.node_id))
@@ -145,14 +152,14 @@ impl Rules {
             .collect()
     }
 
-    /// The same in one line.
+    /// The changes as one line of text.
     pub fn changes_in_words(&self) -> String {
         let changes: Vec<_> = self.changes().iter().map(Change::to_string).collect();
         changes.join(", ")
     }
 
-    /// The payload that hands the paying account from the epoch before to this one; none
-    /// where the trustees own none.
+    /// The payload that hands the paying account from the previous epoch's owners to this epoch's.
+    /// Returns `None` if the trustees do not own an account.
     pub fn handover(&self) -> Option<Vec<u8>> {
         let addresses = |rules: &Self| -> Vec<ChainAddress> {
             rules

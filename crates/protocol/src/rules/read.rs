@@ -1,4 +1,4 @@
-//! The parts of a rules document, each checked as it is read.
+//! Reads and validates the members and the chain settings of a rules document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,10 @@ pub(super) fn read_members(
         let member = open_member(signed, &wire.cluster_name, verifier)?;
         let node_id = member.node_id.clone();
         if last.as_ref().is_some_and(|last| *last >= node_id) {
-            return wrong("members", "must ascend by node_id without repetition");
+            return wrong(
+                "members",
+                "must be in ascending order of node_id without repetition",
+            );
         }
         for key in [&member.vote_key, &member.node_key] {
             if !keys.insert(key.clone()) {
@@ -34,16 +37,17 @@ pub(super) fn read_members(
     Ok(members)
 }
 
-/// Where the trustees own the paying account, each has a chain key of its own; elsewhere
-/// none has.
+/// Checks that every member has a distinct chain key if the trustees own the paying account, and
+/// that no member has one otherwise.
 pub(super) fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), RulesError> {
     let mut owners = BTreeSet::new();
     for (node_id, member) in members {
         let why = match member.chain_address {
             Some(_) if !own => {
-                "has a chain key, and this chain needs none: make its record without"
+                "has a chain key, but this chain does not use one: create its record without a \
+                 chain key"
             }
-            None if own => "has no chain key: make its record with `--chain ethereum`",
+            None if own => "has no chain key: create its record with `--chain ethereum`",
             Some(owner) if !owners.insert(owner) => "has the chain key of another member",
             _ => continue,
         };
@@ -72,13 +76,16 @@ pub(super) fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
             None
         }
         PayloadEncoding::EvmCall => {
-            return wrong("chain.destination", "each value names its own payee");
+            return wrong(
+                "chain.destination",
+                "must be empty, because each value names its own payee",
+            );
         }
         PayloadEncoding::EvmTemplate => {
             let template = Template::new(&chain.destination, &chain.function);
             Some(template.or_else(|why| wrong("chain", why))?)
         }
-        _ => return wrong("chain.encoding", "is not for this chain"),
+        _ => return wrong("chain.encoding", "is not supported on this chain"),
     };
     Ok(Safe {
         chain_id,
@@ -108,7 +115,7 @@ pub(super) fn read_chain(
     if chain.encoding() != PayloadEncoding::QuorateV1
         && chain.encoding() != PayloadEncoding::Unspecified
     {
-        return wrong("chain.encoding", "is not for this chain");
+        return wrong("chain.encoding", "is not supported on this chain");
     }
     within("chain.call_gas", chain.call_gas, 0, 0)?;
     within("chain.function", chain.function.len() as u64, 0, 0)?;

@@ -1,6 +1,6 @@
-//! All ballots of a state. Memory holds those that are open or were changed of late; what is
-//! over may lie in an [`Archive`], and comes back when it is changed or its time is up. So a
-//! state answers the same, and a segment means the same, whatever has left memory.
+//! Stores the ballots of a state. Open and recently changed ballots are in memory. Finished ballots
+//! may be moved to an [`Archive`], and are loaded again when they change or their alarm is due. The
+//! state behaves the same whichever ballots are archived.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,18 +15,19 @@ use crate::ids::TxId;
 use crate::rules::Rules;
 use crate::wire::BallotState;
 
-/// Answers of the archive that are remembered between two segments.
+/// How many archive lookups may stay cached between two segments.
 const MOST_REMEMBERED: usize = 1_024;
 
-/// Where a ballot stands in a list: later opened before earlier, then by id.
-pub type Place = (Reverse<u64>, TxId);
+/// A ballot's position in a listing, which is ordered by opening time, newest first, and then by
+/// id.
+pub type ListCursor = (Reverse<u64>, TxId);
 
 /// A ballot that has left memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archived {
     /// How it has ended.
     pub state: BallotState,
-    /// None when it was collected: only its state is left.
+    /// The full ballot, or `None` if it was collected and only its state remains.
     pub whole: Option<Whole>,
 }
 
@@ -37,24 +38,25 @@ pub struct Whole {
     pub opened_ms: u64,
     /// When it is to be looked at again.
     pub alarm_ms: u64,
-    /// The rest.
+    /// The encoded ballot.
     pub bytes: Vec<u8>,
 }
 
-/// Gives back what [`Snapshot`](super::Snapshot)s have brought, and nothing else. One that
-/// cannot answers "none", and its owner must act on nothing that the state has said since.
+/// Returns exactly what [`Snapshot`](super::Snapshot)s have stored. An archive that cannot read its
+/// data returns nothing, and its owner must then not act on any later result of the state.
 pub trait Archive: Send + Sync {
     /// A ballot.
     fn ballot(&self, tx_id: &TxId) -> Option<Archived>;
-    /// Who got a nonce.
+    /// The transaction for which a nonce was reserved.
     fn reserved_for(&self, nonce: u64) -> Option<TxId>;
     /// The earliest alarm after a time.
     fn next_alarm_ms(&self, after_ms: u64) -> Option<u64>;
     /// The ballots whose alarm is after one time, up to another.
     fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId>;
-    /// The first places behind one, of whole ballots in a state.
-    fn list(&self, state: BallotState, after: Option<&Place>, limit: usize) -> Vec<Place>;
-    /// What it gave for this ballot is not what it was given.
+    /// The next `limit` positions after `after`, among the uncollected ballots in `state`.
+    fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize)
+    -> Vec<ListCursor>;
+    /// Reports that the bytes returned for this ballot are damaged.
     fn is_damaged(&self, tx_id: &TxId);
 }
 
@@ -90,7 +92,7 @@ impl Alarms {
         }
     }
 
-    /// Those that have rung, the earliest first.
+    /// The ballots whose alarm is due, earliest first.
     pub(super) fn rung(&self, now_ms: u64) -> Vec<TxId> {
         let rung = self.in_order.range(..=now_ms);
         rung.flat_map(|(_, all)| all).cloned().collect()
@@ -104,13 +106,14 @@ enum Found {
     Whole { ballot: Arc<Ballot>, alarm_ms: u64 },
 }
 
-/// An archive, and what it has answered of late.
+/// An archive with a cache of its recent answers.
 struct Reader {
     archive: Arc<dyn Archive>,
     rules: Arc<Rules>,
     ballots: FrozenBTreeMap<TxId, Box<Found>>,
     nonces: FrozenBTreeMap<u64, Box<Option<TxId>>>,
-    /// Its first alarm after the log's time: those before have come back.
+    /// The archive's first alarm after the log's time. Ballots with earlier alarms are already
+    /// loaded.
     next_alarm_ms: Option<u64>,
 }
 
@@ -139,7 +142,7 @@ impl Reader {
     }
 }
 
-/// A copy has forgotten the answers. It is good until the archive gets the next snapshot.
+/// A clone starts with an empty cache. It is valid until the archive stores the next snapshot.
 impl Clone for Reader {
     fn clone(&self) -> Self {
         Self {
@@ -164,19 +167,20 @@ impl fmt::Debug for Reader {
     }
 }
 
-/// See the module's head.
+/// The ballots in memory, and access to those in the archive.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Ballots {
-    /// Shared, for whoever looks at one for longer.
+    /// The ballots in memory. They are shared, so that a reader can keep one while the state
+    /// changes.
     pub(super) resident: BTreeMap<TxId, Arc<Ballot>>,
-    /// Of the resident ones.
+    /// The alarms of the resident ballots.
     pub(super) alarms: Alarms,
-    /// Since the last snapshot.
+    /// The ballots that were collected since the last snapshot.
     pub(super) collected: BTreeMap<TxId, BallotState>,
     /// Who got which nonce since the last snapshot. A nonce stays used when an unexpected
     /// transaction took it.
     pub(super) reserved: BTreeMap<u64, TxId>,
-    /// What has come back since the last snapshot: the archive's word on it is old.
+    /// The ballots that were loaded since the last snapshot. The archive's copies are out of date.
     pub(super) recalled: BTreeSet<TxId>,
     /// How many whole ballots only the archive has.
     pub(super) archived: BTreeMap<BallotState, u64>,
@@ -184,7 +188,7 @@ pub(super) struct Ballots {
 }
 
 impl Ballots {
-    /// Reads this archive from now on, afresh, at the log's time.
+    /// Starts to read from this archive, with an empty cache. `now_ms` is the log's time.
     pub(super) fn attach(&mut self, archive: Arc<dyn Archive>, rules: Arc<Rules>, now_ms: u64) {
         self.reader = Some(Box::new(Reader {
             next_alarm_ms: archive.next_alarm_ms(now_ms),
@@ -204,7 +208,7 @@ impl Ballots {
         }
     }
 
-    /// The archive's word on a ballot that is not resident.
+    /// Looks up a non-resident ballot in the archive.
     fn find(&self, tx_id: &TxId) -> &Found {
         match &self.reader {
             Some(reader) if !self.recalled.contains(tx_id) => reader.find(tx_id),
@@ -259,7 +263,8 @@ impl Ballots {
         }
     }
 
-    /// The next alarm after a time; rarely that which a recalled ballot had.
+    /// The next alarm after a time. Occasionally this is the old alarm of a ballot that has since
+    /// been loaded.
     pub(super) fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
         let mut resident = self.alarms.in_order.range(after_ms.saturating_add(1)..);
         let archived = self
@@ -297,16 +302,16 @@ impl Ballots {
     pub(super) fn list(
         &self,
         states: &[BallotState],
-        after: Option<&Place>,
+        after: Option<&ListCursor>,
         limit: usize,
-    ) -> Vec<Place> {
+    ) -> Vec<ListCursor> {
         let wanted = |state: &BallotState| states.is_empty() || states.contains(state);
         let resident = self
             .resident
             .values()
             .filter(|ballot| wanted(&ballot.state));
         let places = resident.map(|ballot| (Reverse(ballot.opened_ms), ballot.tx_id.clone()));
-        let mut places: Vec<Place> = places.filter(|place| Some(place) > after).collect();
+        let mut places: Vec<ListCursor> = places.filter(|place| Some(place) > after).collect();
         if let Some(reader) = &self.reader {
             let most = limit.saturating_add(self.recalled.len());
             for state in self.archived.keys().copied().filter(wanted) {

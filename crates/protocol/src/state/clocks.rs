@@ -1,5 +1,5 @@
-//! The log's time. No clock moves it alone: it follows the writer's, but only so far as
-//! others' clocks, by the last heads in the log, have come too.
+//! Computes the time of the replicated log. The time follows the writer's clock, but only as far as
+//! the latest heads of enough members confirm. One wrong clock therefore cannot move a deadline.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::statement::{HeadBody, Signed};
 /// The last head of each member in the log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Clocks {
-    /// By its number and time: the greatest of each member.
+    /// The greatest (segment number, time) that each member has signed.
     pub(super) heads: BTreeMap<NodeId, (u64, u64)>,
     /// The segment that last moved the log's time.
     pub(super) moved: u64,
 }
 
-/// So many members' clocks must have come to a time before the log does: fewer than t, for
-/// t alone could never hurry it, and never one alone where there are others to ask.
+/// How many members' clocks must reach a time before the log does. This is at most t, so that t
+/// members can make progress alone, and at least 2 unless t is 1.
 pub(super) fn hurriers(rules: &Rules) -> usize {
     rules.threshold().min(rules.starters().max(2))
 }
@@ -31,13 +31,14 @@ impl Clocks {
         times.get(rank.checked_sub(1)?).copied()
     }
 
-    /// How far the log's time can go by these heads.
+    /// The latest time that these heads allow for the log.
     pub(super) fn limit(&self, rules: &Rules) -> Option<u64> {
         let latest = self.latest(rules, hurriers(rules))?;
         Some(latest.saturating_add(rules.clock_skew_ms()))
     }
 
-    /// Until when t members' clocks have come: whoever is silent by fewer is not.
+    /// The time that the clocks of t members have reached, plus the skew. Nobody is marked silent
+    /// for a later deadline.
     pub(super) fn certain(&self, rules: &Rules) -> Option<u64> {
         let latest = self.latest(rules, rules.threshold())?;
         Some(latest.saturating_add(rules.clock_skew_ms()))
@@ -48,9 +49,9 @@ impl Clocks {
         self.heads.get(node_id).copied()
     }
 
-    /// Takes in heads of segment `number`, in which they stand, and the writer's clock.
-    /// Gives the log's time, which was `now_ms`; earlier than that only where t members say
-    /// that it had come to stand far ahead of them.
+    /// Applies the heads in segment `number` and the writer's clock. Returns the log's new time. It
+    /// is earlier than the old time `now_ms` only if t members report that the log is far ahead of
+    /// their clocks.
     pub(super) fn tell(
         &mut self,
         number: u64,
@@ -82,8 +83,8 @@ impl Clocks {
         time_ms
     }
 
-    /// All clocks were ahead, and are right again: the t-th earliest of the times that t
-    /// members give since the log's time stands.
+    /// The time to go back to after all clocks were ahead and have been corrected. This is the t-th
+    /// earliest time among the heads that ask to go back.
     fn back(
         &self,
         number: u64,

@@ -1,5 +1,5 @@
-//! Which store keeps the log, and from where on. The log says so itself, so all nodes change
-//! over at one segment.
+//! Tracks which store keeps the replicated log, and from which segment on. A move to another store
+//! is recorded in the log itself, so all nodes switch at the same segment.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +11,7 @@ use crate::statement::{OperatorActBody, open};
 use crate::verifier::Verifier;
 use crate::wire::{OperatorActKind, SignedStatement};
 
-/// What can keep the log.
+/// The kinds of store that can keep the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreKind {
     /// A file that the nodes of one machine share.
@@ -49,11 +49,11 @@ impl FromStr for StoreKind {
     }
 }
 
-/// Where the next segment comes from. Whatever an earlier store, or PBFT among earlier members,
-/// has behind the base is no part of the log.
+/// The source of the next segment. Anything after `base` in an earlier store, or in the PBFT
+/// instance of earlier members, is not part of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Custody {
-    /// None until the log has moved: each node's configuration says.
+    /// The store, or `None` if the log has never moved and each node's configuration decides.
     pub store: Option<StoreKind>,
     /// The segment that last changed the store or the rules; at first the log's beginning.
     pub base: Head,
@@ -65,13 +65,13 @@ impl LogState {
         self.custody
     }
 
-    /// The members who last wished for this store.
+    /// The members whose latest request is to move the log to this store.
     pub fn wishing(&self, store: StoreKind) -> impl Iterator<Item = &NodeId> {
         let wishes = self.wishes.iter();
         wishes.filter_map(move |(by, (_, wish))| (*wish == store).then_some(by))
     }
 
-    /// The act by which a member wishes for a store.
+    /// The act with which a member asks to move the log to a store.
     pub fn wish(&self, by: &NodeId, store: StoreKind, now_ms: u64) -> OperatorActBody {
         let last = self.wishes.get(by);
         OperatorActBody {
@@ -83,7 +83,7 @@ impl LogState {
         }
     }
 
-    /// The store that an act wishes for, unless it is a replay.
+    /// The store that an act asks for, or `None` if the act is a replay or does not count.
     pub(super) fn new_wish(&self, by: &NodeId, act: &OperatorActBody) -> Option<StoreKind> {
         let store = act.subject.split(':').next()?.parse().ok()?;
         (*act == self.wish(by, store, act.time_ms) && !self.is_banned(by)).then_some(store)

@@ -1,4 +1,4 @@
-//! The trustees change their rules.
+//! Applies a change of rules, from the proposal to the start of the next epoch.
 //!
 //! | step | what it takes | from then on |
 //! |---|---|---|
@@ -6,8 +6,8 @@
 //! | SUBMITTED | t votes, the settle window | no other ballot gets a nonce |
 //! | enacted | the certificate, on Ethereum CONFIRMED; no other ballot is SUBMITTED | the new rules hold, and keys that they lack count for nothing |
 //!
-//! So all that has a nonce is finished by the members who decided it. What has none goes on
-//! under its own rules where that can be, and is superseded where not (row 16).
+//! Every ballot that has a nonce is therefore finished by the members that decided it. A ballot
+//! without a nonce continues under its own rules if it can, and is superseded otherwise (row 16).
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
 use crate::proof::rules_value;
 use crate::rules::{Rules, digest_of};
-use crate::state::step::{Effect, Step, malformed, tx_id, unproven};
+use crate::state::step::{Effect, OpContext, malformed, tx_id, unproven};
 use crate::state::votes::release_unstarted;
 use crate::state::{LogState, MemberState, Refusal};
 use crate::statement::{Body, Header, OperatorAct, open_field};
@@ -36,7 +36,7 @@ pub struct Proposal {
     pub rules: Arc<Rules>,
     /// When it was signed: milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// What has concluded it on the chain.
+    /// The observations that concluded the change on the chain.
     pub(super) observations: Vec<SignedStatement>,
 }
 
@@ -46,7 +46,7 @@ impl LogState {
         self.proposals.iter()
     }
 
-    /// What a ballot decides on, if that is the next rules.
+    /// The proposal that a ballot decides on, if it is a change of rules.
     pub fn proposal(&self, tx_id: &TxId) -> Option<&Proposal> {
         self.proposals.values().find(|it| it.tx_id == *tx_id)
     }
@@ -56,8 +56,9 @@ impl LogState {
         self.proposal(self.changing.as_ref()?)
     }
 
-    /// The rules under which a statement counts: its ballot's, else those in force. None when
-    /// it names others, or its signer's keys have left the rules since.
+    /// The rules under which a statement is verified: those of its ballot, or else the current
+    /// rules. Returns `None` if the statement names other rules, or if its signer's keys have since
+    /// been removed.
     pub fn rules_for(&self, header: &Header, body: &impl Body) -> Option<&Arc<Rules>> {
         let ballot = self
             .rules
@@ -70,19 +71,20 @@ impl LogState {
         (rules.digest() == header.rules_digest).then_some(rules)
     }
 
-    /// Whether the keys by which a ballot knows a member, if any, count no more.
+    /// Whether the keys that a member has in the ballot's rules are no longer valid.
     #[inline]
     pub fn has_left(&self, ballot: &Ballot, node_id: &NodeId) -> bool {
         ballot.rules != self.rules && !self.rules.keeps(&ballot.rules, node_id)
     }
 
-    /// Whether a ballot waits for a member no more, nor minds its dissent.
+    /// Whether a member is banned or has left, so that the ballot neither waits for it nor counts
+    /// its dissent.
     pub(super) fn is_out(&self, ballot: &Ballot, node_id: &NodeId) -> bool {
         self.is_banned(node_id) || self.has_left(ballot, node_id)
     }
 
-    /// A ballot on rules takes no other value than its proposal: nobody is banned for a digest
-    /// that was copied wrong.
+    /// Checks that a vote on a change of rules is for the proposed digest, or is an abstention.
+    /// Other values are refused, so that nobody is banned for a wrongly copied digest.
     ///
     /// # Errors
     /// [`Refusal::Malformed`], which says what would be right.
@@ -103,7 +105,7 @@ impl LogState {
             None => malformed(format!("no rules are proposed as {tx_id}")),
             Some(digest) if choice.value().is_none_or(|value| *value == digest) => Ok(()),
             Some(_) => malformed(format!(
-                "{tx_id} takes the digest of its document, or an abstention"
+                "{tx_id} accepts only the digest of the proposed document, or an abstention"
             )),
         }
     }
@@ -126,18 +128,21 @@ impl LogState {
             )
         });
         if has_t_votes {
-            return unproven(format!("{} has its votes: wait for its end", last.tx_id));
+            return unproven(format!(
+                "{} already has enough votes: wait until it has ended",
+                last.tx_id
+            ));
         }
         match time_ms > last.time_ms {
             true => Ok(()),
-            false => unproven("this member has proposed since"),
+            false => unproven("this member has already made a newer proposal"),
         }
     }
 
     pub(super) fn propose(
         &mut self,
         op: &SignedProposal,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let act: OperatorAct = open_field(&op.act, &self.rules, step.verifier)?;
         let digest = digest_of(&op.document);
@@ -152,7 +157,7 @@ impl LogState {
             .values()
             .filter_map(|it| it.tx_id.rules_change());
         let last = tries.map(|(_, number)| number).max().unwrap_or(0);
-        // Versions without proposals took a liar's votes on any try.
+        // Older versions without proposals accepted votes for any try, so some names may be taken.
         let mut names = (last + 1..u64::MAX).map(|number| TxId::rules(rules.epoch(), number));
         let Some(tx_id) =
             names.find(|it| self.ballot(it).is_none() && self.collected(it).is_none())
@@ -179,7 +184,7 @@ impl LogState {
     pub(super) fn decide_change(
         &mut self,
         tx_id: &TxId,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let ballot = self.known_ballot(tx_id)?;
         if self.proposal(tx_id).is_none() || ballot.rules.safe().is_some() {
@@ -201,7 +206,8 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    /// The chain has moved a ballot: if it is a change, that is off, on again, or proven.
+    /// Updates a change of rules after the chain has failed, undone or confirmed its ballot. Does
+    /// nothing for other ballots.
     pub(super) fn conclude_change(
         &mut self,
         tx_id: &TxId,
@@ -219,8 +225,8 @@ impl LogState {
         }
     }
 
-    /// Whether a ballot whose nonce an unexpected transaction took gets the next one. Behind a
-    /// handover its approvals would be by other owners than the account's.
+    /// Whether a ballot gets the next nonce after an unexpected transaction took its own. It does
+    /// not after a handover, because its approvals would come from the old owners.
     pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
         let hands_over = self.changing.is_some() || ballot.rules != self.rules;
         !(ballot.given_up || hands_over && ballot.rules.safe().is_some())
@@ -240,10 +246,14 @@ impl LogState {
     }
 
     /// Row 17.
-    pub(super) fn enact(&mut self, op: &EnactOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn enact(
+        &mut self,
+        op: &EnactOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let Some((proposal, ballot)) = self.due_change().filter(|(it, _)| it.tx_id == tx_id) else {
-            return unproven("these rules are not due");
+            return unproven("these rules cannot take effect yet");
         };
         let next = Rules::clone(&proposal.rules)
             .enacted(ballot.certificate.clone(), proposal.observations.clone());
@@ -266,13 +276,13 @@ impl LogState {
             self.clocks.heads.remove(&member.node_id);
             changed.left.push(member.node_id.to_string());
         }
-        // New keys answer for nothing that the old ones did.
+        // New keys start with a clean record.
         for member in next.members_not_in(&self.rules) {
             self.members
                 .insert(member.node_id.clone(), MemberState::default());
             changed.joined.push(member.node_id.to_string());
         }
-        // A ban takes t accusations under one document.
+        // A ban needs t accusations under the same rules.
         for member in self.members.values_mut() {
             member.accusations.clear();
             member.further_accusations.clear();
@@ -283,7 +293,8 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    /// Why a ballot can come to no proof any more, if that is so.
+    /// The reason why a ballot can no longer get a proof, if that is so. The text is stored in
+    /// events, so it must not change between versions.
     pub(super) fn why_superseded(&self, ballot: &Ballot) -> Option<&'static str> {
         if ballot.is_open() && ballot.tx_id.is_rules() && self.proposal(&ballot.tx_id).is_none() {
             return Some("these rules are proposed no more");
@@ -305,18 +316,18 @@ impl LogState {
     pub(super) fn supersede(
         &mut self,
         op: &SupersedeOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
         let Some(why) = self.why_superseded(ballot) else {
-            return unproven("this ballot can go on");
+            return unproven("this ballot can still be completed");
         };
         if ballot.is_open() {
             self.enter(&tx_id, 16, BallotState::Failed, why, step);
         }
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
-            // Nobody is silent on what could not be decided.
+            // Nobody is marked silent for a ballot that could not be decided.
             (ballot.superseded, ballot.roll_called) = (true, true);
             ballot.revision = step.revision;
         }
@@ -324,7 +335,14 @@ impl LogState {
     }
 
     /// Moves a ballot to a state that is not open.
-    fn enter(&mut self, tx_id: &TxId, row: u8, to: BallotState, reason: &str, step: &mut Step<'_>) {
+    fn enter(
+        &mut self,
+        tx_id: &TxId,
+        row: u8,
+        to: BallotState,
+        reason: &str,
+        step: &mut OpContext<'_>,
+    ) {
         if let Some(ballot) = self.ballots.get_mut(tx_id).map(Arc::make_mut) {
             if ballot.is_unstarted() {
                 release_unstarted(&mut self.members, ballot.votes.keys());

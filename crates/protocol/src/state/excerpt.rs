@@ -1,5 +1,5 @@
-//! What an operation is about, and a small state on which a vote can be tried before it is
-//! in the log.
+//! Finds the transaction that an operation is about, and copies the small part of the state that is
+//! needed to try a vote before it is written to the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub fn subject(op: &BoardOp) -> Option<TxId> {
 }
 
 impl LogState {
-    /// A state on which a vote on this transaction comes out as it would here.
+    /// A reduced state that treats a vote on this transaction as the full state would.
     pub fn excerpt(&self, tx_id: &TxId) -> Self {
         let mut ballots = Ballots::default();
         if let Some(ballot) = self.ballots.get(tx_id) {

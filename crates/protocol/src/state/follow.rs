@@ -1,5 +1,5 @@
-//! What follows from the state and from time alone: moves of ballots, and bans. Nobody has
-//! to give a reason for them, so whoever sees that one is due may ask for it.
+//! Finds the ballot moves and bans that are due. They follow from the state and the time alone, so
+//! every node derives them without a proposal.
 
 use crate::ballot::Ballot;
 use crate::detector;
@@ -13,17 +13,17 @@ use crate::wire::{
     Misbehaviour, ReserveOp, Silence, SilencePolicy, SupersedeOp, misbehaviour,
 };
 
-/// What a ballot gives cause for.
+/// The operations that are due for a ballot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Due {
-    /// The operations to try now; each may do away with those behind it.
+    /// The operations to try now. Each one may make the later ones obsolete.
     pub ops: Vec<Op>,
-    /// When there may be another: milliseconds since the Unix epoch.
+    /// When the next operation may become due, in milliseconds since the Unix epoch.
     pub later_ms: Option<u64>,
 }
 
 impl Due {
-    /// True when the time has come; else it is kept in mind.
+    /// Returns true if the time has come. Otherwise notes the time in `later_ms`.
     fn has_come(&mut self, at_ms: u64, now_ms: u64) -> bool {
         if at_ms > now_ms {
             self.later_ms = Some(self.later_ms.map_or(at_ms, |other| other.min(at_ms)));
@@ -33,8 +33,8 @@ impl Due {
 }
 
 impl LogState {
-    /// What a ballot gives cause for at `now_ms`: rows 2 to 8, 10, 15 and 16, and bans for the
-    /// lies in it.
+    /// The operations that are due for a ballot at `now_ms`: rows 2 to 8, 10, 15 and 16, and bans
+    /// for proven misbehaviour.
     pub fn due(&self, ballot: &Ballot, now_ms: u64) -> Due {
         let now_ms = now_ms.max(self.time_ms);
         let tx_id = || ballot.tx_id.as_str().to_owned();
@@ -43,7 +43,7 @@ impl LogState {
             due.ops.push(Op::Supersede(SupersedeOp { tx_id: tx_id() }));
             return due;
         }
-        // It comes before any ban that would change it.
+        // The move comes before any ban, because a ban could change it.
         if let Some(next) = self.move_of(ballot, now_ms) {
             let (tx_id, to) = (tx_id(), next.to.into());
             due.ops.push(Op::Advance(AdvanceOp { tx_id, to }));
@@ -63,7 +63,7 @@ impl LogState {
             return due;
         }
         if let Some(deadline) = ballot.deadline_ms() {
-            // Where the log tells time: not before t clocks have come so far.
+            // If the log has heads, wait until the clocks of t members have reached the deadline.
             let certain_ms = self.clocks.certain(&self.rules);
             if due.has_come(deadline, certain_ms.map_or(now_ms, |at| at.min(now_ms))) {
                 let tx_id = tx_id();
@@ -79,7 +79,7 @@ impl LogState {
 
     fn bans_for_lies(&self, ballot: &Ballot) -> impl Iterator<Item = BanOp> {
         let lies = ballot.violations.iter();
-        // Evidence is large: it is put together only for a ban that is missing.
+        // Evidence is large, so it is built only for a member that is not banned yet.
         let missing = lies.filter(|lie| {
             detector::bans(lie.kind, &ballot.rules) && !self.is_out(ballot, &lie.node_id)
         });
@@ -89,7 +89,7 @@ impl LogState {
         })
     }
 
-    /// The ban that t accusations, or too low a reputation, give cause for.
+    /// The ban that is due because of t accusations or a low reputation.
     pub fn due_ban(&self, node_id: &NodeId) -> Option<BanOp> {
         let member = self.member(node_id).filter(|member| member.ban.is_none())?;
         let threshold = self.rules.threshold();
@@ -108,14 +108,14 @@ impl LogState {
         silent.then(|| self.ban_by(node_id, Kind::Silence(Silence {})))?
     }
 
-    /// The ban that two votes of PBFT give cause for, if they hold.
+    /// The ban for two conflicting PBFT votes. The votes are verified when the ban is applied.
     pub(super) fn ban_for_equivocation(&self, votes: &DoubleVote) -> Option<BanOp> {
         let (header, _) = parse::<PbftVoteBody>(&votes.first.as_ref()?.statement).ok()?;
         let kind = Some(misbehaviour::Kind::DoubleVote(votes.clone()));
         self.ban_by(&header.node_id, Kind::Misbehaviour(Misbehaviour { kind }))
     }
 
-    /// None where that was pardoned.
+    /// Returns `None` if this proof was pardoned.
     fn ban_by(&self, node_id: &NodeId, kind: Kind) -> Option<BanOp> {
         let proof = BanProof { kind: Some(kind) };
         (!self.is_pardoned(&proof)).then(|| BanOp {

@@ -1,11 +1,11 @@
-//! What the state knows about members: bans and pardons, accusations, starts.
+//! Applies the operations on members: bans, unbans, accusations and boot statements.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use crate::detector::{self, Conviction, accused_vote, convict, proof_digest};
 use crate::ids::{NodeId, TxId};
-use crate::state::step::{Effect, Step, malformed, node_id, unproven};
+use crate::state::step::{Effect, OpContext, malformed, node_id, unproven};
 use crate::state::votes::{is_noted, state_of};
 use crate::state::{Ban, LogState, Refusal, SILENT_REPUTATION};
 use crate::statement::{
@@ -32,8 +32,8 @@ enum Grounds {
 impl LogState {
     /// Whether a ban by this proof was pardoned.
     ///
-    /// A pardoned lie stays pardoned however its evidence is put together. Silence
-    /// is no lie: its pardon is the better reputation that an unban gives.
+    /// A pardon for a lie covers every form of evidence for that lie. A ban for silence is never
+    /// pardoned in this sense, because an unban raises the member's reputation instead.
     pub fn is_pardoned(&self, proof: &BanProof) -> bool {
         match &proof.kind {
             None | Some(Kind::Silence(_)) => false,
@@ -66,8 +66,8 @@ impl LogState {
         let member = NodeId::new(&act.subject).ok();
         let member = member.and_then(|node_id| self.members.get(&node_id));
         let ban = member.and_then(|member| member.ban.as_ref());
-        // All bans for silence have one proof: an act for an earlier one must not lift a
-        // later one.
+        // All bans for silence have the same proof, so the time keeps an old act from lifting a new
+        // ban.
         act.kind == OperatorActKind::Unban
             && ban.is_some_and(|ban| {
                 act.pardoned.contains(&proof_digest(&ban.proof))
@@ -75,7 +75,7 @@ impl LogState {
             })
     }
 
-    pub(super) fn ban(&mut self, op: &BanOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn ban(&mut self, op: &BanOp, step: &mut OpContext<'_>) -> Result<Effect, Refusal> {
         let node_id = node_id(&op.node_id)?;
         let Some((proof, kind)) = op.proof.as_ref().and_then(|p| Some((p, p.kind.as_ref()?)))
         else {
@@ -156,7 +156,7 @@ impl LogState {
         &self,
         node_id: &NodeId,
         misbehaviour: &Misbehaviour,
-        step: &Step<'_>,
+        step: &OpContext<'_>,
     ) -> Result<Conviction, Refusal> {
         let signed_under = accused_vote(misbehaviour)
             .and_then(|vote| parse::<VoteBody>(&vote.statement).ok())
@@ -170,13 +170,15 @@ impl LogState {
             return unproven(format!("the evidence is about {}", conviction.node_id));
         }
         if !detector::bans(conviction.kind, rules) {
-            return unproven("under these rules this misbehaviour marks and does not ban");
+            return unproven(
+                "under these rules this misbehaviour is recorded but does not lead to a ban",
+            );
         }
         if detector::is_equivocation(misbehaviour) {
             return Ok(conviction);
         }
-        // The ban would turn the liar's dissent into none and keep its second vote
-        // away, so the ballot's own move comes first.
+        // The ballot must move before the ban. After the ban the member's dissent would no longer
+        // count, and its second vote would be refused.
         let ballot = self.ballots.get(&conviction.tx_id);
         let noted = ballot.is_some_and(|ballot| is_noted(ballot, node_id, conviction.kind));
         if let Some(ballot) = ballot
@@ -185,11 +187,13 @@ impl LogState {
         {
             return Err(Refusal::AdvanceFirst(conviction.tx_id));
         }
-        // Who voted alone and in vain, and lost its disk, may vote with the others when the
-        // ballot begins anew: its old vote is against t others then, and no dissent.
+        // A trustee may vote alone, see the ballot expire, lose its disk, and then vote with the
+        // others when the ballot opens again. Its old vote then differs from t votes, but it is not
+        // dissent.
         if conviction.kind == ViolationType::MinorityVote && !noted {
             return unproven(
-                "this dissent is not on record in the ballot, so it stood against nobody",
+                "this dissenting vote is not on record in the ballot, so it does not count as \
+                 dissent",
             );
         }
         Ok(conviction)
@@ -199,7 +203,7 @@ impl LogState {
         &self,
         accused: &NodeId,
         proof: &Accusations,
-        step: &Step<'_>,
+        step: &OpContext<'_>,
     ) -> Result<ViolationType, Refusal> {
         let opened = step.open_threshold::<AccusationBody>(&proof.accusations, &self.rules)?;
         for accusation in &opened {
@@ -208,7 +212,7 @@ impl LogState {
                 return unproven(format!("the accusation of {by} is about another member"));
             }
             if by == accused {
-                return unproven("a member does not accuse itself");
+                return unproven("a member cannot accuse itself");
             }
             if self.is_banned(by) {
                 return unproven(format!("{by} is banned, so its accusation does not count"));
@@ -223,7 +227,11 @@ impl LogState {
         }
     }
 
-    pub(super) fn unban(&mut self, op: &UnbanOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn unban(
+        &mut self,
+        op: &UnbanOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
         let node_id = node_id(&op.node_id)?;
         let Some(member) = self.members.get(&node_id) else {
             return Err(Refusal::UnknownMember(node_id));
@@ -237,13 +245,13 @@ impl LogState {
         for act in &acts {
             let (body, by) = (&act.body, &act.node_id);
             if body.kind != OperatorActKind::Unban || body.subject != node_id.as_str() {
-                return unproven(format!("the act of {by} is another one"));
+                return unproven(format!("the act of {by} is not an unban of this member"));
             }
             if !body.pardoned.contains(&digest) {
                 return unproven(format!("the act of {by} does not pardon this ban"));
             }
-            // All bans for silence have one proof: an act for an earlier one must
-            // not lift a later one.
+            // All bans for silence have the same proof, so the time keeps an old act from lifting a
+            // new ban.
             if body.time_ms.saturating_add(rules.clock_skew_ms()) < ban.since_ms {
                 return unproven(format!("the act of {by} is older than the ban"));
             }
@@ -277,11 +285,15 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    pub(super) fn accuse(&mut self, op: &AccuseOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn accuse(
+        &mut self,
+        op: &AccuseOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
         let accusation: Accusation = open_field(&op.accusation, &self.rules, step.verifier)?;
         let (by, accused) = (accusation.node_id.clone(), accusation.body.accused.clone());
         if by == accused {
-            return malformed("a member does not accuse itself");
+            return malformed("a member cannot accuse itself");
         }
         let Some(member) = self.members.get(&accused) else {
             return Err(Refusal::UnknownMember(accused));
@@ -318,7 +330,11 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    pub(super) fn boot(&mut self, op: &BootOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn boot(
+        &mut self,
+        op: &BootOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
         let boot: Boot = open_field(&op.boot, &self.rules, step.verifier)?;
         let member = state_of(&mut self.members, &boot.node_id);
         if member.boot.as_ref() == Some(&boot.signed) {

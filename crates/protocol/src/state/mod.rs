@@ -1,14 +1,24 @@
-//! The state: a pure state machine, `apply(op, now)`, that every backend orders and
-//! every node repeats for itself. It refuses a move that the table does not give.
+//! The replicated state machine. Every node applies the same operations in the same order and
+//! derives the same [`LogState`]. The state refuses any move that is not in the
+//! [table](crate::fsm).
 //!
-//! Every operation's handler checks everything first and changes the state after,
-//! so that a refusal leaves it as it was; an operation that the state has seen
-//! already has no effect and is no error, for replies get lost. The handlers:
-//! `votes` (rows 1, 9 and 14 of the [table](crate::fsm)), `moves` (rows 2 to 8 and
-//! 15, and what is forgotten), `submission` (rows 10 to 13, certificates, leases),
-//! `members` (bans, accusations, starts), `epochs` (rows 16 and 17). `follow` says which operations are due by
-//! themselves, `view` tells people about a ballot, `excerpt` is what a vote needs of the
-//! state; `ballots`, `snapshot` and `stored` let what is over leave memory.
+//! Each handler checks everything before it changes anything, so a refusal leaves the state
+//! unchanged. A repeated operation has no effect and is not an error, because replies can get lost.
+//!
+//! Nodes of different versions derive and compare entries, events and snapshots. Any text in them,
+//! such as a ballot's reason, must not change.
+//!
+//! The handlers are in these modules:
+//!
+//! - `votes`: rows 1, 9 and 14.
+//! - `moves`: rows 2 to 8 and 15, and the collection of old ballots.
+//! - `submission`: rows 10 to 13, certificates and leases.
+//! - `members`: bans, accusations and boots.
+//! - `epochs`: rows 16 and 17.
+//!
+//! `follow` finds the operations that are due, `view` describes a ballot for clients, and `excerpt`
+//! copies the part of the state that a vote needs. `ballots`, `snapshot` and `stored` move finished
+//! ballots out of memory.
 
 mod ballots;
 mod clocks;
@@ -44,7 +54,7 @@ use crate::wire::{
 };
 
 use ballots::Ballots;
-pub use ballots::{Archive, Archived, Place, Whole};
+pub use ballots::{Archive, Archived, ListCursor, Whole};
 pub use custody::{Custody, StoreKind};
 pub use epochs::Proposal;
 pub use excerpt::subject;
@@ -52,15 +62,15 @@ pub use follow::Due;
 pub use refusal::Refusal;
 pub use segment::Applied;
 pub use snapshot::Snapshot;
-use step::{Effect, Step};
+use step::{Effect, OpContext};
 
 /// The most unstarted ballots that a trustee may have open.
 pub const MAX_UNSTARTED: usize = 10_000;
 
-/// The greatest reputation, and the first: thousandths.
+/// The maximum reputation, which is also the initial one, in thousandths.
 pub const FULL_REPUTATION: u32 = 1_000;
 
-/// Below this reputation (thousandths) silence bans, under that policy.
+/// Under `silence = ban`, a member is banned below this reputation, in thousandths.
 pub const SILENT_REPUTATION: u32 = 300;
 
 /// How long a finished ballot stays before it may be collected: milliseconds.
@@ -79,24 +89,24 @@ pub enum Outcome {
     Unchanged,
 }
 
-/// Why an entry of a store's log was not believed.
+/// Why an entry of a store's log was rejected.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ReplayError {
     /// Not the revision that follows.
     #[error("entry {found} does not follow revision {revision}")]
     Gap {
-        /// The revision this state stands at.
+        /// The current revision of this state.
         revision: u64,
         /// The entry's.
         found: u64,
     },
     /// Its time runs backwards.
-    #[error("entry {revision} runs backwards in time")]
+    #[error("entry {revision} is dated earlier than the previous entry")]
     Backwards {
         /// The entry's revision.
         revision: u64,
     },
-    /// The pure state refuses what the store accepted.
+    /// The state refuses an operation that the store accepted.
     #[error("entry {revision} is not justified: {refusal}")]
     Unjustified {
         /// The entry's revision.
@@ -151,7 +161,7 @@ pub struct MemberState {
 }
 
 impl Default for MemberState {
-    /// A member of whom nothing is known: its reputation is full.
+    /// A new member starts with full reputation.
     fn default() -> Self {
         Self {
             ban: None,
@@ -169,7 +179,7 @@ impl Default for MemberState {
     }
 }
 
-/// The ordered public record.
+/// The state that is derived from the replicated log: rules, ballots and members.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogState {
     rules: Arc<Rules>,
@@ -181,21 +191,21 @@ pub struct LogState {
     reservations: u64,
     /// Digests of pardoned ban proofs and of pardoned accusations.
     pardoned: BTreeSet<[u8; 32]>,
-    /// Lies that were pardoned: evidence can be put together in more than one way,
-    /// so a digest alone would not keep the same lie from banning again.
+    /// The pardoned lies. Evidence for one lie can be assembled in several ways, so a digest alone
+    /// would not prevent a second ban for it.
     pardoned_lies: BTreeSet<(NodeId, TxId)>,
     /// How far it has read the log's segments.
     head: Head,
     clocks: clocks::Clocks,
-    /// Ballots with votes that are dated further ahead of the log's time than the skew, and
-    /// who wrote the last of them.
+    /// The ballots with votes dated more than the skew ahead of the log's time, each with the
+    /// member that wrote the last such vote.
     ahead: BTreeMap<TxId, NodeId>,
-    /// The latest of each member, for the next epoch.
+    /// Each member's latest proposal for the next epoch.
     proposals: BTreeMap<NodeId, Proposal>,
     /// The change of rules that is decided, and neither in force nor failed.
     changing: Option<TxId>,
     custody: Custody,
-    /// When each member last wished for which store.
+    /// Each member's latest request to move the log, with its time.
     wishes: BTreeMap<NodeId, (u64, StoreKind)>,
 }
 
@@ -246,8 +256,8 @@ impl LogState {
         })
     }
 
-    /// Carries an operation out; none when that changes nothing. `in_log`: see
-    /// [`Step::in_log`].
+    /// Applies an operation and returns its events, or `None` if nothing changed. For `in_log` see
+    /// [`OpContext::in_log`].
     fn change(
         &mut self,
         op: &BoardOp,
@@ -255,7 +265,7 @@ impl LogState {
         verifier: &dyn Verifier,
         in_log: bool,
     ) -> Result<Option<Vec<BoardEvent>>, Refusal> {
-        let mut step = Step {
+        let mut step = OpContext {
             in_log,
             revision: self.revision + 1,
             now_ms: now_ms.max(self.time_ms),
@@ -305,8 +315,8 @@ impl LogState {
         }
     }
 
-    /// Repeats an entry of a store's log and gives the entry as this state derives
-    /// it: the store's own events are not believed.
+    /// Replays an entry of a store's log, and returns the entry as this state derives it. The
+    /// events that the store supplies are ignored.
     ///
     /// # Errors
     /// [`ReplayError`]; the state is then as it was.
@@ -359,14 +369,14 @@ impl LogState {
         self.ballots.get(tx_id).map(Arc::as_ref)
     }
 
-    /// [`LogState::ballot`], to be kept while the state goes on: it is copied only if the
-    /// state changes it meanwhile.
+    /// Like [`LogState::ballot`], but the caller can keep the result while the state changes. The
+    /// ballot is copied only if the state modifies it in the meantime.
     pub fn ballot_as_it_is(&self, tx_id: &TxId) -> Option<Arc<Ballot>> {
         self.ballots.get(tx_id).cloned()
     }
 
-    /// The ballots in memory: all that were not collected, but for those that a
-    /// [`Snapshot`] has archived. These are over, and prove no lie.
+    /// The ballots in memory. This excludes collected ballots and those that a [`Snapshot`] has
+    /// archived. Archived ballots are finished and contain no evidence.
     pub fn ballots(&self) -> impl Iterator<Item = &Ballot> {
         self.ballots.resident.values().map(Arc::as_ref)
     }
@@ -381,13 +391,18 @@ impl LogState {
         counts
     }
 
-    /// The first places behind one, of the ballots in these states (in any, for none),
-    /// archived ones included.
-    pub fn list(&self, states: &[BallotState], after: Option<&Place>, limit: usize) -> Vec<Place> {
+    /// The next `limit` positions after `after`, among the ballots in these states. An empty
+    /// `states` matches every state. Archived ballots are included.
+    pub fn list(
+        &self,
+        states: &[BallotState],
+        after: Option<&ListCursor>,
+        limit: usize,
+    ) -> Vec<ListCursor> {
         self.ballots.list(states, after, limit)
     }
 
-    /// Bounds the memory that looks into the archive have taken.
+    /// Clears the cache of archive lookups if it has grown too large.
     pub fn tidy(&mut self) {
         self.ballots.tidy();
     }
@@ -402,7 +417,7 @@ impl LogState {
         self.members.get(node_id)
     }
 
-    /// Whose reservation a nonce was given to, first or anew.
+    /// The transaction for which a nonce was reserved.
     pub fn reserved_for(&self, nonce: u64) -> Option<&TxId> {
         self.ballots.reserved_for(nonce)
     }

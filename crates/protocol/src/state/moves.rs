@@ -1,12 +1,12 @@
-//! What moves a ballot without a proof: its votes (rows 2 to 6 and 8) and time
-//! (rows 7 and 15, collection).
+//! Applies the moves that need no proof. They follow from a ballot's votes (rows 2 to 6 and 8) or
+//! from the time (rows 7 and 15, and the collection of old ballots).
 
 use std::sync::Arc;
 
 use crate::ballot::{Ballot, is_final};
 use crate::fsm::{self, Move};
 use crate::ids::{NodeId, TxId};
-use crate::state::step::{Effect, Step, malformed, tx_id, unproven};
+use crate::state::step::{Effect, OpContext, malformed, tx_id, unproven};
 use crate::state::votes::{release_unstarted, state_of};
 use crate::state::{LogState, RETENTION_MS, Refusal};
 use crate::wire::board_event::Event;
@@ -14,7 +14,7 @@ use crate::wire::{
     AdvanceOp, BallotState, CollectOp, Collected, ExpireOp, Expired, MarkSilentOp, ViolationType,
 };
 
-/// What silence at a deadline, and what ten in a row cost: thousandths.
+/// The reputation, in thousandths, that SILENT_FAILURE and NON_PARTICIPATION each cost.
 const SILENCE_COST: u32 = 100;
 
 /// Decided ballots in a row without a vote that make NON_PARTICIPATION.
@@ -35,7 +35,7 @@ impl LogState {
     pub(super) fn advance(
         &mut self,
         op: &AdvanceOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let to = op.to();
@@ -61,13 +61,17 @@ impl LogState {
     }
 
     /// Row 7.
-    pub(super) fn expire(&mut self, op: &ExpireOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn expire(
+        &mut self,
+        op: &ExpireOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let Ok(ballot) = self.known_ballot(&tx_id) else {
             return Ok(Effect::None);
         };
         if ballot.state != BallotState::Collecting || ballot.is_started() {
-            return unproven("only a collecting ballot that never started expires");
+            return unproven("only a collecting ballot that never started can expire");
         }
         if self.move_of(ballot, step.now_ms).is_some() {
             return Err(Refusal::AdvanceFirst(tx_id));
@@ -84,7 +88,7 @@ impl LogState {
     pub(super) fn mark_silent(
         &mut self,
         op: &MarkSilentOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
@@ -105,8 +109,7 @@ impl LogState {
         };
         ballot.roll_called = true;
         ballot.revision = step.revision;
-        // More than could be missing from a decided ballot: an outage, and nobody's
-        // fault.
+        // If more than N − t members are missing, this is an outage and nobody is marked.
         if missing.len() > ballot.rules.total() - ballot.rules.threshold() {
             return Ok(Effect::Changed);
         }
@@ -142,7 +145,7 @@ impl LogState {
     pub(super) fn collect(
         &mut self,
         op: &CollectOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         if self.collected(&tx_id).is_some() {
@@ -151,7 +154,7 @@ impl LogState {
         let ballot = self.known_ballot(&tx_id)?;
         let state = ballot.state;
         if !is_final(state) {
-            return unproven("only a ballot that ended is collected");
+            return unproven("only a ballot that has ended can be collected");
         }
         not_before(ballot.since_ms.saturating_add(RETENTION_MS), step)?;
         self.ballots.remove(&tx_id);
@@ -164,7 +167,7 @@ impl LogState {
     }
 }
 
-pub(super) fn not_before(time_ms: u64, step: &Step<'_>) -> Result<(), Refusal> {
+pub(super) fn not_before(time_ms: u64, step: &OpContext<'_>) -> Result<(), Refusal> {
     match time_ms.saturating_sub(step.now_ms) {
         0 => Ok(()),
         early => Err(Refusal::TooEarly(early)),

@@ -1,4 +1,4 @@
-//! Why the state says no.
+//! The errors with which the state refuses an operation.
 
 use crate::ballot::state_name;
 use crate::choice::Choice;
@@ -7,18 +7,19 @@ use crate::ids::{NodeId, TxId};
 use crate::state::MAX_UNSTARTED;
 use crate::statement::StatementError;
 use crate::wire::BallotState;
+use crate::words::duration;
 
 /// Why the state refused an operation; it then changed nothing.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
-    /// The operation is empty or a field is no good.
+    /// The operation is empty or has an invalid field.
     #[error("malformed operation: {0}")]
     Malformed(String),
-    /// A statement in it is no good.
+    /// A statement in the operation is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
     /// Its proof is missing, too small, or proves something else.
-    #[error("the proof does not hold: {0}")]
+    #[error("the proof is not valid: {0}")]
     Unproven(String),
     /// Evidence in it proves nothing.
     #[error(transparent)]
@@ -33,19 +34,19 @@ pub enum Refusal {
     #[error("{0} is not a member")]
     UnknownMember(NodeId),
     /// Signed further in the future than the skew.
-    #[error("the vote is from {ahead_ms} ms in the future")]
+    #[error("the vote is dated {} in the future", duration(*.ahead_ms))]
     FromFuture {
-        /// By how much.
+        /// How far ahead the vote is dated, in milliseconds.
         ahead_ms: u64,
     },
     /// Signed longer ago than a vote may be recorded.
-    #[error("the vote is {age_ms} ms old")]
+    #[error("the vote is {} old, which is too old to record", duration(*.age_ms))]
     TooOld {
         /// How old it is.
         age_ms: u64,
     },
     /// `only_first` was asked, and there is another choice.
-    #[error("the log has another choice of this trustee: {choice}")]
+    #[error("the replicated log already has a different choice of this trustee: {choice}")]
     OtherChoice {
         /// The choice recorded.
         choice: Choice,
@@ -54,10 +55,10 @@ pub enum Refusal {
     #[error("the ballot ended as {}", state_name(*.0))]
     Collected(BallotState),
     /// The trustee has too many unstarted ballots.
-    #[error("{0} has {MAX_UNSTARTED} unstarted ballots open")]
+    #[error("{0} has reached the limit of {MAX_UNSTARTED} open ballots that have not started")]
     TooManyUnstarted(NodeId),
     /// The table does not give this move.
-    #[error("the table does not move {} to {}", state_name(*.from), state_name(*.to))]
+    #[error("the ballot cannot move from {} to {}", state_name(*.from), state_name(*.to))]
     IllegalMove {
         /// The state the ballot is in.
         from: BallotState,
@@ -65,16 +66,16 @@ pub enum Refusal {
         to: BallotState,
     },
     /// A ban that would come before the ballot's own move.
-    #[error("ballot {0} has a move to make first")]
+    #[error("ballot {0} must change its state first")]
     AdvanceFirst(TxId),
     /// Not yet: the settle window or the deadline has not passed.
-    #[error("too early by {0} ms")]
+    #[error("the operation is too early by {}", duration(*.0))]
     TooEarly(u64),
     /// Not the reservation that rules, tx_id and value give.
     #[error("wrong reservation: {0}")]
     WrongReservation(String),
     /// The node already started with this generation or a later one.
-    #[error("generation {found} is not after {current}")]
+    #[error("boot generation {found} is not greater than the current generation {current}")]
     StaleGeneration {
         /// In the state.
         current: u64,

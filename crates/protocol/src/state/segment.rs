@@ -1,6 +1,8 @@
-//! What a segment of the log means. It takes the time, then its messages in their order,
-//! each as the operation that it is; then it makes the moves that follow. Nothing stops it:
-//! what is wrong, repeated or too late has no effect, for all readers alike.
+//! Applies a segment of the replicated log to the state. For each batch the state updates the time,
+//! applies the messages in order, and then makes the moves that are due.
+//!
+//! Applying a segment never fails. An invalid, repeated or late message has no effect, and every
+//! node ignores it in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use crate::wire::{
     SignedStatement, UnbanOp,
 };
 
-/// What became of a segment.
+/// The result of applying a segment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Applied {
     /// What it has changed, entry by entry.
@@ -33,11 +35,11 @@ pub struct Applied {
     pub taker: Option<NodeId>,
     /// Why it, or a batch of it, has no effect, if that is so.
     pub void: Option<Void>,
-    /// What stood in it.
+    /// The messages that the segment contained.
     pub messages: Vec<LogMessage>,
 }
 
-/// What counts only when t members say it in one segment.
+/// The subjects on which t members must sign a statement in the same batch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Matter {
     Decided(TxId),
@@ -47,8 +49,8 @@ enum Matter {
     Pardoned(NodeId),
 }
 
-/// One batch under way.
-struct Step<'a> {
+/// The working state while one batch is applied.
+struct BatchContext<'a> {
     verifier: &'a dyn Verifier,
     taker: &'a NodeId,
     /// The taker's clock.
@@ -68,17 +70,17 @@ impl LogState {
         self.head
     }
 
-    /// The entries that were replayed are the old log's: the segments go on behind them, and
-    /// behind this digest of them.
+    /// Continues the log after the replayed entries of an older version. `entries` is their final
+    /// digest.
     pub fn goes_on_behind(&mut self, entries: &[u8; 32]) {
         self.head = Head::behind(entries);
         self.custody.base = self.head;
     }
 
-    /// Applies the segment that stands behind [`LogState::head`].
+    /// Applies the segment that follows [`LogState::head`].
     pub fn apply_segment(&mut self, bytes: &[u8], verifier: &dyn Verifier) -> Applied {
         if self.head.number == 0 {
-            // Moves of what an earlier version has left open follow from here on.
+            // Evaluate every ballot that an earlier version left open.
             for tx_id in self.ballots.resident.keys() {
                 self.ballots.alarms.set(tx_id, Some(0));
             }
@@ -94,7 +96,8 @@ impl LogState {
                 Ok(batch) => self.apply_batch(batch, verifier, &mut applied),
                 Err(void) => applied.void = Some(void),
             }
-            // The rest was meant for the rules or the store before: it is written again.
+            // The remaining batches were made for the previous rules or store, and will be written
+            // again.
             if self.custody.base == self.head {
                 break;
             }
@@ -103,7 +106,7 @@ impl LogState {
     }
 
     fn apply_batch(&mut self, batch: Read, verifier: &dyn Verifier, applied: &mut Applied) {
-        let mut step = Step {
+        let mut step = BatchContext {
             verifier,
             taker: &batch.taker.node_id,
             written_ms: batch.taker.body.time_ms,
@@ -120,7 +123,7 @@ impl LogState {
             }
         }
         self.follow(&mut step);
-        // Last of all, so that each segment stands under one document.
+        // The rules change last, so that each segment is applied under one document.
         if let Some((change, _)) = self.due_change() {
             let tx_id = change.tx_id.to_string();
             self.order(Op::Enact(EnactOp { tx_id }), &mut step);
@@ -132,7 +135,7 @@ impl LogState {
         applied.messages.extend(batch.messages);
     }
 
-    fn tell_time(&mut self, batch: &Read, step: &mut Step<'_>) {
+    fn tell_time(&mut self, batch: &Read, step: &mut BatchContext<'_>) {
         let heads: Vec<Signed<HeadBody>> = batch
             .messages
             .iter()
@@ -152,8 +155,8 @@ impl LogState {
         }
         self.time_ms = now_ms;
         self.ballots.recall_until(now_ms);
-        // Votes that came when the log's time was far behind are held against the next
-        // clock: what is dated behind that was not said then.
+        // Votes that arrived while the log's time lagged are compared with the next writer's clock.
+        // A vote cannot have been signed later than that.
         let latest_ms = now_ms.max(step.written_ms);
         let others = |_: &TxId, taker: &mut NodeId| taker != step.taker;
         for (tx_id, _) in self.ahead.extract_if(.., others) {
@@ -164,7 +167,7 @@ impl LogState {
         }
     }
 
-    /// All clocks were ahead: what they said then counts from now.
+    /// All clocks were ahead and have been corrected. Moves every later time back to `now_ms`.
     fn turn_back(&mut self, now_ms: u64) {
         for member in self.members.values_mut() {
             if let Some(ban) = &mut member.ban {
@@ -181,14 +184,14 @@ impl LogState {
         }
     }
 
-    fn take(&mut self, said: &Said, step: &mut Step<'_>) {
+    fn take(&mut self, said: &Said, step: &mut BatchContext<'_>) {
         match said {
             Said::Vote(vote) => {
                 let only_first = false;
                 let Ok((_, body)) = parse::<VoteBody>(&vote.statement) else {
                     return;
                 };
-                // Its time may come, and then somebody writes it.
+                // The vote can be written again once its time has come.
                 if self.is_ahead(body.time_ms, step.written_ms) {
                     return;
                 }
@@ -224,7 +227,7 @@ impl LogState {
         }
     }
 
-    fn take_decision(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+    fn take_decision(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
         let Some((ballot, said)) = self.about::<DecisionBody>(signed, step, |body| &body.tx_id)
         else {
             return;
@@ -253,7 +256,7 @@ impl LogState {
         }
     }
 
-    fn take_abort(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+    fn take_abort(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
         let Some((ballot, said)) = self.about::<AbortBody>(signed, step, |body| &body.tx_id) else {
             return;
         };
@@ -268,7 +271,7 @@ impl LogState {
         }
     }
 
-    fn take_observation(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+    fn take_observation(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
         let about = self.about::<ObservationBody>(signed, step, |body| &body.tx_id);
         let Some((ballot, said)) = about else { return };
         let (seen, threshold) = (said.body.clone(), ballot.rules.threshold());
@@ -295,7 +298,7 @@ impl LogState {
         self.order(op, step);
     }
 
-    fn take_act(&mut self, signed: &SignedStatement, step: &mut Step<'_>) {
+    fn take_act(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
         let Ok((header, body)) = parse::<OperatorActBody>(&signed.statement) else {
             return;
         };
@@ -328,7 +331,7 @@ impl LogState {
     fn about<B: Body>(
         &self,
         signed: &SignedStatement,
-        step: &Step<'_>,
+        step: &BatchContext<'_>,
         tx_id: impl Fn(&B) -> &TxId,
     ) -> Option<(&Ballot, Signed<B>)> {
         let (header, body) = parse::<B>(&signed.statement).ok()?;
@@ -338,16 +341,16 @@ impl LogState {
         Some((ballot, opened.ok()?))
     }
 
-    /// Carries an operation out, if it changes anything, and keeps in mind what that
-    /// touches.
-    fn order(&mut self, op: Op, step: &mut Step<'_>) -> bool {
+    /// Applies an operation and notes what must be evaluated again. Returns whether it changed
+    /// anything.
+    fn order(&mut self, op: Op, step: &mut BatchContext<'_>) -> bool {
         let op = BoardOp { op: Some(op) };
         let Ok(Some(events)) = self.change(&op, self.time_ms, step.verifier, true) else {
             return false;
         };
         for event in &events {
             match &event.event {
-                // Who may still vote, and who dissents, is another question now.
+                // A ban changes who may still vote and who counts as a dissenter.
                 Some(Event::Banned(_)) => {
                     let open = self
                         .ballots
@@ -357,8 +360,8 @@ impl LogState {
                     step.touched.extend(open.map(|ballot| ballot.tx_id.clone()));
                     step.members = true;
                 }
-                // What was not pardoned bans again, wherever it was proven; and new rules may
-                // supersede any ballot.
+                // Evidence that was not pardoned bans again, in whichever ballot it is. New rules
+                // may supersede any ballot.
                 Some(Event::Unbanned(_) | Event::RulesChanged(_)) => {
                     step.touched.extend(self.ballots.resident.keys().cloned());
                     step.members = true;
@@ -382,7 +385,7 @@ impl LogState {
 
     /// Makes the moves that follow: first of the ballots whose time is up, by that time,
     /// then of those that were touched.
-    fn follow(&mut self, step: &mut Step<'_>) {
+    fn follow(&mut self, step: &mut BatchContext<'_>) {
         for tx_id in self.ballots.alarms.rung(self.time_ms) {
             self.look(&tx_id, step);
         }
@@ -402,8 +405,8 @@ impl LogState {
         }
     }
 
-    /// Does all that a ballot gives cause for.
-    fn look(&mut self, tx_id: &TxId, step: &mut Step<'_>) {
+    /// Applies all operations that are due for a ballot.
+    fn look(&mut self, tx_id: &TxId, step: &mut BatchContext<'_>) {
         self.ballots.recall(tx_id);
         while let Some(ballot) = self.ballots.get(tx_id) {
             let mut due = self.due(ballot, self.time_ms);
@@ -420,7 +423,8 @@ impl LogState {
         self.ballots.alarms.set(tx_id, None);
     }
 
-    /// What is left to do about a ballot that has ended; gives when it is forgotten.
+    /// Adds the cleanup operations for a finished ballot. Returns when the ballot will be
+    /// collected.
     fn leaves(&self, ballot: &Ballot, ops: &mut Vec<Op>) -> Option<u64> {
         if !is_final(ballot.state) {
             return None;
@@ -444,14 +448,13 @@ impl LogState {
         None
     }
 
-    /// Whether a vote that bears this time is from too far ahead, for a writer whose clock
-    /// says `now_ms`.
+    /// Whether a vote dated `time_ms` is more than the skew ahead of the clock `now_ms`.
     pub fn is_ahead(&self, time_ms: u64, now_ms: u64) -> bool {
         time_ms > now_ms.saturating_add(self.rules.clock_skew_ms())
     }
 
-    /// Whether some vote counts by its own time only until another member than this one
-    /// writes.
+    /// Whether a vote that another member wrote is dated ahead, and waits to be compared with the
+    /// clock of `node_id`.
     pub fn awaits_another_clock(&self, node_id: &NodeId) -> bool {
         self.ahead.values().any(|taker| taker != node_id)
     }
@@ -462,13 +465,13 @@ impl LogState {
         self.clocks.asks_back(next, self.time_ms, head, &self.rules)
     }
 
-    /// Up to when t members' clocks have come, by the heads in the log; none while fewer
-    /// have said so.
+    /// The time that the clocks of t members have reached, plus the skew. Returns `None` until t
+    /// members have a head in the log.
     pub fn certain_ms(&self) -> Option<u64> {
         self.clocks.certain(&self.rules)
     }
 
-    /// When the next ballot has its time, after this one: milliseconds since the Unix epoch.
+    /// The first ballot alarm after `after_ms`, in milliseconds since the Unix epoch.
     pub fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
         self.ballots.next_alarm_ms(after_ms)
     }
@@ -480,8 +483,8 @@ impl LogState {
         clocks.tell(next, self.time_ms, writer_ms, heads, &self.rules)
     }
 
-    /// Whether some ballot would have its time by a next segment with these heads and this
-    /// writer's clock.
+    /// Whether a ballot alarm would become due in a next segment with these heads and this writer's
+    /// clock.
     pub fn would_ring(&self, writer_ms: u64, heads: &[Signed<HeadBody>]) -> bool {
         let mut clocks = self.clocks.clone();
         let next = self.head.number + 1;
@@ -499,15 +502,16 @@ impl LogState {
     }
 }
 
-/// No vote of a ballot counts from later than this time on.
+/// Limits the effective time of all votes in a ballot to `now_ms`.
 fn cap_votes(ballot: &mut Ballot, now_ms: u64) {
     for (_, recorded) in ballot.votes.iter_mut() {
         recorded.time_ms = now_ms.min(recorded.time_ms);
     }
 }
 
-impl Step<'_> {
-    /// Keeps one of t; gives all, ascending by node_id, when it is the t-th.
+impl BatchContext<'_> {
+    /// Collects one statement. Returns all of them, in ascending order of node_id, when there are
+    /// t.
     fn together<B>(
         &mut self,
         matter: Matter,

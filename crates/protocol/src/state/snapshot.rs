@@ -1,6 +1,6 @@
-//! Snapshots: what a state keeps in memory as bytes, and what is over for its archive. One
-//! costs the same after a million ballots. It is its node's own, and only saves time: the
-//! segments give the same again.
+//! Takes and restores snapshots. A snapshot encodes the in-memory state and moves finished ballots
+//! to the archive, so its cost does not grow with the number of old ballots. Snapshots are a local
+//! cache. Replaying the segments gives the same state.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,28 +13,28 @@ use crate::ballot::{Ballot, is_final};
 use crate::ids::TxId;
 use crate::rules::Rules;
 
-/// To be stored whole or not at all.
+/// A snapshot. It must be stored atomically.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// For [`LogState::restore`]; replaces the one before.
     pub state: Vec<u8>,
-    /// What the archive has of these ballots from now on; none: nothing.
+    /// The changes to the archive. `None` removes the ballot from the archive.
     pub ballots: BTreeMap<TxId, Option<Archived>>,
     /// Who got which nonce, since the snapshot before.
     pub nonces: BTreeMap<u64, TxId>,
-    /// The state without them.
+    /// The state without the archived ballots.
     rest: LogState,
 }
 
 impl Snapshot {
-    /// The state that it was taken of, once `archive` has what it brings.
+    /// Returns the state of this snapshot. `archive` must already contain the snapshot's changes.
     pub fn into_state(self, archive: Arc<dyn Archive>) -> LogState {
         self.rest.over(archive)
     }
 }
 
 impl LogState {
-    /// A snapshot in which the latest `keep` of the ballots that are over stay in memory.
+    /// Takes a snapshot. The latest `keep` finished ballots stay in memory.
     pub fn snapshot(&self, keep: usize) -> Snapshot {
         let resident = self.ballots.resident.values();
         let over = resident.filter_map(|ballot| Some((ballot, self.rests_until(ballot)?)));
@@ -77,8 +77,8 @@ impl LogState {
         }
     }
 
-    /// The state in a snapshot, and the archive as it was then; none for bytes that
-    /// are damaged, another version's, or of another cluster.
+    /// Restores a state from a snapshot and the matching archive. Returns `None` if the bytes are
+    /// damaged, or are from another version or cluster.
     pub fn restore(state: &[u8], rules: &Arc<Rules>, archive: Arc<dyn Archive>) -> Option<Self> {
         Some(unseal::<WithRules>(state, rules)?.0.over(archive))
     }
@@ -89,8 +89,9 @@ impl LogState {
         self
     }
 
-    /// Until when only a statement that names it can change a ballot that is over. One with a
-    /// lie in it does not rest: a ban that is lifted may come again by it.
+    /// The time until which a finished ballot can stay in the archive, unless a statement names it.
+    /// A ballot with evidence is never archived, because that evidence may ban a member again after
+    /// an unban.
     fn rests_until(&self, ballot: &Ballot) -> Option<u64> {
         let lies = ballot
             .violations

@@ -1,4 +1,4 @@
-//! What the handlers of operations have in common.
+//! The context and helper functions that all operation handlers share.
 
 use crate::ballot::{Ballot, Violation};
 use crate::fsm::Move;
@@ -22,20 +22,20 @@ pub(super) enum Effect {
     None,
 }
 
-/// One operation under way.
-pub(super) struct Step<'a> {
+/// The working state while one operation is applied.
+pub(super) struct OpContext<'a> {
     /// The revision that the state gets if it changes.
     pub(super) revision: u64,
     /// Milliseconds since the Unix epoch, never before the log's time.
     pub(super) now_ms: u64,
-    /// It stands in a segment, whose time may be behind: what a vote's time is worth was
-    /// judged where it came in.
+    /// Whether the operation comes from a segment. The log's time may lag there, so the vote's time
+    /// was already checked against the writer's clock.
     pub(super) in_log: bool,
     pub(super) verifier: &'a dyn Verifier,
     pub(super) events: Vec<BoardEvent>,
 }
 
-impl Step<'_> {
+impl OpContext<'_> {
     pub(super) fn event(&mut self, tx_id: Option<&TxId>, event: Event) {
         self.events.push(BoardEvent {
             revision: self.revision,
@@ -45,8 +45,8 @@ impl Step<'_> {
         });
     }
 
-    /// Opens a list of statements that prove something together: at least `least`,
-    /// strictly ascending by node_id, all good under `rules`.
+    /// Verifies a list of statements that form one proof. There must be at least `least`, in
+    /// strictly ascending order of node_id, and all must be valid under `rules`.
     pub(super) fn open_list<B: Body>(
         &self,
         list: &[SignedStatement],
@@ -54,7 +54,10 @@ impl Step<'_> {
         rules: &Rules,
     ) -> Result<Vec<Signed<B>>, Refusal> {
         if list.len() < least || list.len() > rules.total() {
-            return unproven(format!("it takes {least} statements, not {}", list.len()));
+            return unproven(format!(
+                "expected {least} statements, but found {}",
+                list.len()
+            ));
         }
         let mut opened: Vec<Signed<B>> = Vec::with_capacity(list.len());
         for signed in list {
@@ -63,14 +66,14 @@ impl Step<'_> {
                 .last()
                 .is_some_and(|last| last.node_id >= next.node_id)
             {
-                return unproven("the statements must ascend by node_id");
+                return unproven("the statements must be in ascending order of node_id");
             }
             opened.push(next);
         }
         Ok(opened)
     }
 
-    /// [`Step::open_list`] for exactly t statements.
+    /// [`OpContext::open_list`] for exactly t statements.
     pub(super) fn open_threshold<B: Body>(
         &self,
         list: &[SignedStatement],
@@ -79,7 +82,7 @@ impl Step<'_> {
         let threshold = rules.threshold();
         if list.len() != threshold {
             return unproven(format!(
-                "it takes exactly {threshold} statements, not {}",
+                "expected exactly {threshold} statements, but found {}",
                 list.len()
             ));
         }
@@ -129,7 +132,7 @@ impl Step<'_> {
         self.violation(Some(&tx_id), member, node_id, kind, misbehaviour);
     }
 
-    /// Counts misbehaviour that is in no ballot in the log.
+    /// Counts a violation against a member and emits its event, without changing a ballot.
     pub(super) fn violation(
         &mut self,
         tx_id: Option<&TxId>,

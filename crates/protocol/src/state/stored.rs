@@ -1,5 +1,5 @@
-//! A state and its ballots as bytes, for snapshots: fields in order, numbers and messages as
-//! protobuf writes them, and a digest at the end.
+//! The binary encoding of a state and its ballots in snapshots. Fields are written in order,
+//! numbers and messages use the protobuf encoding, and a digest at the end detects damage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use crate::statement::{Body, ObservationBody, Signed, parse};
 use crate::verifier::{Domain, PublicKey, Verifier};
 use crate::wire;
 
-/// Changes with any list of fields below. No migration is needed: a node that cannot read its
-/// snapshot reads its segments.
+/// Change this tag whenever a list of fields below changes. No migration is needed, because a node
+/// that cannot read its snapshot replays its segments.
 const FORMAT: &[u8] = b"quorate.snapshot.v3\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
@@ -120,7 +120,7 @@ impl Stored for Arc<Rules> {
     }
 }
 
-/// For what was verified before it was stored.
+/// Accepts every signature. It is used only for data that was verified before it was stored.
 struct Verified;
 
 impl Verifier for Verified {
@@ -135,7 +135,7 @@ impl Verifier for Verified {
     }
 }
 
-/// A state behind its rules documents, which all else names by their digests.
+/// A state preceded by its rules documents, to which all other fields refer by digest.
 pub(super) struct WithRules(pub(super) LogState);
 
 impl Stored for WithRules {
@@ -186,7 +186,7 @@ impl<B: Body> Stored for Signed<B> {
     }
 }
 
-/// Right after a snapshot: the rest is in the archive.
+/// Valid only right after a snapshot, when the other fields have moved to the archive.
 impl Stored for Ballots {
     fn put(&self, out: &mut Vec<u8>) {
         self.resident.put(out);
@@ -203,7 +203,7 @@ impl Stored for Ballots {
     }
 }
 
-/// Types that are stored as another one: there, and back.
+/// Implements `Stored` for types that are converted to and from another type.
 macro_rules! converted {
     ($($($type:ty),+ => $other:ty: |$it:ident| $there:expr, $back:expr;)+) => {$($(
         impl Stored for $type {

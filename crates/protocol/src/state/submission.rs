@@ -1,5 +1,6 @@
-//! From the decided value to the chain's answer (rows 10 to 13): reservations,
-//! certificates, observations, abort proofs, giving up, leases.
+//! Applies the operations that take a ballot from its decided value to its result on the chain
+//! (rows 10 to 13). They cover reservations, certificates, observations, abort proofs, giving up
+//! and leases.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use crate::ballot::{Ballot, Lease, abort_reason};
 use crate::fsm::Move;
 use crate::ids::NodeId;
 use crate::state::moves::not_before;
-use crate::state::step::{Effect, Step, malformed, node_id, tx_id, unproven};
+use crate::state::step::{Effect, OpContext, malformed, node_id, tx_id, unproven};
 use crate::state::votes::{release_unstarted, state_of};
 use crate::state::{LogState, MAX_LEASE_MS, Refusal};
 use crate::statement::{AbortBody, DecisionBody, ObservationBody, OperatorActBody};
@@ -39,7 +40,7 @@ impl LogState {
     pub(super) fn reserve(
         &mut self,
         op: &ReserveOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
@@ -116,12 +117,18 @@ impl LogState {
     }
 
     /// Row 10's guard.
-    pub(super) fn check_settled(&self, ballot: &Ballot, step: &Step<'_>) -> Result<(), Refusal> {
+    pub(super) fn check_settled(
+        &self,
+        ballot: &Ballot,
+        step: &OpContext<'_>,
+    ) -> Result<(), Refusal> {
         if self.move_of(ballot, step.now_ms).is_some() {
             return Err(Refusal::AdvanceFirst(ballot.tx_id.clone()));
         }
         if let Some(change) = &self.changing {
-            return unproven(format!("it waits for {change}"));
+            return unproven(format!(
+                "the ballot must wait for the change of rules {change}"
+            ));
         }
         not_before(ballot.settled_ms().unwrap_or(ballot.since_ms), step)
     }
@@ -129,7 +136,7 @@ impl LogState {
     fn check_reservation(&self, ballot: &Ballot, asked: &Reservation) -> Result<(), Refusal> {
         let wrong = |why: String| Err(Refusal::WrongReservation(why));
         let Some(next) = self.next_reservation(ballot) else {
-            return wrong("this ballot gets none".into());
+            return wrong("this ballot cannot have a reservation".into());
         };
         if asked.account != next.account {
             return wrong(format!("the account must be {}", next.account));
@@ -141,7 +148,7 @@ impl LogState {
             ));
         }
         if asked.payload != next.payload {
-            return wrong("the payload is not that of tx_id and value".into());
+            return wrong("the payload does not match the tx_id and value".into());
         }
         Ok(())
     }
@@ -150,11 +157,11 @@ impl LogState {
         &self,
         ballot: &Ballot,
         observations: &[SignedStatement],
-        step: &Step<'_>,
+        step: &OpContext<'_>,
     ) -> Result<(), Refusal> {
         if !self.may_reserve_anew(ballot) {
             return unproven(
-                "the submission was given up, or the rules change, so it is not reserved anew",
+                "the ballot gets no new nonce, because it was given up or the rules are changing",
             );
         }
         let seen = agreed_observation(ballot, observations, step)?;
@@ -168,7 +175,7 @@ impl LogState {
     pub(super) fn certify(
         &mut self,
         op: &CertifyOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
@@ -206,7 +213,7 @@ impl LogState {
     pub(super) fn conclude(
         &mut self,
         op: &ConcludeOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         use BallotState::{Confirmed, Failed, Submitted};
         let tx_id = tx_id(&op.tx_id)?;
@@ -224,7 +231,7 @@ impl LogState {
                 Failed,
                 "saw its nonce taken while the rules changed: vote again, under a new tx_id",
             ),
-            // Given up, its nonce gone: nothing can bring it onto the chain.
+            // The ballot was given up and its nonce is gone, so it can never reach the chain.
             ChainOutcome::NonceTaken => (12, Failed, "saw its nonce taken after it was given up"),
             ChainOutcome::Undone => (13, Submitted, "saw a reorganisation undo it"),
             ChainOutcome::Unspecified => return malformed("the outcome is missing"),
@@ -285,7 +292,7 @@ impl LogState {
     pub(super) fn prove_abort(
         &mut self,
         op: &ProveAbortOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
@@ -316,7 +323,7 @@ impl LogState {
     pub(super) fn give_up(
         &mut self,
         op: &GiveUpOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
@@ -324,7 +331,7 @@ impl LogState {
             return Ok(Effect::None);
         }
         if ballot.state != BallotState::Submitted {
-            return unproven("only a submission under way is given up");
+            return unproven("only a SUBMITTED ballot can be given up");
         }
         let threshold = ballot.rules.threshold();
         let acts = step.open_list::<OperatorActBody>(&op.acts, threshold, &ballot.rules)?;
@@ -338,12 +345,15 @@ impl LogState {
                 && body.nonce == nonce
         };
         if let Some(act) = acts.iter().find(|act| !about(&act.body)) {
-            return unproven(format!("the act of {} is another one", act.node_id));
+            return unproven(format!(
+                "the act of {} does not give up this submission",
+                act.node_id
+            ));
         }
         let counting = acts.iter().filter(|act| !self.is_banned(&act.node_id));
         if counting.count() < threshold {
             return unproven(format!(
-                "it takes {threshold} acts of members that are not banned"
+                "{threshold} acts of members that are not banned are needed"
             ));
         }
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
@@ -355,7 +365,11 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    pub(super) fn lease(&mut self, op: &LeaseOp, step: &mut Step<'_>) -> Result<Effect, Refusal> {
+    pub(super) fn lease(
+        &mut self,
+        op: &LeaseOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
         let (tx_id, holder) = (tx_id(&op.tx_id)?, node_id(&op.node_id)?);
         if op.ttl_ms == 0 || op.ttl_ms > MAX_LEASE_MS {
             return malformed(format!("a lease lasts 1 to {MAX_LEASE_MS} ms"));
@@ -368,7 +382,7 @@ impl LogState {
             return Err(Refusal::Banned(holder));
         }
         if ballot.state != BallotState::Submitted {
-            return unproven("only a submission under way has a lease");
+            return unproven("only a SUBMITTED ballot can have a lease");
         }
         let until_ms = step.now_ms.saturating_add(op.ttl_ms);
         match &ballot.lease {
@@ -398,7 +412,7 @@ impl LogState {
     pub(super) fn release(
         &mut self,
         op: &ReleaseOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let (tx_id, holder) = (tx_id(&op.tx_id)?, node_id(&op.node_id)?);
         let held_by = |ballot: &&mut Arc<Ballot>| {
@@ -416,7 +430,8 @@ impl LogState {
     }
 }
 
-/// An observation from before the last conclusion says nothing about what came after.
+/// Rejects observations from an earlier round, because they say nothing about the chain since the
+/// last conclusion.
 fn check_round(ballot: &Ballot, seen: &ObservationBody) -> Result<(), Refusal> {
     match seen.round == ballot.round {
         true => Ok(()),
@@ -432,7 +447,7 @@ fn check_round(ballot: &Ballot, seen: &ObservationBody) -> Result<(), Refusal> {
 fn agreed_observation(
     ballot: &Ballot,
     observations: &[SignedStatement],
-    step: &Step<'_>,
+    step: &OpContext<'_>,
 ) -> Result<ObservationBody, Refusal> {
     let Some(reservation) = &ballot.reservation else {
         return unproven("nothing is reserved for this ballot yet");

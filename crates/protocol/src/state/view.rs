@@ -1,4 +1,5 @@
-//! The vote ledger of one transaction, for people and clients.
+//! Builds the view of a ballot that clients and operators see: each trustee's vote, the tally, and
+//! what the ballot is waiting for.
 
 use crate::ballot::{Ballot, RecordedVote};
 use crate::choice::{Choice, Value};
@@ -9,8 +10,8 @@ use crate::state::LogState;
 use crate::wire::{self, BallotState, ChainOutcome, Standing, Submission, Tally, TrusteeStanding};
 
 impl LogState {
-    /// The vote ledger of one transaction, for people and clients. `attempts` of the
-    /// submission is the node's own knowledge and left 0.
+    /// The view of one ballot for clients. The submission's `attempts` is left 0, because only the
+    /// node knows it.
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
         let ballot = self.ballots.get(tx_id)?;
         let tally = tally(ballot);
@@ -114,7 +115,7 @@ impl LogState {
         match ballot.state {
             BallotState::Collecting => {
                 let votes = match tally.first() {
-                    // The move follows the vote that allows it: some see the ballot between.
+                    // A reader can see the ballot after the deciding vote but before the move.
                     Some((value, count)) if *count >= threshold => {
                         let value = ballot.rules.words(value);
                         format!("{count} of them for {value}, which is enough")
@@ -138,7 +139,7 @@ impl LogState {
             }
             BallotState::ThresholdReached => match ballot.settled_ms() {
                 Some(settled) => format!(
-                    "{why}; it settles until {} and then waits for its reservation",
+                    "{why}; the settle window ends at {}, and then it gets its reservation",
                     utc(settled)
                 ),
                 None => why,
@@ -154,7 +155,7 @@ impl LogState {
                     format!("certified; it waits until {threshold} trustees see it on the chain")
                 };
                 match &ballot.lease {
-                    Some(lease) => format!("{why}; {waits}; {} submits", lease.holder),
+                    Some(lease) => format!("{why}; {waits}; {} is submitting it", lease.holder),
                     None => format!("{why}; {waits}"),
                 }
             }
@@ -188,7 +189,7 @@ fn tally(ballot: &Ballot) -> Vec<(&Value, usize)> {
 fn submission(ballot: &Ballot) -> Option<Submission> {
     let reservation = ballot.reservation.clone()?;
     let observed = ballot.observed.as_ref();
-    // What was undone is no longer where it was.
+    // An undone transaction is no longer in its block.
     let seen = observed.filter(|observed| observed.outcome != ChainOutcome::Undone);
     let outcome = observed.map_or(ChainOutcome::Unspecified, |observed| observed.outcome);
     Some(Submission {
@@ -218,7 +219,7 @@ fn clock(ballot: &Ballot) -> String {
     match ballot.deadline_ms() {
         Some(deadline) => format!("it times out at {}", utc(deadline)),
         None => format!(
-            "it has not started: that takes {} voters, and without them it is removed at {}",
+            "it has not started: that needs {} voters, and without them it is removed at {}",
             ballot.rules.starters(),
             utc(ballot.expires_ms())
         ),

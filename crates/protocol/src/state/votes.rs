@@ -1,4 +1,4 @@
-//! Votes come into the state (rows 1, 9 and 14), and lies are found in them.
+//! Records votes (rows 1, 9 and 14) and detects double voting and minority votes among them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::detector::{contradict, misbehaviour_but};
 use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
-use crate::state::step::{Effect, Step, malformed};
+use crate::state::step::{Effect, OpContext, malformed};
 use crate::state::{LogState, MAX_UNSTARTED, MemberState, Refusal};
 use crate::statement::{StatementError, Vote, VoteBody, open_parsed, parse};
 use crate::wire::board_event::Event;
@@ -21,7 +21,7 @@ impl LogState {
     pub(super) fn record_vote(
         &mut self,
         op: &RecordVoteOp,
-        step: &mut Step<'_>,
+        step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let signed = op.vote.as_ref().ok_or(StatementError::Missing)?;
         let (header, body) = parse::<VoteBody>(&signed.statement)?;
@@ -95,17 +95,19 @@ impl LogState {
             .is_none_or(|(epoch, _)| epoch != next)
         {
             return malformed(format!(
-                "a change of rules is called rules:{next}:<try>, with a number for <try>"
+                "a change of rules must be named rules:{next}:<try>, where <try> is a number"
             ));
         }
         match &vote.choice {
             Choice::Abstention => Ok(()),
             Choice::Value(Value::Data(digest)) if digest.len() == 32 => Ok(()),
-            Choice::Value(_) => malformed("the value of a change of rules is a digest of 32 bytes"),
+            Choice::Value(_) => {
+                malformed("the value of a change of rules must be a digest of 32 bytes")
+            }
         }
     }
 
-    fn record_first(&mut self, vote: Vote, rules: Arc<Rules>, step: &mut Step<'_>) {
+    fn record_first(&mut self, vote: Vote, rules: Arc<Rules>, step: &mut OpContext<'_>) {
         let (tx_id, node_id) = (vote.body.tx_id.clone(), vote.node_id.clone());
         if self.ballot(&tx_id).is_none() {
             let mut ballot = opened(&tx_id, rules, step.now_ms);
@@ -154,8 +156,8 @@ impl LogState {
         self.note_lies(&tx_id, step);
     }
 
-    /// Keeps a second choice, the first such, if it proves a lie.
-    fn record_second(&mut self, second: Vote, step: &mut Step<'_>) -> Effect {
+    /// Records a trustee's second choice if it is the first one that proves double voting.
+    fn record_second(&mut self, second: Vote, step: &mut OpContext<'_>) -> Effect {
         let tx_id = second.body.tx_id.clone();
         let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {
             return Effect::None;
@@ -176,14 +178,14 @@ impl LogState {
         Effect::Changed
     }
 
-    /// Notes what the ballot's votes prove by now, each once.
-    fn note_lies(&mut self, tx_id: &TxId, step: &mut Step<'_>) {
+    /// Records each violation that the ballot's votes prove, unless it is already recorded.
+    fn note_lies(&mut self, tx_id: &TxId, step: &mut OpContext<'_>) {
         let Some(ballot) = self.ballots.get_mut(tx_id).map(Arc::make_mut) else {
             return;
         };
         let found = misbehaviour_but(ballot, &|node_id, kind| {
             let banned = || self.members.get(node_id).is_some_and(|m| m.ban.is_some());
-            // Else new keys would answer for what the old ones signed.
+            // Otherwise new keys would be blamed for what the old keys signed.
             !self.rules.keeps(&ballot.rules, node_id)
                 || is_noted(ballot, node_id, kind)
                 || (kind == ViolationType::MinorityVote && banned())
@@ -238,7 +240,7 @@ pub(super) fn state_of<'a>(
     members.entry(node_id.clone()).or_default()
 }
 
-/// Takes a ballot that is no longer unstarted off the accounts of its voters.
+/// Decrements each voter's count of unstarted ballots.
 pub(super) fn release_unstarted<'a>(
     members: &mut BTreeMap<NodeId, MemberState>,
     voters: impl Iterator<Item = &'a NodeId>,

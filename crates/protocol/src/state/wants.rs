@@ -1,4 +1,5 @@
-//! What is still worth writing into the log.
+//! Decides whether a message would still change the state, so that the writer can leave useless
+//! messages out of the log.
 
 use crate::ballot::abort_reason;
 use crate::detector::contradict;
@@ -12,8 +13,7 @@ use crate::wire::log_message::Said;
 use crate::wire::{LogMessage, OperatorActKind, SignedStatement};
 
 impl LogState {
-    /// Whether a message would still change something: what a writer leaves out. Nothing is
-    /// verified.
+    /// Whether a message would still change the state. Nothing is verified.
     pub fn wants(&self, message: &LogMessage) -> bool {
         match &message.said {
             Some(Said::Vote(vote)) => {
@@ -91,13 +91,14 @@ impl LogState {
         }
     }
 
-    /// The same of a member's head.
+    /// Whether a member's head would still change the state.
     pub fn wants_head(&self, node_id: &NodeId, head: &HeadBody) -> bool {
         let last = self.clocks.head_of(node_id);
         last < Some((head.number, head.time_ms)) || self.asks_back(head)
     }
 
-    /// The same of a trustee's vote, at a time. A first vote may come before its proposal.
+    /// Whether a trustee's vote would still change the state at `now_ms`. A first vote may arrive
+    /// before its proposal.
     pub fn wants_vote(&self, node_id: &NodeId, body: &VoteBody, now_ms: u64) -> bool {
         if self.is_banned(node_id) || self.collected(&body.tx_id).is_some() {
             return false;
@@ -106,7 +107,7 @@ impl LogState {
         let lifetime_ms = ballot.map_or(&self.rules, |b| &b.rules).vote_lifetime_ms();
         match ballot.and_then(|ballot| Some((ballot, ballot.votes.get(node_id)?))) {
             None => now_ms <= body.time_ms.saturating_add(lifetime_ms),
-            // A lie is one however late it is shown.
+            // Evidence of double voting counts however late it arrives.
             Some((ballot, first)) => {
                 !ballot.second_votes.contains_key(node_id)
                     && self.check_proposed(&body.tx_id, &body.choice).is_ok()
@@ -115,7 +116,7 @@ impl LogState {
         }
     }
 
-    /// What a statement says, if it stands under rules by which it counts.
+    /// Parses a statement, if it names the rules that apply to it.
     fn counting<B: Body>(&self, signed: &SignedStatement) -> Option<(Header, B)> {
         let said = parse::<B>(&signed.statement).ok();
         said.filter(|(header, body)| self.rules_for(header, body).is_some())

@@ -1,4 +1,4 @@
-//! Where a member's node is reached, by its own word.
+//! The statement with which a node announces its own network address.
 
 use super::bodies::{field, header};
 use super::{Body, Header, KeyRole, StatementError};
@@ -6,10 +6,10 @@ use crate::address::Address;
 use crate::verifier::Domain;
 use crate::wire;
 
-/// What a node says of itself: where it is reached.
+/// A node's announcement of its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressBody {
-    /// Where.
+    /// The address.
     pub address: Address,
     /// The boot generation that is reached there; at least 1.
     pub generation: u64,
@@ -18,8 +18,8 @@ pub struct AddressBody {
 }
 
 impl AddressBody {
-    /// Of two statements by one member, the one with the greater order counts: a later
-    /// start before a later time, for clocks are set back.
+    /// Of two statements by one member, the one with the greater order applies. The generation is
+    /// compared before the time, because clocks can be set back.
     pub fn order(&self) -> (u64, u64) {
         (self.generation, self.time_ms)
     }
@@ -36,7 +36,7 @@ impl Body for AddressBody {
         }
         let address = field("address", Address::new(&wire.address))?;
         if address.to_string() != wire.address {
-            return field("address", Err("must be written in its one form"));
+            return field("address", Err("must be in canonical form"));
         }
         let body = Self {
             address,

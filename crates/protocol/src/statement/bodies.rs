@@ -1,4 +1,5 @@
-//! What each kind of statement says, and how its fields are checked.
+//! The bodies of votes, decisions, aborts, observations, accusations, boots, hellos and operators'
+//! acts, with the validation of their fields.
 
 use super::fields::Fields;
 use super::{Body, Header, KeyRole, StatementError};
@@ -29,7 +30,7 @@ pub(super) fn header(cluster: &[u8], rules: &[u8], node: &str) -> Result<Header,
     })
 }
 
-/// What statements about a transaction begin with.
+/// Reads the fields with which every statement about a transaction begins.
 fn read_header(fields: &mut Fields<'_>) -> Option<(Header, TxId)> {
     let cluster_id = fields.bytes(1)?.try_into().ok()?;
     let rules_digest = fields.bytes(2)?.try_into().ok()?;
@@ -224,7 +225,7 @@ impl Body for DecisionBody {
 pub struct AbortBody {
     /// The transaction.
     pub tx_id: TxId,
-    /// Why it is dead.
+    /// Why the ballot was aborted.
     pub reason: wire::AbortReason,
 }
 
@@ -507,7 +508,7 @@ pub struct OperatorActBody {
     pub pardoned: Vec<[u8; 32]>,
     /// When: milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Where trustees own the paying account, to give up: the reserved nonce. Else 0.
+    /// The reserved nonce, if the act gives up a payment from the trustees' account. Otherwise 0.
     pub nonce: u64,
 }
 
@@ -527,7 +528,10 @@ impl Body for OperatorActBody {
             .map(|bytes| digest("pardoned", bytes))
             .collect::<Result<Vec<_>, _>>()?;
         if !pardoned.is_sorted_by(|a, b| a < b) {
-            return field("pardoned", Err("must ascend without repetition"));
+            return field(
+                "pardoned",
+                Err("must be in ascending order without repetition"),
+            );
         }
         let body = Self {
             kind: enumeration("kind", wire.kind)?,
@@ -560,7 +564,10 @@ impl Body for OperatorActBody {
             (wire::OperatorActKind::GiveUp, Some(safe)) => {
                 Ok(Some(safe.message(&safe.cancellation(self.nonce))))
             }
-            _ if self.nonce != 0 => field("nonce", Err("there is none to use up")),
+            _ if self.nonce != 0 => field(
+                "nonce",
+                Err("must be 0 unless the act gives up a payment on Ethereum"),
+            ),
             _ => Ok(None),
         }
     }

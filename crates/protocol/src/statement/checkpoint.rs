@@ -1,12 +1,12 @@
-//! Up to where a member's node has the log.
+//! The checkpoint statement, with which a node confirms that it has the log up to a revision.
 
 use super::bodies::{digest, field, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::verifier::Domain;
 use crate::wire;
 
-/// What a node says of the log, so that a store may forget it up to there. Two
-/// checkpoints agree when their bodies are equal.
+/// A node's confirmation that it has the log up to a revision, so that the store may delete that
+/// part. Two checkpoints agree if their bodies are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointBody {
     /// Revision of the last entry that may be forgotten; at least 1.

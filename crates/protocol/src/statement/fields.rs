@@ -1,12 +1,12 @@
-//! Reading statements without a detour: in the one canonical encoding their fields lie
-//! one behind the other, so they can be taken as they come.
+//! A fast reader for canonical statements. In the canonical encoding the fields appear in ascending
+//! order, so they can be read in one pass without decoding the whole message first.
 
-/// The fields of a protobuf message that are not read yet. They are canonical: ascending,
-/// none unknown, repeated or with its default value, numbers in the fewest bytes. Every
-/// method gives none where they are not, and then nothing that was read counts.
+/// The unread fields of a protobuf message. They must be canonical: in ascending order, not
+/// unknown, repeated or set to their default, and with numbers in the fewest bytes. Otherwise a
+/// method returns `None`, and the caller must discard everything that it has read.
 pub struct Fields<'a>(&'a [u8]);
 
-/// How protobuf marks a number and what has a length.
+/// The protobuf wire types of a varint and of a length-delimited field.
 const NUMBER: u8 = 0;
 const DELIMITED: u8 = 2;
 
@@ -15,7 +15,7 @@ impl<'a> Fields<'a> {
         Self(message)
     }
 
-    /// Nothing follows.
+    /// Checks that no bytes are left.
     pub(super) fn end(&self) -> Option<()> {
         self.0.is_empty().then_some(())
     }
@@ -28,7 +28,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The number in a field that is one of several, where 0 is a number like others.
+    /// The number in a `oneof` field, where 0 is encoded like any other number.
     pub(super) fn chosen_number(&mut self, field: u8) -> Option<Option<u64>> {
         match self.is_next(field, NUMBER) {
             true => Some(Some(self.varint()?)),
@@ -64,8 +64,8 @@ impl<'a> Fields<'a> {
         Some(Some(bytes))
     }
 
-    /// Whether this field comes next; its key is then behind us. Keys up to field 15 are
-    /// one byte, and no statement has more fields.
+    /// Whether this field comes next. If it does, its key is consumed. Keys up to field 15 are one
+    /// byte, and no statement has more fields.
     fn is_next(&mut self, field: u8, kind: u8) -> bool {
         match self.0 {
             [key, rest @ ..] if *key == field << 3 | kind => {

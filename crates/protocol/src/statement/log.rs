@@ -1,19 +1,19 @@
-//! What nodes say of the replicated log: who put a batch together, up to where
-//! somebody holds it, and with PBFT what its order is.
+//! The statements about the replicated log: the signature of a batch, a node's head, and PBFT
+//! votes.
 
 use super::bodies::{digest, enumeration, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::verifier::Domain;
 use crate::wire;
 
-/// What the node says that puts a batch together.
+/// The statement with which a node signs a batch that it has assembled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchBody {
     /// When: milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// BLAKE3-256 of the batch's messages.
     pub messages_digest: [u8; 32],
-    /// It submits what this batch certifies.
+    /// Whether this node submits the transactions that the batch certifies.
     pub submits: bool,
 }
 
@@ -85,9 +85,9 @@ impl Body for HeadBody {
 /// A vote of PBFT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PbftVoteBody {
-    /// Digest of the segment behind which its instance orders.
+    /// The digest of the segment after which this PBFT instance starts.
     pub base: [u8; 32],
-    /// What it says.
+    /// The phase of the vote.
     pub phase: wire::PbftPhase,
     /// The view.
     pub view: u64,
@@ -100,7 +100,7 @@ pub struct PbftVoteBody {
 }
 
 impl PbftVoteBody {
-    /// Whether no honest member signs both.
+    /// Whether the two votes conflict, so that an honest member would never sign both.
     pub fn contradicts(&self, other: &Self) -> bool {
         let place = |it: &Self| (it.base, it.phase, it.view, it.number);
         matches!(

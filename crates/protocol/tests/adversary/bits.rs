@@ -1,4 +1,4 @@
-//! No bit of a proof can change and leave a proof.
+//! Tests that changing any bit of a proof makes it invalid.
 
 use proptest::prelude::*;
 use prost::Message;

@@ -1,4 +1,5 @@
-//! A statement's bytes have one form: whatever parses is what it encodes to.
+//! Tests that each statement has only one accepted encoding: any bytes that parse are encoded to
+//! the same bytes again.
 
 use std::fmt::Debug;
 

@@ -1,4 +1,4 @@
-//! Certificates that are nearly right.
+//! Tests that decision certificates with small defects are rejected.
 
 use prost::Message;
 use quorate_protocol::proof::{self, Fact, ProofError, verify, verify_decision_proof};
@@ -80,7 +80,7 @@ fn neither() {
         unreachable!()
     };
     inner.proof = None;
-    assert!(refused(check(&empty, &cluster)).contains("holds no votes and decisions"));
+    assert!(refused(check(&empty, &cluster)).contains("contains no votes and decisions"));
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn no_rules_at_all() {
         unreachable!()
     };
     inner.rules = None;
-    assert!(refused(check(&proof, &cluster)).contains("holds no rules"));
+    assert!(refused(check(&proof, &cluster)).contains("contains no rules"));
     let empty = proof::certificate(
         wire::RulesChain::default(),
         good_decision(&cluster, &tx("a"), 42),
@@ -391,7 +391,7 @@ fn not_a_proof() {
             "{bytes:?}"
         );
     }
-    assert!(refused(check(&Proof { kind: None }, &cluster)).contains("no known kind"));
+    assert!(refused(check(&Proof { kind: None }, &cluster)).contains("kind of proof is missing"));
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Chains of rules documents: who may change who may decide.
+//! Tests the verification of chains of rules documents. Only the members of one epoch may decide
+//! the next.
 
 use std::sync::Arc;
 
@@ -68,7 +69,7 @@ fn statements_count_under_the_last_rules_only() {
     under(chain(&first), old.clone()).unwrap();
     under(two_epochs(&first, &second), new.clone()).unwrap();
     let why = refused(under(two_epochs(&first, &second), old.clone()));
-    assert!(why.contains("where 5 are needed"), "{why}");
+    assert!(why.contains("exactly 5 are needed"), "{why}");
     refused(under(chain(&first), new.clone()));
     // And where t is the same in both epochs.
     let second = first.successor(4, 3, Options::default().outvote());
@@ -206,7 +207,7 @@ fn a_justification_for_another_document() {
     let (first, second) = two();
     let other = first.successor(7, 5, Options::default());
     let why = unjustified(Some(justification(&first, other.rules())));
-    assert!(why.contains("another document"), "{why}");
+    assert!(why.contains("a different document"), "{why}");
     let of_value = |value| Some(decision(&first, &TxId::rules(2, 1), &value, None));
     unjustified(of_value(number(2)));
     unjustified(of_value(data(&[0; 32])));
@@ -234,7 +235,7 @@ fn a_justification_by_another_transaction() {
     // A payment whose value happens to be a document's digest makes no rules.
     let paid = reservation(first.rules(), &tx("a"), &value, 7);
     let why = unjustified(Some(decision(&first, &tx("a"), &value, Some(&paid))));
-    assert!(why.contains("no change of rules"), "{why}");
+    assert!(why.contains("not a change of rules"), "{why}");
     unjustified(Some(decision(&first, &tx("a"), &value, None)));
     let tx_id = TxId::rules(2, 1);
     let paid = reservation(first.rules(), &tx_id, &value, 7);

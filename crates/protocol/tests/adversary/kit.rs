@@ -1,4 +1,4 @@
-//! Proofs to start from, and the parts to break them with.
+//! Helpers that build valid proofs and introduce defects into them.
 
 use prost::Message;
 use quorate_protocol::proof::{self, Fact, ProofError, Verified, rules_value, verify};

@@ -1,5 +1,5 @@
-//! What an adversary hands to somebody who checks offline: proofs, rules documents
-//! and statements that are nearly right. None of it may pass.
+//! Tests that offline verification rejects the almost valid proofs, rules documents and statements
+//! that an adversary could present.
 
 mod bits;
 mod canonical;

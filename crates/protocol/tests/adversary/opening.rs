@@ -1,4 +1,4 @@
-//! Opening a statement: whose it is, under which rules, and what it may say.
+//! Tests the checks on a statement's signer, rules and fields.
 
 use prost::Message;
 use quorate_protocol::statement::{

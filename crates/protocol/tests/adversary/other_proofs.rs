@@ -1,4 +1,4 @@
-//! Abort proofs, evidence and accusation proofs that are nearly right.
+//! Tests that abort proofs, evidence and accusation proofs with small defects are rejected.
 
 use quorate_protocol::detector::DetectorError;
 use quorate_protocol::proof::{self, Fact, ProofError, Verified};
@@ -123,7 +123,7 @@ fn proofs_without_rules() {
             wire::AccusationProof::default(),
         )),
     ] {
-        assert!(refused(check(&proof, &cluster)).contains("holds no rules"));
+        assert!(refused(check(&proof, &cluster)).contains("contains no rules"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Rules documents that are nearly right.
+//! Tests that rules documents with small defects are rejected.
 
 use prost::Message;
 use quorate_protocol::rules::{MAX_DOCUMENT_LEN, MAX_MEMBERS, RulesError, digest_of, open_member};

@@ -1,5 +1,5 @@
-//! What the state accepts, a third party must believe: certificates, abort proofs,
-//! evidence and accusations as they come off the state hold offline.
+//! Tests that every certificate, abort proof, piece of evidence and accusation proof that the state
+//! produces also verifies offline.
 
 use proptest::prelude::*;
 use quorate_protocol::ballot::is_aborted;

@@ -1,4 +1,5 @@
-//! What segments of the log mean: time, votes, what t say together, and what has no effect.
+//! Tests how segments are applied: the log's time, votes, statements that t members must make
+//! together, and messages that have no effect.
 
 mod custody;
 mod epochs;

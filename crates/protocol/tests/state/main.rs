@@ -1,5 +1,5 @@
-//! The pure state from outside: every row of the table, every operation, and what
-//! must hold for any sequence of them.
+//! Tests the state through its public interface: every row of the table of moves, every operation,
+//! and the invariants of any sequence of operations.
 
 mod log;
 mod members;

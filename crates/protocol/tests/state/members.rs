@@ -1,4 +1,4 @@
-//! Bans and pardons, accusations, starts.
+//! Tests bans, pardons, accusations and boot statements.
 
 use quorate_protocol::detector::{convict, misbehaviour_in, proof_digest};
 use quorate_protocol::wire::{
@@ -244,7 +244,7 @@ fn a_pardon_holds_however_the_evidence_is_put() {
     let other = pardons(&w, &w.id(1), &[1, 2, 3]);
     assert_eq!(w.refused(&ops::unban(&id, other)), "UNPROVEN");
 
-    // The banned member's own act counts, lest a cluster lock itself out.
+    // The banned member's own act counts, so that a cluster cannot lock itself out.
     let acts = pardons(&w, &id, &[0, 1, 2]);
     assert_eq!(
         kinds(&w.ok(&ops::unban(&id, acts))),

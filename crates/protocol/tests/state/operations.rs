@@ -1,4 +1,4 @@
-//! What operations refuse, and what they answer to a repetition.
+//! Tests which operations are refused, and how repeated operations are answered.
 
 use quorate_protocol::state::LogState;
 use quorate_protocol::state::{MAX_UNSTARTED, Outcome, Refusal, ReplayError};

@@ -1,4 +1,4 @@
-//! What must hold for any votes in any order, and for any sequence of operations.
+//! Property tests for any votes in any order, and for any sequence of operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,4 @@
-//! One test or more for each row of the table, under both policies where they
-//! differ.
+//! Tests each row of the table of moves, under both dissent policies where they differ.
 
 use quorate_protocol::Choice;
 use quorate_protocol::wire::board_event::Event;

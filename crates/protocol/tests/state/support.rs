@@ -1,6 +1,6 @@
-//! A state under test. Whatever a test does, it also checks on every operation that
-//! a refusal changes nothing and that a repetition has no effect, and at the end
-//! that the log, replayed on a fresh state, gives the same state.
+//! A test harness around the state. On every operation it checks that a refusal changes nothing and
+//! that a repetition has no effect. At the end it checks that replaying the log gives the same
+//! state.
 
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::state::{LogState, Outcome, Refusal};

@@ -1,4 +1,4 @@
-//! The vote ledger.
+//! Tests the view of a ballot that clients see.
 
 use quorate_protocol::Choice;
 use quorate_protocol::wire::{self, BallotState, ChainOutcome, Standing};
@@ -128,7 +128,7 @@ fn a_submission_from_reservation_to_block() {
     w.ok(&lease);
     let reason = w.state.view(&w.tx).unwrap().reason;
     assert!(
-        reason.contains("certified") && reason.contains("node2 submits"),
+        reason.contains("certified") && reason.contains("node2 is submitting"),
         "{reason}"
     );
     w.conclude(ChainOutcome::Confirmed);

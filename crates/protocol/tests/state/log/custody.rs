@@ -1,4 +1,5 @@
-//! What PBFT brings into the log: several batches in a segment, moves, and evidence.
+//! Tests the parts of the log that PBFT needs: several batches in one segment, moves to another
+//! store, and evidence of conflicting PBFT votes.
 
 use prost::Message as _;
 use quorate_protocol::state::StoreKind::{self, Etcd, Pbft};

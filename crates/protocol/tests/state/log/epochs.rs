@@ -1,4 +1,4 @@
-//! Rows 16 and 17: the rules change.
+//! Tests changes of rules (rows 16 and 17).
 
 use prost::Message as _;
 use quorate_protocol::TxId;
