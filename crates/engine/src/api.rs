@@ -1,7 +1,6 @@
-//! What goes into an engine and what comes out of it. The driver (the node, or the
-//! simulator) feeds [`Event`]s and carries out [`Effect`]s in the order given;
-//! everything up to and including an [`Effect::Persist`] must be durable before any
-//! effect after it is carried out.
+//! The inputs and outputs of an engine. The driver, which is the node or the simulator, feeds it
+//! [`Event`]s and carries out its [`Effect`]s in order. An [`Effect::Persist`] must be durable
+//! before any later effect is carried out.
 
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::KeyRole;
@@ -30,7 +29,7 @@ pub struct Now {
     pub mono_ms: u64,
 }
 
-/// Names a question that an effect asks, so that its answer finds its way.
+/// Identifies a request that an effect makes, so that its answer can be matched to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
     /// The boot generation that asked; answers to an earlier one are ignored.
@@ -46,10 +45,10 @@ pub struct StreamId(pub u64);
 /// Names a client's request; the driver never gives the same number twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
-/// What happened.
+/// An input to the engine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// Time passed: the moment that [`crate::Engine::next_wake`] named has come.
+    /// The time returned by [`crate::Engine::next_wake`] has come.
     Tick,
     /// A client submits.
     Submit {
@@ -70,7 +69,7 @@ pub enum Event {
         /// What is done.
         act: OperatorAct,
     },
-    /// A stream to a node stands; mutual TLS says that it is this node's.
+    /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.
         stream: StreamId,
@@ -90,7 +89,7 @@ pub enum Event {
         /// The frame.
         frame: Frame,
     },
-    /// Bytes came in that are no frame, or too many.
+    /// A peer sent bytes that are not a valid frame, or a frame that is too large.
     BadFrame {
         /// On which stream.
         stream: StreamId,
@@ -122,15 +121,15 @@ pub enum Event {
         /// The signed statement, or why there is none.
         result: Result<SignedStatement, String>,
     },
-    /// What this node has kept, in order: first the entries of the log that earlier versions
-    /// kept, then segments. [`Event::Start`] comes behind the last of it.
+    /// The log that this node has stored, in order: first the entries from earlier versions, then
+    /// segments. [`Event::Start`] follows the last of these events.
     Kept {
-        /// Entries that this node has believed; from the store, if nothing else has them.
+        /// Entries that this node has applied. They come from the store if no other copy exists.
         entries: Vec<BoardEntry>,
         /// Segments.
         segments: Vec<Vec<u8>>,
     },
-    /// All that was kept was fed: the engine goes on from there.
+    /// The whole stored log has been fed, and the engine can start.
     Start,
     /// The next segments of the log, in order.
     Segments {
@@ -176,36 +175,36 @@ pub enum Event {
     },
 }
 
-/// Something an operator must hear of.
+/// A condition that an operator must be told about.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Alert {
-    /// A trustee was caught; the log or this node has the details.
+    /// A trustee misbehaved. The details are in the replicated log or at this node.
     Misbehaviour {
-        /// Whose.
+        /// The trustee.
         node_id: NodeId,
-        /// Which.
+        /// The kind of misbehaviour.
         kind: wire::ViolationType,
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
-    /// A segment that has no effect, or something else in the store that no node writes.
+    /// The store contains a segment that has no effect, or other data that no node would write.
     StoreTampering {
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
-    /// The store is older than what this node has seen, and gets that back.
+    /// The store is older than the log that this node has seen. The node restores the missing
+    /// segments.
     StoreRollback {
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
-    /// A process with this trustee's keys started after this one: this one signs
-    /// nothing any more.
+    /// Another process started later with this trustee's keys, so this process has stopped signing.
     NewerSelf {
         /// The other's boot generation.
         generation: u64,
     },
-    /// This node's journal was lost or is old: it signs nothing until this wall
-    /// time.
+    /// This node's journal was lost or is out of date. The node signs no votes or outcomes until
+    /// this wall-clock time.
     Quarantine {
         /// Milliseconds since the Unix epoch.
         until_ms: u64,
@@ -221,20 +220,19 @@ pub enum Alert {
     Submission {
         /// The transaction.
         tx_id: TxId,
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
-    /// A peer speaks no version of the protocol that this node speaks: there is no
-    /// stream with it.
+    /// A peer has no protocol version in common with this node, so the two cannot connect.
     NoCommonVersion {
         /// The peer.
         node_id: NodeId,
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
     /// Two clocks are further apart than the skew.
     Clock {
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
 }
@@ -261,28 +259,28 @@ pub enum Effect {
         domain: Domain,
         /// The statement's bytes.
         statement: Vec<u8>,
-        /// What the chain key signs the Keccak-256 of beside it, where it approves something.
+        /// The message whose Keccak-256 the chain key must also sign, if the statement carries an
+        /// approval.
         approves: Option<Vec<u8>>,
     },
-    /// Put a batch behind the log's head; answered by [`Event::Written`].
+    /// Append a batch after the log's head. Answered by [`Event::Written`].
     Write {
         /// Names the question.
         ticket: Ticket,
-        /// The head that it is to stand behind.
+        /// The head that the batch must follow.
         head: Head,
         /// The batch.
         batch: wire::LogBatch,
         /// Its time: milliseconds since the Unix epoch.
         time_ms: u64,
     },
-    /// The store lacks segments that this node holds, or has others in their place: put them
-    /// back.
+    /// Restore this node's segments to the store, which has lost them or has different ones.
     PutBack {
-        /// Up to this number t members hold the same: what else stands there is written over.
+        /// t members hold the same log up to this segment. Different segments up to here are
+        /// overwritten.
         held: u64,
     },
-    /// t others hold another log than this node: forget all segments after this one, and
-    /// start again.
+    /// t other members hold a different log. Discard all segments after this one, and restart.
     Leave {
         /// The last segment that stays.
         after: u64,
@@ -324,10 +322,10 @@ pub enum Effect {
     Admit {
         /// The node.
         node_id: NodeId,
-        /// Whether it is welcome.
+        /// Whether connections with the node are allowed.
         welcome: bool,
     },
-    /// From now on this member is reached there; replaces what was learned before.
+    /// Use this address for the member from now on, instead of any that was learned before.
     Reach {
         /// The member.
         node_id: NodeId,
@@ -341,23 +339,23 @@ pub enum Effect {
         /// The answer.
         result: Box<Result<Answer, Reject>>,
     },
-    /// Answer an operator: the act was begun (a message: it was acknowledged), or why
-    /// not.
+    /// Answer an operator. Success means that the act has begun, or that a direct message was
+    /// acknowledged.
     Operated {
         /// Names the request.
         request: RequestId,
         /// The answer.
         result: Result<(), Reject>,
     },
-    /// Show a direct message to whoever watches; it is kept nowhere.
+    /// Show a direct message to watchers. The message is not stored.
     Message {
         /// Whose node sent it.
         from: NodeId,
         /// What it says.
         data: Vec<u8>,
     },
-    /// Entries that this engine's own mirror of the log has derived and believes:
-    /// for watchers and logs.
+    /// Entries that this engine has derived from the replicated log and applied, for watchers and
+    /// log output.
     Believed {
         /// The entries, in order.
         entries: Vec<BoardEntry>,

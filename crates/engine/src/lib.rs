@@ -1,6 +1,6 @@
-//! What one trustee decides to do, as a pure state machine: events in, effects out.
-//! No clock, no randomness, no socket, no file, no async; the real node and the
-//! simulator drive the same code.
+//! The logic of one trustee, as a pure state machine. An [`Engine`] takes events and returns
+//! effects. It uses no clock, randomness, I/O or async, so the real node and the simulator run the
+//! same code.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -1,4 +1,4 @@
-//! Where members are reached, and which protocol versions run together.
+//! Tests how members learn each other's addresses, and which protocol versions work together.
 
 use quorate_engine::{Alert, PROTOCOL_MIN, PROTOCOL_VERSION, StreamId, Wait};
 use quorate_protocol::statement::AddressBody;

@@ -1,5 +1,5 @@
-//! Payments from an account that the trustees own: t approvals are handed over, nothing is
-//! leased or stored, and what was given up is cancelled by the same hands.
+//! Tests payments from an account that the trustees own. Nodes deliver t approvals without a lease
+//! or stored bytes, and t operators can cancel a payment.
 
 use std::cell::Cell;
 use std::rc::Rc;

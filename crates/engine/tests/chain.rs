@@ -1,5 +1,5 @@
-//! Bad days at the chain: lost answers, foreign transactions, reorganisations, a
-//! lease whose holder does nothing.
+//! Tests failures on the way to the chain: lost answers, foreign transactions, reorganisations and
+//! an idle lease holder.
 
 use std::cell::RefCell;
 use std::rc::Rc;

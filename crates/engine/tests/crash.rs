@@ -1,5 +1,5 @@
-//! A crash between any two effects of any node, lost disks, old stores, and a second
-//! machine with the same keys.
+//! Tests crashes between any two effects, lost disks, outdated stores, and a second machine with
+//! the same keys.
 
 use std::collections::BTreeMap;
 
@@ -191,7 +191,7 @@ fn a_node_that_decided_by_another_log_does_not_decide_again() {
     world.until(|world| world.state(&id) == Some(BallotState::Confirmed));
     let why = world.engine(3).signing_stopped(world.now(3));
     let why = why.unwrap_or_else(|| world.story());
-    assert!(why.contains("another outcome on tx_001"), "{why}");
+    assert!(why.contains("an outcome for tx_001 that differs"), "{why}");
     assert_eq!(world.places()[3].journal().outcome(&id), None);
 }
 

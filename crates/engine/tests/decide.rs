@@ -1,5 +1,4 @@
-//! One ballot, from the first vote to the chain, and the rows of the table that end
-//! it otherwise.
+//! Tests a ballot from its first vote to the chain, and the other ways in which it can end.
 
 use crate::signs;
 use quorate_engine::{Alert, Reject, Wait};

@@ -1,8 +1,8 @@
-//! A hundred nodes on a bad network: every message everywhere, and what it costs.
+//! Tests that every message reaches all of a hundred nodes on a bad network, and measures the cost.
 //!
-//! All frames are lost alike, one in five: pushes, announcements, requests, grafts and
-//! prunes. (On a real stream nothing is lost but what a full queue drops or a broken
-//! stream held; this is far worse.) Silent nodes take everything and say nothing.
+//! One frame in five is lost, whatever its kind. This is far worse than a real stream, which loses
+//! frames only when a queue is full or the stream breaks. Silent nodes receive everything and send
+//! nothing.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 // They print what a vote costs in messages.
 #![allow(clippy::disallowed_macros)]

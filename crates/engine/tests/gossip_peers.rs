@@ -1,4 +1,4 @@
-//! One node among peers that are honest, slow or hostile.
+//! Tests the gossip of one node with honest, slow and hostile peers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 // They print what a vote costs in messages.
 #![allow(clippy::disallowed_macros)]

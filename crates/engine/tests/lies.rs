@@ -1,5 +1,5 @@
-//! Liars on streams, and blame that goes to the sender, never to the name on a
-//! forged message.
+//! Tests Byzantine peers. The sender of a forged message is blamed, never the member that the
+//! message names.
 
 use crate::slow_keys;
 use prost::Message as _;
@@ -420,7 +420,7 @@ fn a_first_vote_after_the_end_and_before_the_deadline_is_recorded_late() {
 
 #[test]
 fn a_ballot_is_closed_to_first_votes_once_its_deadline_has_passed() {
-    // The roll is called; and the store is away, so that it cannot be.
+    // The check for silent members is due, but cannot run because the store is unavailable.
     for away in [false, true] {
         let mut world = ByHand::new(Cluster::with(5, 4, options()));
         let id = tx("tx_001");

@@ -1,4 +1,4 @@
-//! Statements in clusters of more than 12 nodes: relayed, announced, requested.
+//! Tests how statements are relayed, announced and requested in clusters of more than 12 nodes.
 
 use quorate_engine::{StreamId, Wait};
 use quorate_protocol::Domain;

@@ -1,5 +1,5 @@
-//! What operators do: one refuses for its own node, t ban, t lift a ban, and messages
-//! go from node to node.
+//! Tests operators' actions: one operator refuses a peer, t operators ban it or lift its ban, and
+//! nodes exchange direct messages.
 
 use quorate_engine::{MAX_MESSAGE, OperatorAct, Reject, Wait};
 use quorate_protocol::detector::proof_digest;
@@ -196,7 +196,7 @@ fn what_cannot_be_is_refused_with_its_reason() {
     let own = ban(&mut world, 1, 1);
     let nothing_to_lift = unban(&mut world, 1, 0);
     world.run(50);
-    for (request, words) in [(request, "nobody is no trustee"), (own, "own trustee")] {
+    for (request, words) in [(request, "nobody is not a trustee"), (own, "own trustee")] {
         let reject = world.seen().operated[&request].clone().unwrap_err();
         assert!(reject.to_string().contains(words), "{reject}");
     }

@@ -1,11 +1,11 @@
-//! Back pressure: a node whose votes do not reach the log opens no further ballot.
+//! Tests back pressure. A node opens no new ballot while its votes do not reach the log.
 
 use quorate_engine::{Effect, Reject, Wait};
 use quorate_protocol::wire::BallotState;
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, data, number, tx};
 
-/// The store hangs: no write is answered, so nobody hears that it is away.
+/// The store hangs: no write is answered, so nobody hears that it is unavailable.
 fn hang(world: &mut ByHand) {
     world.meddle(|_, effect| Fate::Fails(3_600_000).when(matches!(effect, Effect::Write { .. })));
 }

@@ -1,5 +1,5 @@
-//! What an engine of version 1 said, recorded from it: with today's it has no log in common,
-//! and it must hear so in words that it knows.
+//! Replays frames that were recorded from an engine of protocol version 1. That version's log is
+//! incompatible, so the current engine must refuse it with a goodbye that it understands.
 
 use prost::Message as _;
 use quorate_engine::Alert;

@@ -1,5 +1,5 @@
-//! Keys and journals that are slow or away, and what a liar wants kept from the log
-//! or asked of it for ever.
+//! Tests slow or unavailable keys and journals, and faulty members that try to keep messages out of
+//! the log or to have them written forever.
 
 use std::cell::Cell;
 use std::rc::Rc;

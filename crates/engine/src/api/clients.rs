@@ -1,9 +1,10 @@
-//! What clients hand in and what they are told.
+//! The requests that clients send to the engine, and its answers.
 
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::StatementError;
 use quorate_protocol::wire::{self, BallotState};
+use quorate_protocol::words::duration;
 use quorate_protocol::{Choice, NodeId, TxId};
 
 /// How far a client waits.
@@ -17,7 +18,7 @@ pub enum Wait {
     Confirmed,
 }
 
-/// What a client hands in.
+/// The form in which a client submits a vote.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Handed {
     /// A choice that the node signs.
@@ -37,22 +38,22 @@ pub struct Submit {
     pub wait: Wait,
 }
 
-/// What a submitted vote came to.
+/// The result of a submitted vote.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     /// The ballot after the vote.
     pub ballot: wire::Ballot,
     /// The vote as the log has it.
     pub vote: wire::SignedStatement,
-    /// It was there already.
+    /// Whether the vote was already recorded.
     pub repeated: bool,
 }
 
-/// Why a client's request was refused. Each has a stable reason; the driver makes
-/// gRPC statuses of them in one table.
+/// Why a client's request was refused. Each variant has a stable reason, which the driver maps to a
+/// gRPC status.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Reject {
-    /// A field of the request holds what it must not.
+    /// A field of the request is invalid.
     #[error("{field}: {detail}")]
     Invalid {
         /// The field's name in the .proto file.
@@ -60,11 +61,14 @@ pub enum Reject {
         /// What is wrong, and what would be right.
         detail: String,
     },
-    /// The statement handed in is no good.
-    #[error("the statement is refused: {0}")]
+    /// The submitted statement is invalid.
+    #[error("the statement is invalid: {0}")]
     Statement(#[from] StatementError),
     /// The statement is another trustee's.
-    #[error("this node takes votes of {own} only; this one is {found}'s: hand it to its own node")]
+    #[error(
+        "this node accepts votes of {own} only, but this vote is from {found}: send it to that \
+         trustee's node"
+    )]
     OtherTrustee {
         /// This node's trustee.
         own: NodeId,
@@ -73,7 +77,10 @@ pub enum Reject {
     },
     /// The time signed is too far from this node's clock.
     #[error(
-        "the vote is {off_ms} ms off this node's clock, more than the {limit_ms} ms allowed: check the clock and sign again"
+        "the time of the vote differs from this node's clock by {}, but at most {} is allowed: \
+         check the clock and sign the same choice again",
+        duration(.off_ms.unsigned_abs()),
+        duration(*.limit_ms)
     )]
     ClockOff {
         /// How far; negative is the past.
@@ -83,7 +90,8 @@ pub enum Reject {
     },
     /// The sign guard holds another choice of this trustee.
     #[error(
-        "this trustee has already chosen {first} for {tx_id}: a trustee never signs two choices"
+        "this trustee has already chosen {first} for {tx_id}, and signing a second choice would \
+         get it banned"
     )]
     SecondChoice {
         /// The transaction.
@@ -107,7 +115,7 @@ pub enum Reject {
         /// For what.
         reason: String,
     },
-    /// This trustee's keys are not, or no more, in the rules that count.
+    /// This trustee's keys are not in the rules that apply.
     #[error("{0}")]
     NotAMember(String),
     /// The ballot was removed before it started; whoever waited is told.
@@ -116,17 +124,18 @@ pub enum Reject {
         /// The transaction.
         tx_id: TxId,
     },
-    /// Not now: unknown whether the vote was recorded; repeating it is safe.
-    #[error("not now: {why}; repeat the same in {retry_ms} ms")]
+    /// A temporary failure. The vote may or may not have been recorded, and it is safe to repeat
+    /// it.
+    #[error("{why}; repeat the same request in {}", duration(*.retry_ms))]
     Unavailable {
         /// A stable, upper-case reason.
         reason: &'static str,
-        /// For people.
+        /// A human-readable description.
         why: String,
         /// When to try again, in milliseconds.
         retry_ms: u64,
     },
     /// The log refused the vote for a reason of its own.
-    #[error("the log refused the vote: {0}")]
+    #[error("the replicated log refused the vote: {0}")]
     Refused(Refusal),
 }

@@ -1,4 +1,4 @@
-//! What a node remembers by itself.
+//! The records of the journal, which is a node's own durable storage.
 
 use quorate_protocol::wire::{BallotState, SignedStatement};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
@@ -15,8 +15,8 @@ pub enum Record {
         /// Acknowledged by the log; 0 for none.
         acknowledged: u64,
     },
-    /// The sign guard: the vote that is about to be signed, or that was adopted. One
-    /// slot per transaction, never overwritten with another choice, never pruned.
+    /// The sign guard: a vote that is about to be signed, or that was adopted from the log. There
+    /// is one slot per transaction. It is never overwritten with another choice and never pruned.
     Guard {
         /// The transaction.
         tx_id: TxId,
@@ -35,14 +35,14 @@ pub enum Record {
         /// The statement's canonical bytes.
         statement: Vec<u8>,
     },
-    /// The ballot ended so. One slot per transaction, for good.
+    /// The final state of a ballot. There is one permanent slot per transaction.
     Final {
         /// The transaction.
         tx_id: TxId,
         /// The state.
         state: BallotState,
     },
-    /// Where a member is reached, by its own signed word. One slot per member.
+    /// The address that a member has signed. There is one slot per member.
     Address {
         /// The member.
         node_id: NodeId,
@@ -73,7 +73,7 @@ pub struct JournalEntry {
     pub ended: Option<BallotState>,
 }
 
-/// What an engine starts from: what the journal holds beside the transactions.
+/// The journal data that an engine needs at its start, apart from the records of transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Durable {
     /// From [`Record::Generation`]; 0 when there is no journal.

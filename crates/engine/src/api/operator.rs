@@ -1,4 +1,4 @@
-//! What an operator does through its own node.
+//! The actions that an operator can take through their own node.
 
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::wire::SignedStatement;
@@ -10,7 +10,7 @@ pub const MAX_MESSAGE: usize = 64 * 1024;
 /// An act of this node's operator.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OperatorAct {
-    /// Wishes for a store to keep the log.
+    /// Ask to move the replicated log to another store.
     Move {
         /// Which.
         store: StoreKind,
@@ -20,17 +20,17 @@ pub enum OperatorAct {
         /// Whom.
         node_id: NodeId,
     },
-    /// Say, in this trustee's name, that a ban be lifted.
+    /// Sign this trustee's request to lift a ban.
     Unban {
         /// Whose.
         node_id: NodeId,
         /// Digests of the ban proofs that are pardoned; empty for that of the ban in
         /// force.
         pardoned: Vec<[u8; 32]>,
-        /// Acts that others signed, carried here by hand.
+        /// Acts that other trustees signed and that the operator brought here manually.
         acts: Vec<SignedStatement>,
     },
-    /// Say, in this trustee's name, that a submission be given up.
+    /// Sign this trustee's request to give up a submission.
     GiveUp {
         /// Which.
         tx_id: TxId,

@@ -1,17 +1,17 @@
-//! What the log's store, the chain and the audit store are asked, and what they answer.
+//! The engine's requests to the log store, the chain and the audit store, and their answers.
 
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::evm::{Safe, SafeTx};
 use quorate_protocol::{TxId, wire};
 
-/// What became of a batch for the log.
+/// The result of writing a batch to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Written {
     /// It is in the log.
     Here,
     /// Another segment has its number.
     Taken,
-    /// The store has lost what it was to stand behind.
+    /// The store has lost the segment that the batch was to follow.
     Short {
         /// The number of the store's last segment.
         last: u64,
@@ -45,13 +45,13 @@ pub enum Sighting {
         /// How deep the block lies: 1 is the head itself.
         depth: u64,
     },
-    /// The nonce is not used at the last final block, by a chain that says itself what is
-    /// final. An endpoint may be behind others: the height says by how much.
+    /// The nonce is unused at the last final block, on a chain that reports finality. The height
+    /// shows whether this endpoint lags behind others.
     Unused {
         /// Height of that block.
         final_block: u64,
     },
-    /// What became of the reservation, for good, by a chain that says itself what is final.
+    /// The final result of the reservation, on a chain that reports finality.
     Final {
         /// What became of it; never UNDONE.
         outcome: wire::ChainOutcome,
@@ -108,8 +108,8 @@ pub enum ChainAsk {
         /// The bytes.
         raw: Vec<u8>,
     },
-    /// Deliver what the owners of the paying account have approved, and see to it that it
-    /// arrives. The latest for a nonce counts; the same again is harmless.
+    /// Deliver a transaction that the account's owners have approved, and keep trying until it is
+    /// on the chain. The latest delivery for a nonce applies, and repeating one is harmless.
     Deliver(Delivery),
 }
 
@@ -172,8 +172,8 @@ pub enum ChainAnswer {
     Unavailable(String),
 }
 
-/// A question to the audit store about a submission. The rest of the audit record is
-/// a projection of the log and not the engine's business.
+/// A request to the audit store about a submission. The rest of the audit record is a projection of
+/// the log, which the engine does not handle.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AuditAsk {
     /// Write the PENDING row of a reservation; one that is there already with the
@@ -190,8 +190,8 @@ pub enum AuditAsk {
     Variant {
         /// The transaction.
         tx_id: TxId,
-        /// The nonce that was signed: a row that meanwhile has another one, reserved
-        /// anew, does not take the variant, for it would be sent as the new nonce's.
+        /// The nonce that was signed. If the row has a newer nonce by now, it rejects the variant,
+        /// which would otherwise be sent for the wrong nonce.
         nonce: u64,
         /// Which attempt.
         attempt: u32,
@@ -221,8 +221,8 @@ pub enum AuditAnswer {
     Done,
     /// To [`AuditAsk::Variants`].
     Variants(Vec<(u32, Prepared)>),
-    /// Another row holds the tx_id or the (account, nonce): a fence that must never
-    /// be met.
+    /// Another row has the same tx_id or (account, nonce). This uniqueness constraint should never
+    /// be violated.
     Conflict(String),
     /// The store could not be asked.
     Unavailable(String),

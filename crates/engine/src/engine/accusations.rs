@@ -1,4 +1,4 @@
-//! Accusations: those that this node signs, and those that it hears.
+//! Signs this node's accusations, and keeps those of peers until they are in the replicated log.
 
 use quorate_protocol::NodeId;
 use quorate_protocol::statement::{self, Accusation, AccusationBody};
@@ -45,7 +45,7 @@ impl Engine {
         self.sign_accusations(now);
     }
 
-    /// Has signed what is not signed yet; gives when the next one is due.
+    /// Requests the signatures that are due. Returns when the next one is due.
     pub(super) fn sign_accusations(&mut self, now: Now) -> Option<u64> {
         let rules = self.state.rules().clone();
         let mut wake = None;
@@ -84,7 +84,7 @@ impl Engine {
             statement::open::<AccusationBody>(signed, &rules, self.verifier.as_ref()).is_ok()
         });
         let Some(signed) = good else {
-            // The key was away: what was seen does not become unseen by that.
+            // The key was unavailable. The offence still happened, so try again.
             own.sign_mono = Some(now.mono_ms + RETRY_MS);
             self.wake_by(Timer::Members, now.mono_ms + RETRY_MS);
             return;
@@ -110,8 +110,7 @@ impl Engine {
         if !wanted || self.is_own(&by) {
             return Worth::Spent;
         }
-        // As with votes: each author has an equal share, so that a liar fills its own and
-        // nobody else's.
+        // As with votes, each author has an equal share, so a faulty member can fill only its own.
         let share = self.state.rules().total();
         let key = (accused, by, i32::from(body.kind));
         let of_author = |(_, by, _): &&(NodeId, NodeId, i32)| *by == key.1;

@@ -1,15 +1,15 @@
-//! Where members are reached: each says it for itself, signed by its node key, and
-//! everybody passes on what is news. So a node that knows one address learns the rest,
-//! and a member that starts somewhere else is found again.
+//! Spreads the members' network addresses. Each node signs its own address with its node key, and
+//! every node forwards new addresses. A node that knows one address therefore learns the others,
+//! and a member that moves is found again.
 //!
-//! | from | what | what is done |
-//! |---|---|---|
-//! | journal | a member's address | taken as known |
-//! | own start | the boot generation is settled | own address signed, said to all |
-//! | stream | established, or asks for everything | all known addresses said |
-//! | stream | an address that is no newer than the known one | ignored, unverified |
-//! | stream | a newer one by a member | verified, kept, passed on, told to the driver |
-//! | stream | a bad signature, more addresses than members | the sender is accused |
+//! | event | action |
+//! |---|---|
+//! | The journal has a member's address. | Use it. |
+//! | This node's boot generation is settled. | Sign this node's address and send it to all peers. |
+//! | A stream is established, or a peer asks to resynchronise. | Send all known addresses. |
+//! | A peer sends an address that is not newer than the known one. | Ignore it without verifying it. |
+//! | A peer sends a newer address of a member. | Verify, store and forward it, and tell the driver. |
+//! | A peer sends an invalid signature, or more addresses than there are members. | Accuse the sender. |
 //!
 //! Of two addresses by one member the one with the greater (generation, time) counts.
 
@@ -26,14 +26,14 @@ use super::start::Phase;
 use super::{Engine, Pending};
 use crate::api::{Effect, Now, Record, StreamId};
 
-/// How many news of one member are passed on at once.
+/// The largest burst of new addresses that is accepted for one member.
 const MOST_NEWS: u32 = 16;
 
-/// How often one more is, in milliseconds: whoever signs a new address all day long
-/// must not keep the whole cluster busy.
+/// After a burst, one more address is accepted in this many milliseconds. This keeps a member that
+/// signs addresses continuously from loading the whole cluster.
 const NEWS_EVERY_MS: u64 = 10_000;
 
-/// How long a failed signature rests, in milliseconds.
+/// How long to wait after signing failed, in milliseconds.
 const SIGN_AGAIN_MS: u64 = 1_000;
 
 /// What this engine knows of addresses.
@@ -55,15 +55,16 @@ struct Known {
     signed: SignedStatement,
     address: Address,
     order: (u64, u64),
-    /// Those that it was signed under.
+    /// The rules under which the address was signed.
     rules: Arc<Rules>,
-    /// How many more news are taken, and since when they have grown.
+    /// A token bucket: how many more addresses are accepted, and when it was last refilled.
     news: u32,
     grown_mono: u64,
 }
 
 impl Addresses {
-    /// Forgets what keys have said that count no more, and has the own address signed anew.
+    /// Forgets the addresses that removed keys have signed, and schedules a new signature of this
+    /// node's address.
     pub(super) fn enter_epoch(&mut self, rules: &Rules) {
         // While the log is read again, the journal's addresses may be of a later epoch.
         self.known.retain(|node_id, known| {
@@ -81,9 +82,8 @@ impl Engine {
         self
     }
 
-    /// Lets the engine start with the addresses that its journal has kept; those that
-    /// are no good under the rules in force are left out. The driver is told of the
-    /// others with the first effects.
+    /// Loads the addresses from the journal, except those that are invalid under the current rules.
+    /// The first effects report the loaded addresses to the driver.
     #[must_use]
     pub fn remembering(mut self, kept: impl IntoIterator<Item = SignedStatement>) -> Self {
         let latest = self.config.rules.clone();
@@ -176,11 +176,14 @@ impl Engine {
                 kind: AccusationKind::Malformed,
                 tx_id: None,
                 subject_digest: digest_of(&said.addresses[0]),
-                why: format!("{} addresses of {members} members", said.addresses.len()),
+                why: format!(
+                    "the peer sent {} addresses, but there are only {members} members",
+                    said.addresses.len()
+                ),
             }));
         }
         for signed in &said.addresses {
-            // Told again and again by everybody: only news are worth a verification.
+            // Every peer repeats the same addresses, so verify only the new ones.
             let news = statement::parse::<AddressBody>(&signed.statement)
                 .ok()
                 .is_none_or(|(header, body)| self.is_news(now, &header.node_id, &body));
@@ -210,7 +213,7 @@ impl Engine {
         known.is_none_or(|known| known.order < body.order())
     }
 
-    /// Newer, and its member has not had too many news lately.
+    /// Whether the address is newer and its member is within the rate limit.
     fn is_news(&self, now: Now, node_id: &NodeId, body: &AddressBody) -> bool {
         let known = self.addresses.known.get(node_id);
         self.is_newer(node_id, body) && known.is_none_or(|known| known.allowance(now) > 0)
@@ -219,7 +222,7 @@ impl Engine {
     fn took_news(&mut self, now: Now, node_id: &NodeId) {
         if let Some(known) = self.addresses.known.get_mut(node_id) {
             let left = known.allowance(now);
-            // What has not grown to a whole one yet goes on growing.
+            // Keep the progress towards the next token.
             let grown = (now.mono_ms.saturating_sub(known.grown_mono)) / NEWS_EVERY_MS;
             known.grown_mono = match left {
                 MOST_NEWS => now.mono_ms,
@@ -229,7 +232,7 @@ impl Engine {
         }
     }
 
-    /// Believes a verified address, and tells the driver.
+    /// Stores a verified address and tells the driver.
     fn know(&mut self, opened: SignedAddress, rules: Arc<Rules>) {
         let (order, address) = (opened.body.order(), opened.body.address);
         self.out.push(Effect::Reach {

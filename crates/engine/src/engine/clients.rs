@@ -1,4 +1,5 @@
-//! Votes that clients hand in, the sign guard, and who waits for what.
+//! Handles the votes that clients submit. It checks each vote against the sign guard, signs it,
+//! sends it to the replicated log, and answers the waiting clients.
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::Refusal;
@@ -16,8 +17,7 @@ use crate::api::{Answer, Effect, Handed, Now, Record, Reject, RequestId, Submit,
 const RETRY_MS: u64 = 1_000;
 
 impl Engine {
-    /// What this node alone knows about a transaction; the journal is asked when it
-    /// is new.
+    /// This node's local state for a transaction. The first call starts a lookup in the journal.
     pub(super) fn local(&mut self, now: Now, tx_id: &TxId) -> &mut Local {
         let asked = self
             .locals
@@ -51,8 +51,7 @@ impl Engine {
                 why.unwrap_or_else(|| unavailable("STARTING", "this node is still starting"))
             );
         }
-        // A statement is checked before anything is looked up for it, so that one
-        // that is no good leaves no trace.
+        // Verify the statement before any lookup, so that an invalid one leaves no state behind.
         let handed = match &submit.handed {
             Handed::Choice(choice) => (choice.clone(), None),
             Handed::Statement(signed) => {
@@ -87,7 +86,7 @@ impl Engine {
             Some(_) => {}
             None => self.may_start(now, &tx_id, vote.as_ref())?,
         }
-        // A guard alone is no vote in the log: it expired, or never came there.
+        // A guard does not prove that the vote is in the log. It may have expired or never arrived.
         let repeated = self.own_recorded(&tx_id).is_some();
         let waiting = Waiting {
             tx_id: tx_id.clone(),
@@ -109,7 +108,8 @@ impl Engine {
             .get(&tx_id)
             .is_some_and(|l| l.signing_vote || l.own_vote.is_some());
         if !repeated && !signing {
-            // What is open still gets its votes: that frees room, and marks nobody silent.
+            // Votes on existing ballots are still accepted. They let those ballots finish, and keep
+            // this trustee from being marked silent.
             if self.state.ballot(&tx_id).is_none()
                 && let Some(why) = self.back_pressure(now)
             {
@@ -125,7 +125,7 @@ impl Engine {
 
     pub(super) fn not_its_ballot(&self, ballot: &Ballot) -> Reject {
         Reject::NotAMember(format!(
-            "{} is decided under the rules of epoch {}, which do not have these keys of {}",
+            "the ballot {} uses the rules of epoch {}, which do not contain these keys of {}",
             ballot.tx_id,
             ballot.rules.epoch(),
             self.config.node_id
@@ -148,7 +148,10 @@ impl Engine {
         if tx_id.is_some_and(|tx_id| *tx_id != body.tx_id) {
             return Err(Reject::Invalid {
                 field: "tx_id",
-                detail: format!("differs from the statement's, {}", body.tx_id),
+                detail: format!(
+                    "differs from the tx_id in the statement, which is {}",
+                    body.tx_id
+                ),
             });
         }
         let rules = self.rules_of(&body.tx_id);
@@ -160,8 +163,8 @@ impl Engine {
 
     /// What this trustee has already chosen, as far as it is in memory.
     fn first_choice(&self, tx_id: &TxId) -> Option<Choice> {
-        // What the log has was signed first, whatever a guard says that was written
-        // before this node knew of it.
+        // A vote in the log takes precedence over a guard that was written before this node knew of
+        // that vote.
         let recorded = self.own_recorded(tx_id).map(|vote| &vote.body.choice);
         let guard = self.locals.get(tx_id).and_then(|l| l.guard.as_ref());
         recorded.or(guard.map(|(choice, _)| choice)).cloned()
@@ -191,8 +194,8 @@ impl Engine {
             return Err(ban);
         }
         let ended = match self.state.ballot(tx_id) {
-            // Until the roll is due a first vote is recorded, late or not: whoever is
-            // slow must not be marked silent for that.
+            // A first vote is accepted until the deadline, even if it is late, so that a slow
+            // trustee is not marked silent.
             Some(ballot) => {
                 let due = ballot.deadline_ms().is_some_and(|at| at <= now.wall_ms);
                 Some(ballot.state).filter(|state| is_final(*state) && (ballot.roll_called || due))
@@ -266,7 +269,10 @@ impl Engine {
         if !self.config.signs_votes {
             return Err(Reject::Invalid {
                 field: "vote",
-                detail: "this node does not hold its trustee's vote key: hand in a statement signed by it".into(),
+                detail:
+                    "this node does not have its trustee's vote key: submit a statement that is \
+                     signed with that key"
+                        .into(),
             });
         }
         let body = VoteBody {
@@ -294,7 +300,7 @@ impl Engine {
         }
     }
 
-    /// The vote key has signed, or has not.
+    /// Handles the result of signing a vote.
     pub(super) fn vote_signed(
         &mut self,
         now: Now,
@@ -326,7 +332,8 @@ impl Engine {
         }
     }
 
-    /// Sends this trustee's vote on its way into the log: whoever writes it needs the vote.
+    /// Queues this trustee's vote for the log, and sends it to the peers because any of them may be
+    /// the writer.
     fn say_own_vote(&mut self, now: Now, tx_id: &TxId, signed: wire::SignedStatement) {
         let local = self.local(now, tx_id);
         local.own_vote = Some(signed.clone());
@@ -344,7 +351,8 @@ impl Engine {
         self.touch(tx_id);
     }
 
-    /// Looks whether the own vote can still come into the log while it is not there.
+    /// Checks whether this trustee's pending vote can still be recorded. Returns when to check
+    /// again.
     pub(super) fn follow_own_vote(&mut self, now: Now, tx_id: &TxId) -> Option<u64> {
         let recorded = self.own_recorded(tx_id).is_some();
         let lifetime = self.state.rules().vote_lifetime_ms();
@@ -366,7 +374,10 @@ impl Engine {
             local.own_vote = None;
             self.reject_waiters(
                 tx_id,
-                &unavailable("VOTE_TOO_OLD", "the log was away too long for this vote"),
+                &unavailable(
+                    "VOTE_TOO_OLD",
+                    "the vote became too old before it reached the replicated log",
+                ),
             );
             return None;
         }
@@ -382,7 +393,7 @@ impl Engine {
         Some(again)
     }
 
-    /// The rules changed while the own vote was on its way: the same choice, signed anew.
+    /// Signs the same choice again, because the rules changed before the vote was recorded.
     fn vote_anew(&mut self, now: Now, tx_id: &TxId) {
         self.local(now, tx_id).own_vote = None;
         let choice = self.first_choice(tx_id).filter(|_| self.config.signs_votes);
@@ -390,7 +401,8 @@ impl Engine {
             Some(choice) => self.begin_vote(now, tx_id, choice, None),
             None => Err(unavailable(
                 "RULES_CHANGED",
-                "the rules have changed: sign the vote anew",
+                "the rules have changed, so the same choice must be signed again under the new \
+                 rules",
             )),
         };
         if let Err(reject) = begun {
@@ -412,7 +424,7 @@ impl Engine {
         let op = wire::BoardOp { op: Some(op) };
         let mut excerpt = self.state.excerpt(tx_id);
         let taken = excerpt.apply(&op, now.wall_ms, self.verifier.as_ref());
-        // By a log whose time is ahead: it goes back.
+        // Ignore TooOld while the log's time is ahead, because that time will be moved back.
         taken.err().filter(|refusal| {
             !matches!(refusal, Refusal::TooOld { .. }) || self.log_is_ahead(now).is_none()
         })
@@ -432,7 +444,7 @@ impl Engine {
             }
             Refusal::Banned(node_id) => Reject::Banned {
                 node_id,
-                reason: "see the violations of this trustee".into(),
+                reason: "a violation: run `quorate violations` to see which".into(),
             },
             Refusal::Collected(state) => Reject::BallotClosed {
                 tx_id: tx_id.clone(),
@@ -447,8 +459,8 @@ impl Engine {
         self.touch(tx_id);
     }
 
-    /// The store cannot be written: whoever waits for a vote to be recorded hears that it is
-    /// unknown. The votes are tried again.
+    /// Tells the clients with pending votes that the store is unavailable and the result is
+    /// unknown. The votes are retried.
     pub(super) fn store_is_away(&mut self, why: &str) {
         let reject = unavailable("COORDINATOR_UNAVAILABLE", why);
         let locals = self.locals.iter();
@@ -517,7 +529,7 @@ impl Engine {
                     vote: vote.signed.clone(),
                     repeated: waiting.repeated,
                 }),
-                // It was signed elsewhere while this one waited.
+                // Another choice was signed elsewhere while this request waited.
                 false => Err(Reject::SecondChoice {
                     tx_id: tx_id.clone(),
                     first: first.clone(),
@@ -553,14 +565,14 @@ impl Engine {
             local.decisions.clear();
             local.aborts.clear();
         }
-        // Who asks only now waits for the journal's answer, which goes on.
+        // Keep the local state if requests are still waiting for the journal.
         let parked = self.locals.get(tx_id).is_some_and(|l| !l.parked.is_empty());
         if self.is_live() && !parked {
             self.drop_local(tx_id);
         }
     }
 
-    /// The log forgot a ballot that ended; what it had of this trustee, too.
+    /// The log has collected a finished ballot, including this trustee's vote.
     pub(super) fn collected(&mut self, tx_id: &TxId, state: BallotState) {
         if let Some(local) = self.locals.get_mut(tx_id) {
             local.own_vote = None;
@@ -582,7 +594,7 @@ impl Engine {
         }
     }
 
-    /// Whether the accused is this node's own trustee.
+    /// Whether `node_id` is this node's own trustee.
     pub(super) fn is_own(&self, node_id: &NodeId) -> bool {
         *node_id == self.config.node_id
     }

@@ -1,6 +1,6 @@
-//! Payments where the trustees own the paying account: t approvals are all that it takes,
-//! so there is no lease, nothing secret, and nothing to store. Whoever delivers keeps at it
-//! until the chain has them; the same again is harmless.
+//! Delivers payments from an account that the trustees own. The t approvals are all that the chain
+//! needs, so this path has no lease, no secret and nothing to store. The deliverer keeps trying
+//! until the approvals are on the chain, and repeating a delivery is harmless.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ const ANSWER_MS: u64 = 10_000;
 /// When to try again what was not taken.
 const RETRY_MS: u64 = 1_000;
 
-/// One transaction of the account, in one round of its ballot: after a final block is undone
-/// it is handed over again.
+/// Identifies one delivery: a transaction of the account in one round of its ballot. If a final
+/// block is undone, the round changes and the transaction is delivered again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Handed {
     nonce: u64,
@@ -44,7 +44,7 @@ impl Handed {
 pub(super) struct Handover {
     done: Option<Handed>,
     asked: Option<(Ticket, u64)>,
-    /// Acts that give it up, by whom.
+    /// The acts that give up the payment, by signer.
     acts: BTreeMap<NodeId, Signed<OperatorActBody>>,
 }
 
@@ -129,7 +129,7 @@ impl Engine {
         }
     }
 
-    /// This operator's part of giving a submission up.
+    /// Signs this operator's act to give up a submission.
     pub(super) fn operator_give_up(&mut self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
         self.check_live()?;
         let invalid = |detail: String| {
@@ -142,7 +142,8 @@ impl Engine {
         let rules = ballot.rules.clone();
         if rules.safe().is_none() {
             return invalid(
-                "this chain has no transaction that hangs: it needs no giving up".into(),
+                "a transaction cannot get stuck on this chain, so there is nothing to give up"
+                    .into(),
             );
         }
         if ballot.given_up {
@@ -153,7 +154,7 @@ impl Engine {
             reservation.filter(|_| ballot.state == BallotState::Submitted)
         else {
             return invalid(format!(
-                "{tx_id} is {}: only what is SUBMITTED can be given up",
+                "{tx_id} is {}, but only a SUBMITTED ballot can be given up",
                 quorate_protocol::ballot::state_name(ballot.state)
             ));
         };

@@ -1,4 +1,4 @@
-//! Statements that were dealt with a short while ago, so that a replay costs a look.
+//! Remembers recently processed statements, so that a duplicate costs only a lookup.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -8,7 +8,7 @@ const CAPACITY: usize = 10_000;
 /// For how long, in milliseconds.
 const LIFETIME_MS: u64 = 60_000;
 
-/// A bounded set of digests that forgets.
+/// A set of digests that is bounded in size and age.
 #[derive(Default)]
 pub(super) struct Duplicates {
     known: BTreeSet<[u8; 32]>,
@@ -23,8 +23,8 @@ impl Duplicates {
         self.known.contains(digest)
     }
 
-    /// Remembers a digest. Call it only when its statement was recorded, or dropped
-    /// for good: a vote that is forgotten here but not recorded would be lost.
+    /// Remembers a digest. Call this only after the statement was recorded or permanently dropped,
+    /// because later copies of it are ignored.
     pub(super) fn remember(&mut self, mono_ms: u64, digest: [u8; 32]) {
         if self.known.insert(digest) {
             self.order.push_back((mono_ms, digest));

@@ -1,5 +1,5 @@
-//! Changes of the rules: this operator's proposal, and how the engine goes on in a new epoch.
-//! Streams end with their epoch, so both ends of one always stand under the same rules.
+//! Proposes changes of rules for this node's operator, and moves the engine into a new epoch. All
+//! streams are closed when an epoch ends, so both ends of a stream always use the same rules.
 
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::OperatorActBody;
@@ -38,22 +38,24 @@ impl Engine {
         let epoch = since.epoch();
         Some(if self.is_early() {
             format!(
-                "the log is at epoch {}, and {own} has these keys in epoch {}: it reads on. If that lasts, see that it uses the others' store",
+                "this node has read the replicated log up to epoch {}, but the keys of {own} are \
+                 from epoch {}, so it keeps reading. If this persists, check that it uses the \
+                 same store as the other nodes",
                 self.state.rules().epoch(),
                 known.epoch()
             )
         } else if since.is_member(own) {
             format!(
-                "{own} has other keys since epoch {epoch}: start it with those, and with the rules that `quorate rules export` gives"
+                "{own} has had new keys since epoch {epoch}: start the node with those keys and \
+                 with the rules from `quorate rules export`"
             )
         } else {
-            format!(
-                "{own} is no trustee since epoch {epoch}, by the trustees' decision: stop this node"
-            )
+            format!("the trustees removed {own} in epoch {epoch}: stop this node")
         })
     }
 
-    /// A node whose keys have left the rules only reads on.
+    /// Stops signing and writing if this node's keys were removed from the rules. The node keeps
+    /// reading the log.
     pub(super) fn stop_if_removed(&mut self) {
         if let Some(why) = self.not_a_member().filter(|_| !self.is_early()) {
             let reject = Reject::NotAMember(why.clone());
@@ -77,7 +79,7 @@ impl Engine {
         let (rules, own) = (self.state.rules().clone(), &self.config.node_id);
         let next = rules.proposed(&document, self.verifier.as_ref());
         let next = next.map_err(|error| invalid(error.to_string()))?;
-        // Later than its last one, whatever the clock said then.
+        // Date the proposal after the previous one, even if the clock has been set back.
         let last = self.state.proposals().find(|(by, _)| *by == own);
         let time_ms = now
             .wall_ms
@@ -95,7 +97,7 @@ impl Engine {
         Ok(())
     }
 
-    /// It is this node's to write: the others read it in the log.
+    /// Queues the proposal for this node to write. The other nodes learn of it from the log.
     pub(super) fn proposal_signed(&mut self, now: Now, document: Vec<u8>, act: SignedStatement) {
         let act = Some(act);
         self.writer
@@ -126,7 +128,7 @@ impl Engine {
             let welcome = rules.is_member(&node_id) && !self.refused.contains(&node_id);
             self.out.push(Effect::Admit { node_id, welcome });
         }
-        // Proofs are put together anew, of those who stay.
+        // Proofs are assembled again from the statements of the remaining members.
         for local in self.locals.values_mut() {
             local.decisions.retain(|by, _| rules.keeps(before, by));
             local.aborts.retain(|by, _| rules.keeps(before, by));

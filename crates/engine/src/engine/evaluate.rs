@@ -1,6 +1,6 @@
-//! One look at a transaction: what this node says of it, what it hands to the log's
-//! writer, and what it does for its payment. All of that is derived anew each time from the
-//! log and the statements in hand, so that a lost reply needs no special path.
+//! Evaluates one transaction: which statements this node signs, what it passes to the log writer,
+//! and what it does about the payment. Each evaluation starts afresh from the log and the collected
+//! statements, so a lost reply needs no special handling.
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::{Ballot, is_aborted};
@@ -18,7 +18,7 @@ const RESEND_MS: (u64, u64) = (1_000, 30_000);
 /// Answers of the store that take longer count as this long, in milliseconds.
 const SLOWEST_MS: u64 = 2_500;
 
-/// What t members say of a ballot together.
+/// A proof that t members' statements form together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
     /// Their decisions for a nonce.
@@ -43,8 +43,8 @@ impl Engine {
         if !self.is_live() {
             return;
         }
-        // Nearly every event leads here, and mostly there is little to do. So the ballot,
-        // which no step changes, is looked up once, and so is what none adds to.
+        // Nearly every event leads here, and usually there is little to do. Look up the ballot and
+        // these flags once, because no step below changes the ballot or sets the flags.
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
@@ -54,7 +54,7 @@ impl Engine {
         let ballot = self.state.ballot_as_it_is(tx_id);
         let ballot = ballot.as_deref();
         if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
-            // Of before it joined, or after it left.
+            // The ballot is from before this node joined or after it left.
             if local.parked.is_empty() {
                 self.reject_waiters(tx_id, &self.not_its_ballot(ballot));
                 self.drop_local(tx_id);
@@ -89,7 +89,7 @@ impl Engine {
         self.retire(tx_id, ballot);
     }
 
-    /// Hands to the log what counts only together, once t members have said it.
+    /// Queues each proof for the log once t matching statements have been collected.
     fn write_proofs(&mut self, now: Now, ballot: &Ballot) {
         if is_aborted(ballot.state) {
             if ballot.aborts.is_empty()
@@ -145,7 +145,7 @@ impl Engine {
         }
     }
 
-    /// Says again what this node has said about a ballot until it is proven.
+    /// Resends this node's statements about a ballot until the ballot has its proof.
     fn resend_own(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
         let local = self.locals.get_mut(&ballot.tx_id)?;
         let undone = local.says_undone(ballot);
@@ -185,14 +185,14 @@ impl Engine {
         local.resend_mono
     }
 
-    /// The store has answered what was asked then.
+    /// Updates the estimate of the store's latency.
     pub(super) fn took(&mut self, now: Now, asked_mono: u64) {
         let took_ms = now.mono_ms.saturating_sub(asked_mono);
         // One answer that came after an outage must not slow every turn down for minutes.
         self.latency_ms = (7 * self.latency_ms + took_ms.min(SLOWEST_MS)) / 8;
     }
 
-    /// Looks at the members anew: accusations that the log lacks, and bans that t lift.
+    /// Queues the accusations that the log lacks, and the unbans that have t acts.
     pub(super) fn evaluate_members(&mut self, now: Now) {
         if !self.is_live() || matches!(self.signing, Signing::Stopped(_)) {
             return;

@@ -1,6 +1,5 @@
-//! Statements that peers send: opened, blamed on their sender if they are no good,
-//! and taken in. Votes that the log does not show are held until it is this node's
-//! turn to record them.
+//! Verifies and processes the statements that peers send. The sender is blamed for an invalid
+//! statement. A vote that is not in the log yet is held until this node's turn to write it.
 
 use quorate_protocol::batch::Said;
 use quorate_protocol::statement::{
@@ -25,9 +24,8 @@ pub(super) struct Offence {
 }
 
 impl Engine {
-    /// Takes a batch in, statement by statement. All of it was in one frame of one
-    /// sender, so the first bad one condemns the rest.
-    /// Gives what of it was understood, for the mesh.
+    /// Processes a batch statement by statement. The whole batch came from one sender, so the first
+    /// invalid statement discards the rest. Returns the processed statements for the mesh.
     pub(super) fn batch(
         &mut self,
         now: Now,
@@ -98,8 +96,8 @@ impl Engine {
         }
     }
 
-    /// Opens a peer's statement under the rules that it names. None when it does
-    /// not count by those, which is excused.
+    /// Verifies a peer's statement under the rules that it names. Returns `None` if those rules do
+    /// not apply, which is not an offence.
     pub(super) fn open_peer<B: Body>(
         &self,
         signed: &wire::SignedStatement,
@@ -166,8 +164,8 @@ impl Engine {
         Ok(Heard::new(Said::Vote(traced), Some((author, worth))))
     }
 
-    /// This very statement is in the log, and not for long: others may read another
-    /// log, and hear of it only so.
+    /// Whether exactly this vote is in the log and is still recent. Such a vote is relayed, because
+    /// nodes on a different log can learn of it only from peers.
     fn is_recorded(&self, now: Now, vote: &Vote) -> bool {
         let body = &vote.body;
         let lifetime_ms = self.state.rules().vote_lifetime_ms();
@@ -177,8 +175,8 @@ impl Engine {
             && now.wall_ms <= body.time_ms.saturating_add(lifetime_ms)
     }
 
-    /// Signed further ahead of this node's clock than the skew: not now, but perhaps
-    /// when it comes again.
+    /// Whether the vote is dated more than the skew ahead of this node's clock. It may be accepted
+    /// if it arrives again later.
     pub(super) fn is_from_future(&self, now: Now, vote: &Vote) -> bool {
         vote.body.time_ms > now.wall_ms + self.state.rules().clock_skew_ms()
     }
@@ -218,7 +216,7 @@ impl Engine {
         true
     }
 
-    /// Evidence is worth the votes in it: they go the way of all votes.
+    /// Processes each vote in the evidence like any other vote.
     fn peer_evidence(
         &mut self,
         now: Now,

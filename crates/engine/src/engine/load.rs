@@ -1,4 +1,5 @@
-//! How much an engine holds: what a driver shows to operators, and what a test bounds.
+//! Reports how much an engine holds in memory. The driver shows these numbers to operators, and
+//! tests check that they stay bounded.
 
 use crate::gossip::{Counts, Mesh};
 

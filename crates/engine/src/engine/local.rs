@@ -1,4 +1,5 @@
-//! What this node alone knows about one transaction.
+//! The local state of one transaction: everything that this node knows about it apart from the
+//! replicated log.
 
 use std::collections::BTreeSet;
 
@@ -18,12 +19,13 @@ use crate::api::{RequestId, Submit, Ticket};
 pub(super) enum Journal {
     #[default]
     NotAsked,
-    /// By this question; the answer to an earlier one may be older than the guard.
+    /// A lookup with this ticket is pending. The answer to an earlier lookup may be older than the
+    /// guard.
     Asked(Ticket),
     Known,
 }
 
-/// This node's latest word on what the chain shows.
+/// This node's latest observation of the chain.
 #[derive(Clone, Debug)]
 pub(super) struct OwnObservation {
     pub(super) body: ObservationBody,
@@ -41,11 +43,11 @@ pub(super) struct Local {
     pub(super) signing_vote: bool,
     /// The signed vote, on its way into the log.
     pub(super) own_vote: Option<wire::SignedStatement>,
-    /// When to look whether it can still come there, on the monotonic clock.
+    /// When to check whether the vote can still be recorded, on the monotonic clock.
     pub(super) own_vote_mono: u64,
     /// The signed outcome that was or may be signed: never a decision and an abort.
     pub(super) outcome: Option<(Domain, Vec<u8>)>,
-    /// The segment in which that for which a signed outcome is signed was decided.
+    /// The segment in which the ballot was decided or aborted.
     pub(super) decided_at: Option<u64>,
     /// The signed outcome's signature is being made.
     pub(super) signing_outcome: bool,
@@ -58,7 +60,7 @@ pub(super) struct Local {
     pub(super) decisions: LiteMap<NodeId, Decision>,
     pub(super) aborts: LiteMap<NodeId, Abort>,
     pub(super) observations: LiteMap<NodeId, Observation>,
-    /// What t members say, as far as it was handed to the log's writer.
+    /// The proofs that were already passed to the log writer.
     pub(super) written: Vec<Proof>,
     /// When this node's statements are sent to the peers again.
     pub(super) resend_mono: Option<u64>,
@@ -78,8 +80,8 @@ pub(super) struct Local {
 }
 
 impl Local {
-    /// This node has said that what was concluded is no longer on the chain, and the
-    /// log has not heard it from t.
+    /// Whether this node has observed that the concluded transaction left the chain, and the log
+    /// does not have t such observations yet.
     pub(super) fn says_undone(&self, ballot: &Ballot) -> bool {
         self.own_observation.as_ref().is_some_and(|own| {
             own.body.outcome == wire::ChainOutcome::Undone && own.body.round == ballot.round

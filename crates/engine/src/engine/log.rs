@@ -1,4 +1,5 @@
-//! What happened in the log, as this engine reads it in the log.
+//! Reacts to the events that the state derives from the replicated log, such as bans, recorded
+//! votes and changes of a ballot's state.
 
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::wire::board_event::Event as Happened;
@@ -48,7 +49,7 @@ impl Engine {
                     self.refused.remove(&node_id);
                     self.accusations.remove(&node_id);
                     self.forget_acts(&node_id);
-                    // What it said against the others is dissent again.
+                    // The member's votes count as dissent again.
                     self.touch_open_ballots();
                     self.out.push(Effect::Admit {
                         node_id,
@@ -104,7 +105,7 @@ impl Engine {
         }
     }
 
-    /// The log was read to its head once; what happens from now on is news.
+    /// Whether the engine has caught up with the log once, so that further events are new.
     pub(super) fn is_live(&self) -> bool {
         matches!(self.phase, Phase::Booting | Phase::InService)
     }
@@ -133,15 +134,16 @@ impl Engine {
         }
         let undone = state == wire::BallotState::Submitted && is_final(changed.from());
         if let Some(local) = self.locals.get_mut(tx_id) {
-            // A look under way is from before: its answer, taken for what the chain
-            // shows now, would undo what was concluded, or confirm what is gone.
+            // Discard a pending lookup. Its stale answer could undo a concluded transaction, or
+            // confirm one that is gone.
             local.looking = None;
             if undone {
                 // Looked at seldom since it was concluded.
                 local.look_mono = None;
                 local.look_after_ms = 0;
             } else if state == wire::BallotState::Submitted && self.state.rules().safe().is_none() {
-                // Whoever sends looks at once, and what it says makes the others look.
+                // The submitter checks the chain at once, and its observation makes the others
+                // check.
                 local.look_mono = Some(now.mono_ms + FIRST_LOOK_MS);
             }
         }

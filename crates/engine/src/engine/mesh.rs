@@ -1,22 +1,21 @@
-//! Statements in a large cluster: pushed along a mesh, announced, and requested. Up to
-//! [`FULL_MESH`] nodes there is no mesh, and everybody hears each statement from its
-//! author.
+//! Connects the engine to the gossip mesh, which pushes, announces and requests statements in a
+//! large cluster. With up to [`FULL_MESH`] nodes there is no mesh, and each author sends its
+//! statements to every node.
 //!
-//! | statement | what is done with it |
+//! | statement | handling |
 //! |---|---|
-//! | this node's own | pushed |
-//! | another's, new, verified, and of use to the log or to a proof | pushed on, once, when the whole frame was found good |
-//! | verified, and no longer of use | remembered, so that nobody is asked for it |
-//! | cannot be judged yet: the ballot, or the rules, are not known here | neither; it comes again when somebody announces it |
+//! | This node's own | It is pushed. |
+//! | Another member's, new, verified and useful | It is relayed once, after the whole frame has been verified. |
+//! | Verified but no longer useful | Its id is remembered, so that it is not requested. |
+//! | For a ballot or rules that this node does not know yet | It is dropped, and requested again when a peer announces it. |
 //!
-//! Of use is what the engine takes in: a vote that the log shows, or that is held for
-//! it; a decision, abort, observation, accusation
-//! or operator's act that a proof may still need. So an
-//! author that signs more and more statements is relayed as far as one ballot can take
-//! them, and no further.
+//! A statement is useful if the engine accepts it. That covers a vote that is in the log or is held
+//! for it, and a decision, abort, observation, accusation or operator's act that a proof may still
+//! need. An author that signs endless statements therefore gets only as many relayed as one ballot
+//! can use.
 //!
-//! What this node holds for an open question is announced again as long as the question
-//! is open (`duties`), so a node that has lost its memory finds it at its neighbours.
+//! This node announces its statements about an unfinished ballot repeatedly, so a node that has
+//! lost its memory can fetch them from its neighbours.
 
 use crate::gossip::{FULL_MESH, Mesh, MessageId, Output, Params};
 use quorate_protocol::batch::Said;
@@ -28,10 +27,10 @@ use super::outcomes::digest_of;
 use super::{Engine, Timer};
 use crate::api::{Effect, Now};
 
-/// What a peer's verified statement is worth to the cluster.
+/// Whether a peer's verified statement should be relayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Worth {
-    /// It goes on.
+    /// The statement is useful and is relayed.
     New,
     /// Nobody needs it any more.
     Spent,
@@ -39,10 +38,10 @@ pub(super) enum Worth {
     Unclear,
 }
 
-/// A peer's statement that was found good, or that stands under unknown rules.
+/// A peer's statement that was verified, or that names unknown rules.
 pub(super) struct Heard {
     said: Said,
-    /// Not there when it goes nowhere.
+    /// The author, or `None` if the statement is not relayed.
     author: Option<NodeId>,
     worth: Worth,
 }
@@ -100,17 +99,16 @@ fn len_of(signed: &wire::SignedStatement) -> usize {
 }
 
 impl Engine {
-    /// The challenge of a new stream is the one thing here that nobody can know
-    /// before: with it nobody can tell whom this node will pick.
+    /// Mixes a new stream's challenge into the mesh's random state. The challenge is the only
+    /// unpredictable input here, and it keeps others from knowing which peers this node will pick.
     pub(super) fn stir_mesh(&mut self, challenge: &[u8; 32]) {
         if let Some(mesh) = &mut self.mesh {
             mesh.stir(first_u64(challenge));
         }
     }
 
-    /// This node's own statements set out on their way through the mesh. Evidence stays:
-    /// the votes in it are on their way by themselves, and whoever sees two that differ
-    /// needs no other evidence.
+    /// Pushes this node's own statements into the mesh. Evidence is not pushed, because its votes
+    /// are relayed separately, and a node that sees both needs nothing more.
     pub(super) fn push(mesh: &mut Statements, now: Now, own: &NodeId, batch: wire::Batch) {
         for said in Said::all_of(batch) {
             if let Some(signed) = said.signed() {
@@ -120,7 +118,7 @@ impl Engine {
         }
     }
 
-    /// A whole frame of a peer was found good: what is new in it goes on.
+    /// Relays the new statements of a frame after the whole frame has been verified.
     pub(super) fn relay(&mut self, now: Now, from: &NodeId, heard: Vec<Heard>) {
         let Some(mesh) = &mut self.mesh else { return };
         for heard in heard {
@@ -141,8 +139,8 @@ impl Engine {
         }
     }
 
-    /// Announces again what this node holds for a ballot whose question is open, its
-    /// own word included. False without a mesh.
+    /// Announces again the statements that this node holds for an unfinished ballot, including its
+    /// own. Returns false if there is no mesh.
     pub(super) fn remind(&mut self, now: Now, tx_id: &TxId) -> bool {
         let Some(mesh) = &mut self.mesh else {
             return false;
@@ -253,7 +251,7 @@ impl Engine {
     }
 }
 
-/// Reads ids. Honest nodes send no others.
+/// Parses statement ids. An id of the wrong length is an offence.
 fn ids(ids: &[Vec<u8>]) -> Result<Vec<MessageId>, Box<Offence>> {
     let most = Params::default().ids_in_frame;
     let read = |id: &Vec<u8>| {

@@ -1,17 +1,20 @@
-//! The engine: state and dispatch. The rest is split by what it is about: [`start`] reads the
-//! log and puts the boot generation into it, [`log`] hears what happened in it, [`writer`]
-//! reads and writes it, [`clients`] takes votes in, [`peers`] speaks on streams, [`intake`]
-//! takes in what comes on them, [`addresses`] learns where members are reached, [`versions`]
-//! agrees on a protocol version, [`mesh`] says to whom statements go in a large cluster,
-//! [`evaluate`] looks at one transaction anew, [`outcomes`] signs decisions, aborts,
-//! observations and accusations, [`submission`] walks the numbered steps to the chain,
-//! [`observer`] looks at the chain, [`operator`] does what operators ask, [`epochs`] goes on
-//! under new rules, [`timers`] wake it, [`views`] show it to clients.
+//! The engine's state and its dispatch of events. The logic is in these modules:
 //!
-//! Nothing here waits. Each question carries a [`Ticket`]; each transaction has one
-//! [`Local`] with what this node alone knows; after every event the transactions it
-//! touched are evaluated anew from the mirror of the log, so that a lost reply or
-//! a restart needs no special path.
+//! - [`start`] catches up with the log and records the boot generation.
+//! - [`writer`] reads and writes the log, and [`log`] reacts to its events.
+//! - [`clients`] accepts votes, [`operator`] handles operators' requests, and [`views`] answers
+//!   queries.
+//! - [`peers`] runs the peer protocol, and [`intake`] processes incoming statements.
+//! - [`addresses`] spreads addresses, [`versions`] negotiates the protocol version, and [`mesh`]
+//!   relays statements in a large cluster.
+//! - [`evaluate`] decides what to do for one transaction, and [`outcomes`] signs decisions, aborts
+//!   and observations.
+//! - [`submission`] sends transactions to the chain, and [`observer`] watches the chain.
+//! - [`epochs`] switches to new rules, and [`timers`] schedules wake-ups.
+//!
+//! The engine never blocks. Each request that it makes carries a [`Ticket`], and each transaction
+//! has one [`Local`] with this node's own state. After every event the affected transactions are
+//! evaluated again from the log's state, so a lost reply or a restart needs no special handling.
 
 mod accusations;
 mod addresses;
@@ -67,12 +70,12 @@ const LONGEST_NAP_MS: u64 = 60_000;
 /// Confirmed transactions that are watched for a deeper reorganisation.
 const WATCHED_AFTERWARDS: usize = 256;
 
-/// What an engine is told about itself.
+/// The configuration of an engine.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The trustee that it acts for.
     pub node_id: NodeId,
-    /// Any rules that name its keys. Which are in force, the log says.
+    /// Any rules that contain this node's keys. The log determines which rules are in force.
     pub rules: Arc<Rules>,
     /// The node holds the vote key; without it only statements signed elsewhere are
     /// taken.
@@ -81,12 +84,12 @@ pub struct Config {
     pub submits: bool,
 }
 
-/// What a ticket stands for.
+/// The purpose of a pending request.
 #[derive(Clone, Debug)]
 enum Pending {
-    // What is signed is kept with the question: by the time of the answer the
-    // transaction may have come to say something else, and a signature joined to
-    // other bytes would condemn this node.
+    // The request keeps the bytes that are being signed. The transaction's statement may change
+    // before the answer arrives, and a signature attached to other bytes would get this node
+    // accused.
     SignVote(TxId, Vec<u8>),
     SignOutcome(TxId, Vec<u8>),
     SignObservation(TxId, Vec<u8>),
@@ -98,7 +101,7 @@ enum Pending {
     SignHello(StreamId),
     SignAddress,
     SignHead,
-    /// The head that a batch is to stand behind, its time, and its messages.
+    /// The head that the batch must follow, its time, and its messages.
     SignBatch(Head, u64, Vec<u8>),
     Write,
     /// Nobody waits for its answer.
@@ -117,8 +120,8 @@ struct Asked {
     what: Pending,
     /// When, on the monotonic clock.
     mono_ms: u64,
-    /// How far the log had been read by then. A store that answers from before that is
-    /// older than what this node has seen.
+    /// How far the log had been read at that time. A store that reports an earlier head has lost
+    /// segments.
     position: u64,
 }
 
@@ -135,17 +138,18 @@ struct Waiting {
 #[derive(Clone, Debug, PartialEq)]
 enum Signing {
     Open,
-    /// Until both clocks have reached these times: the guard was lost or is old. The
-    /// wall clock alone may jump over the wait.
+    /// Signing is paused until both clocks reach these times, because the sign guard was lost or is
+    /// out of date. The wall clock alone could jump past the wait.
     Quarantined {
         wall_ms: u64,
         mono_ms: u64,
     },
-    /// For good, until an operator mends what is named.
+    /// Signing has stopped for this reason until an operator fixes it.
     Stopped(String),
 }
 
-/// One trustee.
+/// The state machine of one trustee. Call [`Engine::handle`] with each event, and carry out the
+/// returned effects in order.
 pub struct Engine {
     config: Config,
     durable: Durable,
@@ -239,12 +243,13 @@ impl Engine {
 
     /// A snapshot of its log; none before the first segment.
     pub fn snapshot(&self) -> Option<Snapshot> {
-        // After a start those are watched for a reorganisation that are in memory.
+        // After a start, only the ballots in memory are watched for a reorganisation.
         (self.position() > 0).then(|| self.state.snapshot(WATCHED_AFTERWARDS))
     }
 
-    /// Goes on with the log of a snapshot: of one that was just taken, or of any of this
-    /// node's before the first event. [`Event::Kept`] brings the segments behind it.
+    /// Continues from the state of a snapshot. This is either a snapshot that was just taken or,
+    /// before the first event, any snapshot of this node. [`Event::Kept`] supplies the later
+    /// segments.
     pub fn resume(&mut self, state: LogState) {
         if std::mem::replace(&mut self.state, state).rules() != self.state.rules() {
             self.mesh = mesh::mesh_for(self.state.rules(), &self.config.node_id, self.generation);
@@ -305,7 +310,7 @@ impl Engine {
         std::mem::take(&mut self.out)
     }
 
-    /// Whether the log is this node's to write, by habit.
+    /// Whether this node is first in turn to write the log.
     pub fn writes(&self) -> bool {
         self.turn() == 0
     }
@@ -315,7 +320,7 @@ impl Engine {
         self.state.head().number
     }
 
-    /// The mirror of the log that this engine has derived and believes.
+    /// The state that this engine has derived from the replicated log.
     pub fn state(&self) -> &LogState {
         &self.state
     }
@@ -346,15 +351,15 @@ impl Engine {
         self.phase == Phase::InService
     }
 
-    /// The log's time, when it is further ahead of this node's clock than the skew: until
-    /// then, or until t members say otherwise, no deadline passes.
+    /// The log's time, if it is more than the skew ahead of this node's clock. No deadline passes
+    /// until the clocks reach that time or t members move it back.
     pub fn log_is_ahead(&self, now: Now) -> Option<u64> {
         let time_ms = self.state.time_ms();
         (time_ms > now.wall_ms + self.state.rules().clock_skew_ms()).then_some(time_ms)
     }
 
-    /// The engine signs nothing until an operator mends what [`Self::signing_stopped`]
-    /// names; a quarantine ends by itself.
+    /// Whether signing has stopped until an operator fixes what [`Self::signing_stopped`] reports.
+    /// This is false in a quarantine, which ends by itself.
     pub fn is_stopped(&self) -> bool {
         matches!(self.signing, Signing::Stopped(_))
     }
@@ -368,8 +373,9 @@ impl Engine {
                 let left_ms = wall.max(mono_ms.saturating_sub(now.mono_ms));
                 (left_ms > 0).then(|| {
                     format!(
-                        "the journal of this node was lost or is old: nothing is signed for another {} s",
-                        left_ms.div_ceil(1000)
+                        "this node will not vote for another {}, because its journal was lost or \
+                         is out of date",
+                        quorate_protocol::words::duration(left_ms)
                     )
                 })
             }
@@ -406,7 +412,7 @@ impl Engine {
     ) {
         let statement = self.bytes_of(rules, body);
         let pending = pending(statement.clone());
-        // What these rules do not allow is not opened either.
+        // If the rules do not allow the statement, it fails verification later anyway.
         let approves = body.approves(rules).unwrap_or_default();
         self.sign_bytes(now, pending, (B::KEY, B::DOMAIN), statement, approves);
     }
@@ -459,8 +465,8 @@ impl Engine {
         }
     }
 
-    /// The step between two ranks, in milliseconds: four times what the store needs
-    /// to answer, so that a slow store meets no storm.
+    /// The delay between two nodes' turns, in milliseconds. It is at least four times the store's
+    /// latency, so that a slow store is not flooded with competing writes.
     fn stagger_ms(&self) -> u64 {
         LEAST_STAGGER_MS.max(4 * self.latency_ms)
     }

@@ -1,4 +1,4 @@
-//! This node's own eyes on the chain: what it looks at, and what it says of it.
+//! Watches the chain through this node's own endpoint, and turns what it sees into observations.
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::Ballot;
@@ -47,7 +47,7 @@ impl Engine {
         Some(again)
     }
 
-    /// What the chain shows, and what this node says of it.
+    /// Handles the chain's answer, and signs an observation if there is one to make.
     pub(super) fn looked(&mut self, now: Now, ticket: Ticket, tx_id: &TxId, answer: ChainAnswer) {
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
@@ -56,7 +56,8 @@ impl Engine {
             return;
         }
         local.looking = None;
-        // On a store that is not to be believed, what this would be said of is not known.
+        // The log cannot be trusted after a stop, so an observation could be about the wrong
+        // reservation.
         if matches!(self.signing, Signing::Stopped(_)) {
             return;
         }
@@ -89,8 +90,8 @@ impl Engine {
     }
 }
 
-/// What there is to say about a sighting, if anything: nothing while it is not deep
-/// enough, and nothing new about what was concluded alike.
+/// The observation to sign for a sighting. Returns `None` while the transaction is not deep enough,
+/// or if the ballot already has this result.
 fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
     let reservation = ballot.reservation.as_ref()?;
     let confirmations = u64::from(ballot.rules.chain().confirmations);
@@ -148,14 +149,15 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
                         && before.is_some_and(|before| before.block_hash == *block_hash);
                     (!same).then(|| undone(ballot))?
                 }
-                // What failed has failed, whatever an endpoint that shows no events makes of
-                // it; but whoever kept an approval may have it paid after all.
+                // A failure stands, even if an endpoint without events reports something else. The
+                // exception is a confirmation, because anyone who kept the approvals may still get
+                // the payment executed.
                 Some(_) if *outcome == ChainOutcome::Confirmed => undone(ballot),
                 Some(_) => None,
             }
         }
         Sighting::Unused { final_block } if concluded => {
-            // Where another payment has the mark, its block says nothing about this nonce.
+            // If another payment set the marker, its block says nothing about this nonce.
             let observed = ballot.observed.as_ref();
             let ours = observed.filter(|seen| !seen.tx_hash.is_empty())?;
             // An endpoint that is behind has not come to it yet.
@@ -167,7 +169,7 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
     }
 }
 
-/// The word that what was concluded is no longer on the chain.
+/// The observation that a concluded transaction is no longer on the chain.
 fn undone(ballot: &Ballot) -> Option<ObservationBody> {
     let observed = ballot.observed.clone()?;
     Some(ObservationBody {

@@ -1,8 +1,13 @@
-//! What this node's operator does. A ban is the node's own refusal and an accusation,
-//! of which t ban. Lifting a ban takes t signed acts: they go out on the streams, are
-//! kept by whoever hears them, and go into the log once t are in hand. Those of
-//! banned trustees count too; no stream carries them, so an operator may hand in acts
-//! that others signed. A direct message is acknowledged, shown, and kept nowhere.
+//! Handles the requests of this node's operator.
+//!
+//! A ban makes this node refuse the peer and accuse it. The cluster bans the peer once t members
+//! accuse it.
+//!
+//! Lifting a ban needs t signed acts. Nodes exchange and keep the acts, and write them to the log
+//! once they have t. Acts of banned trustees count too. No stream carries those, so an operator may
+//! submit acts that others signed.
+//!
+//! A direct message is acknowledged and shown, but not stored.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +22,7 @@ use super::mesh::Worth;
 use super::{Engine, Pending, Signing, Timer};
 use crate::api::{Effect, MAX_MESSAGE, Now, OperatorAct, Reject, RequestId, StreamId};
 
-/// When to try again where a peer is away, in milliseconds.
+/// When to retry if a peer is unreachable, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 
 /// What is told of a refusal.
@@ -39,8 +44,8 @@ fn away(why: String) -> Reject {
 }
 
 impl Engine {
-    /// Whether this node speaks with a peer no more: it is banned, or was accused by
-    /// this node.
+    /// Whether this node refuses connections with a peer, because the peer is banned or this node
+    /// accused it.
     pub fn refuses(&self, node_id: &NodeId) -> bool {
         self.refused.contains(node_id)
     }
@@ -58,8 +63,8 @@ impl Engine {
         let (able, t) = (self.able_trustees(), self.state.rules().threshold());
         (able < t).then(|| {
             format!(
-                "only {able} trustees are not banned, and {t} must agree, so no ballot is opened. \
-                 Lift a ban with `quorate unban`"
+                "only {able} trustees are not banned, but {t} must agree, so no ballot can be \
+                 opened. Lift a ban with `quorate unban`"
             )
         })
     }
@@ -115,7 +120,10 @@ impl Engine {
         let members: Vec<_> = rules.members().map(|m| m.node_id.as_str()).collect();
         Err(Reject::Invalid {
             field: "node_id",
-            detail: format!("{node_id} is no trustee: they are {}", members.join(", ")),
+            detail: format!(
+                "{node_id} is not a trustee: the trustees are {}",
+                members.join(", ")
+            ),
         })
     }
 
@@ -130,7 +138,7 @@ impl Engine {
         })
     }
 
-    /// What this node would put in the log now, it can.
+    /// Checks that this node is in service and has not stopped signing.
     pub(super) fn check_live(&self) -> Result<(), Reject> {
         let why = match &self.signing {
             Signing::Stopped(why) => ("SIGNING_STOPPED", why.clone()),
@@ -145,7 +153,7 @@ impl Engine {
     }
 
     fn operator_ban(&mut self, now: Now, node_id: NodeId) -> Result<(), Reject> {
-        self.check_other(&node_id, "ban another one's")?;
+        self.check_other(&node_id, "a node cannot ban itself")?;
         self.check_live()?;
         if let Some(ban) = self.own_ban() {
             return Err(ban);
@@ -190,7 +198,7 @@ impl Engine {
             return Err(Reject::Invalid {
                 field: "pardoned",
                 detail: format!(
-                    "does not name the proof of the ban in force, {}",
+                    "does not include the digest of the current ban's proof, {}",
                     wire_hex(&digest)
                 ),
             });
@@ -220,8 +228,8 @@ impl Engine {
         Ok(())
     }
 
-    /// The node key has signed an act. If it has not, the operator hears nothing of it
-    /// and asks again.
+    /// Handles a signed act. If signing fails, the operator is not told and must repeat the
+    /// request.
     pub(super) fn act_signed(&mut self, now: Now, signed: SignedStatement) {
         let Ok(Some(act)) = self.open_peer::<OperatorActBody>(&signed) else {
             return;
@@ -235,8 +243,8 @@ impl Engine {
         self.broadcast(now, batch);
     }
 
-    /// Keeps an act until its ban is lifted: the latest of each member for each. Also
-    /// one for a ban that this node has not read of yet.
+    /// Keeps each member's latest act about each ban until that ban is lifted. This includes bans
+    /// that this node has not read in the log yet.
     pub(super) fn take_act(&mut self, now: Now, act: Signed<OperatorActBody>) -> Worth {
         if act.body.kind == OperatorActKind::GiveUp {
             return self.take_give_up(act);
@@ -284,7 +292,7 @@ impl Engine {
         node_id: &NodeId,
         data: Vec<u8>,
     ) -> Result<(), Reject> {
-        self.check_other(node_id, "send to another one's")?;
+        self.check_other(node_id, "a node cannot send a message to itself")?;
         if data.is_empty() || data.len() > MAX_MESSAGE {
             return Err(Reject::Invalid {
                 field: "data",
@@ -292,10 +300,10 @@ impl Engine {
             });
         }
         let Some(stream) = self.peers.get(node_id).copied() else {
-            return Err(away(format!("there is no stream to {node_id}")));
+            return Err(away(format!("this node is not connected to {node_id}")));
         };
         if self.streams.get(&stream).is_none_or(|stream| stream.full) {
-            return Err(away(format!("{node_id} does not keep up")));
+            return Err(away(format!("the send queue to {node_id} is full")));
         }
         self.messages_sent += 1;
         let token = self.messages_sent;
@@ -315,7 +323,7 @@ impl Engine {
             self.close(
                 id,
                 GoodbyeReason::Protocol,
-                "a direct message has 1 to 65,536 bytes",
+                "a direct message must have 1 to 65,536 bytes",
             );
             return;
         }
@@ -335,7 +343,7 @@ impl Engine {
         }
     }
 
-    /// The stream is gone: whether what was sent on it came, nobody will say.
+    /// Fails the direct messages on a closed stream. They may or may not have arrived.
     pub(super) fn messages_lost(&mut self, id: StreamId) {
         let lost = self.messages.extract_if(.., |_, sent| sent.stream == id);
         let lost: Vec<_> = lost.map(|(_, sent)| sent.request).collect();

@@ -1,5 +1,5 @@
-//! What this node itself says: decisions, aborts, observations; and
-//! what it hears the others say, until t of a kind make a proof.
+//! Signs this node's decisions, aborts and observations, and collects those of other members until
+//! t matching statements form a proof.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::mesh::Worth;
 use super::{Engine, Pending};
 use crate::api::{Now, Record, Ticket};
 
-/// After a key did not sign, in milliseconds.
+/// How long to wait after signing failed, in milliseconds.
 pub(super) const RETRY_MS: u64 = 1_000;
 
 /// BLAKE3-256 of a signed statement: statement, signature, and the approval beside it.
@@ -40,8 +40,8 @@ impl Local {
         self.journal == Journal::Known && !self.signing_outcome
     }
 
-    /// Whether the reserved nonce is used for good, as far as this node knows: then a
-    /// decision moves nothing any more, and the proof of what was decided lacks it.
+    /// Whether the reserved nonce is permanently used, as far as this node knows. A decision then
+    /// cannot cause a payment, and only completes the certificate.
     fn is_spent(&self, ballot: &Ballot) -> bool {
         let own = self.own_observation.as_ref().map(|own| &own.body);
         is_final(ballot.state)
@@ -69,15 +69,14 @@ impl Engine {
     /// SUBMITTED on, an abort once aborted, and never both for one transaction.
     pub(super) fn give_outcome(&mut self, now: Now, ballot: &Ballot) {
         let tx_id = &ballot.tx_id;
-        // What is proven needs no further word, and that is cheaper to see than what
-        // the word would be.
+        // A ballot with a proof needs no more statements. This check is cheaper than building one.
         if ballot.is_open() || ballot.is_proven() || !self.is_in_service() {
             return;
         }
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
-        // What was said is looked at first: the words cost more.
+        // Check what was already signed first, because building the statement costs more.
         if !local.is_ready_to_say()
             || self.signing_stopped(now).is_some()
             || self.has_said(local, ballot)
@@ -106,10 +105,11 @@ impl Engine {
             && *said != statement
             && !(*kind == domain && self.was_replaced(tx_id, said))
         {
-            // In the log that was believed then it was so. This one is a fork,
-            // and a second word would be worth a second certificate.
+            // The earlier outcome was right for the log that this node followed then. This log is a
+            // fork, and a second outcome could lead to a second certificate.
             self.stop_for_rollback(format!(
-                "this node has signed another outcome on {tx_id} than this log gives"
+                "this node has already signed an outcome for {tx_id} that differs from the \
+                 outcome in this replicated log"
             ));
             return;
         }
@@ -141,9 +141,9 @@ impl Engine {
         );
     }
 
-    /// Whether what this node decided once was for a reservation that this log has
-    /// seen too, and replaced because an unexpected transaction took its nonce: only then may a
-    /// decision be signed anew.
+    /// Whether this node's earlier decision was for a reservation that this log also had, and
+    /// replaced because an unexpected transaction took its nonce. Only then may the node sign a new
+    /// decision.
     fn was_replaced(&self, tx_id: &TxId, decision: &[u8]) -> bool {
         let Ok((_, body)) = statement::parse::<DecisionBody>(decision) else {
             return false;
@@ -191,8 +191,8 @@ impl Engine {
             Some((domain, current)) if *current == statement => *domain,
             _ => return,
         };
-        // Opened before anybody hears it: peers answer a signature that does not
-        // verify with an accusation.
+        // Verify the signature before sending it, because peers accuse the sender of an invalid
+        // signature.
         let mut batch = wire::Batch::default();
         let taken = result.ok().and_then(|signed| {
             match domain {
@@ -210,7 +210,7 @@ impl Engine {
             Some(signed)
         });
         let Some(signed) = taken else {
-            // The key was away: another try a while later.
+            // The key was unavailable. Try again later.
             let again = now.mono_ms + RETRY_MS;
             let alarm = self.locals.get(tx_id).and_then(|local| local.alarm);
             if alarm.is_none_or(|at| at > again) {
@@ -239,7 +239,7 @@ impl Engine {
         if known.is_some_and(|known| self.is_for_ballot(known)) {
             return Worth::Spent;
         }
-        // One that this node cannot place yet is passed on once for each member.
+        // A decision that does not match the ballot yet is relayed once for each member.
         let worth = match known.is_none() || self.is_for_ballot(&decision) {
             true => Worth::New,
             false => Worth::Unclear,
@@ -285,9 +285,8 @@ impl Engine {
         if ballot.reservation.is_none() {
             return Worth::Unclear;
         }
-        // What counts for the reservation in force must not be pushed out by what somebody
-        // repeats: of an earlier round, of a nonce that was replaced, of a fork that the
-        // log has lost.
+        // An observation of the current reservation must not be replaced by a replayed one from an
+        // earlier round, a replaced nonce or an abandoned fork.
         let local = self.locals.get(&tx_id);
         let known = local.and_then(|local| local.observations.get(&observation.node_id));
         let stale = known.is_some_and(|known| {
@@ -295,7 +294,8 @@ impl Engine {
             !is_for_round(ballot, said)
                 && (is_for_round(ballot, before) || said.round < before.round)
         });
-        // What this node has said last it knows itself, and nobody else would mend it.
+        // This node knows its own latest observation. If a replay replaced it, nobody would correct
+        // that.
         let own = local.and_then(|local| local.own_observation.as_ref()?.signed.as_ref());
         let unsaid = self.is_own(&observation.node_id)
             && own.is_some_and(|said| *said != observation.signed);
@@ -307,7 +307,7 @@ impl Engine {
             _ => Worth::New,
         };
         let local = self.local(now, &tx_id);
-        // There may be something to see; each member gets one look for that.
+        // The chain may have news. Each member's first observation triggers one lookup.
         if local.own_observation.is_none() && !local.observations.contains_key(&observation.node_id)
         {
             local.look_mono = None;
@@ -422,7 +422,7 @@ impl Engine {
         let Some(own) = &mut local.own_observation else {
             return;
         };
-        // The chain has shown something else meanwhile: that signature follows.
+        // The observation has changed in the meantime, and its signature is still to come.
         if statement::bytes_to_sign(&rules, &self.config.node_id, &own.body) != statement {
             return;
         }

@@ -1,23 +1,24 @@
-//! The peer protocol: hello, batches, resynchronisation, and what a peer answers
-//! for.
+//! The peer protocol: the hello handshake, batches of statements, resynchronisation, and blame for
+//! invalid messages.
 //!
-//! | stream is | frame | what is done |
+//! | stream state | frame | action |
 //! |---|---|---|
-//! | greeting | challenge | sign a hello over both certificates and the challenge |
-//! | greeting | hello that answers ours | heard; once our own is said too, established: an earlier stream of the pair is replaced |
-//! | greeting | anything else | closed; nobody is accused, for nobody is known yet |
-//! | established | batch | every statement verified, then taken in; the first bad one accuses the sender |
-//! | established | announcement, request, graft, prune | for the mesh, where there is one |
-//! | established | addresses | see [`super::addresses`]; nothing under version 1 |
-//! | established | resync | all statements for unfinished ballots again, once a second at most |
-//! | established | ping, pong, goodbye | answered, ignored, closed |
-//! | established | direct message, its acknowledgement | shown and acknowledged; the operator is told |
+//! | greeting | challenge | Sign a hello over both TLS certificates and the challenge. |
+//! | greeting | hello that answers our challenge | Establish the stream once our hello is sent too. It replaces any earlier stream to that peer. |
+//! | greeting | anything else | Close the stream. Nobody is accused, because the peer is not authenticated yet. |
+//! | established | batch | Verify and process each statement. Accuse the sender at the first invalid one. |
+//! | established | announcement, request, graft, prune | Pass it to the mesh, if there is one. |
+//! | established | addresses | See [`super::addresses`]. |
+//! | established | resync | Resend all statements for unfinished ballots, at most once a second. |
+//! | established | ping, pong, goodbye | Answer a ping, ignore a pong, and close on a goodbye. |
+//! | established | direct message, acknowledgement | Show and acknowledge a message. Report an acknowledgement to the operator. |
 //!
-//! Both ends speak the greatest protocol version that both have named in their hellos;
-//! without one the stream ends, and an operator is told.
+//! The two ends use the highest protocol version that both hellos name. If there is none, the
+//! stream is closed and an alert is raised.
 //!
-//! The sender answers for every signature it sends, its own or relayed: honest nodes
-//! verify first, all by one predicate. Only an unknown rules digest is excused.
+//! A sender is responsible for every signature that it sends, including relayed ones, because
+//! honest nodes verify before they relay and all use the same rules for verification. Only an
+//! unknown rules digest is excused.
 
 use quorate_protocol::NodeId;
 use quorate_protocol::ballot::is_final;
@@ -35,8 +36,8 @@ const MOST_IN_A_FRAME: usize = 256;
 /// How long a hello is waited for, in milliseconds.
 const GREETING_MS: u64 = 10_000;
 
-/// How often a peer is sent everything again because it asks, in milliseconds: the
-/// question is short, the answer is not.
+/// The minimum time between two resynchronisations that a peer requests, in milliseconds. The
+/// request is small, but the answer is large.
 const RESYNC_MS: u64 = 1_000;
 
 /// How far a stream has come.
@@ -44,8 +45,8 @@ const RESYNC_MS: u64 = 1_000;
 enum Greeting {
     /// The other end's hello is awaited.
     Awaited,
-    /// The other end is a member, and has not heard our own hello yet: whatever we
-    /// said before it would end the stream.
+    /// The peer is authenticated, but has not received this node's hello. It would close the stream
+    /// on any other frame.
     Heard,
     /// Both are known to each other.
     Established,
@@ -94,7 +95,8 @@ impl Stream {
         }
     }
 
-    /// Whether what is sent now would be lost; it is remembered that something was.
+    /// Whether a frame sent now would be lost. If so, notes that the peer needs a
+    /// resynchronisation.
     pub(super) fn misses(&mut self) -> bool {
         self.missed |= self.full;
         self.full
@@ -127,7 +129,7 @@ impl Engine {
     pub(super) fn end_greeting(&mut self, id: StreamId) {
         let late = |stream: &Stream| stream.greeting != Greeting::Established;
         if self.streams.get(&id).is_some_and(late) {
-            self.close(id, GoodbyeReason::Protocol, "no hello came");
+            self.close(id, GoodbyeReason::Protocol, "no hello arrived in time");
         }
     }
 
@@ -198,7 +200,10 @@ impl Engine {
             Some(frame::Body::Goodbye(goodbye)) => {
                 if goodbye.reason() == GoodbyeReason::Version {
                     let peer = stream.peer.clone();
-                    self.without_version(&peer, format!("it says: {:.200}", goodbye.detail));
+                    self.without_version(
+                        &peer,
+                        format!("the peer reports: {:.200}", goodbye.detail),
+                    );
                 }
                 self.close(id, GoodbyeReason::Shutdown, "goodbye");
             }
@@ -214,7 +219,8 @@ impl Engine {
                     self.offended(now, id, *offence);
                 }
             }
-            // Who asks before it heard us gets all that there is once it has.
+            // A peer that asks before it has our hello gets everything once the stream is
+            // established.
             Some(
                 frame::Body::Ping(_)
                 | frame::Body::Resync(_)
@@ -289,7 +295,8 @@ impl Engine {
             Err(StatementError::WrongRules { .. }) => Some((
                 GoodbyeReason::OtherRules,
                 format!(
-                    "other rules: {} is at epoch {}; whoever is behind reads the log on",
+                    "the nodes use different rules: {} is at epoch {}, and the node that is \
+                     behind must catch up with the replicated log",
                     self.config.node_id,
                     rules.epoch()
                 ),
@@ -297,7 +304,7 @@ impl Engine {
             Err(error) => Some((GoodbyeReason::NotAMember, error.to_string())),
             Ok(hello) if hello.node_id != stream.peer => Some((
                 GoodbyeReason::NotAMember,
-                "the hello is not by the node in the certificate".to_owned(),
+                "the hello was not signed by the node that the TLS certificate names".to_owned(),
             )),
             Ok(hello)
                 if hello.body.challenge != stream.challenge
@@ -342,7 +349,7 @@ impl Engine {
         self.establish(now, id);
     }
 
-    /// Whether a frame can be sent now; else all of it is, when there is room.
+    /// Whether a frame can be sent now. If not, everything is resent once the queue has room.
     pub(super) fn has_room(&mut self, id: StreamId) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else {
             return false;
@@ -351,8 +358,8 @@ impl Engine {
         !stream.full
     }
 
-    /// Both hellos are said: the stream is the pair's from now on. The other end's may
-    /// come while our own is still being signed, and must be the first that it hears.
+    /// Establishes the stream once both hellos are exchanged. The peer's hello may arrive while
+    /// ours is still being signed, and ours must be sent before any other frame.
     fn establish(&mut self, now: Now, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
@@ -375,13 +382,14 @@ impl Engine {
             self.close(
                 old,
                 GoodbyeReason::Replaced,
-                "another stream took its place",
+                "a newer stream replaced this one",
             );
         }
         self.resend_everything(id);
     }
 
-    /// The peer broke the protocol: no more words with it, an alert, an accusation.
+    /// Handles a protocol violation by closing the stream. If the peer is authenticated, this also
+    /// refuses it from now on, raises an alert and accuses it.
     fn offended(&mut self, now: Now, id: StreamId, offence: Offence) {
         let Some(stream) = self.streams.get(&id) else {
             return;
@@ -471,7 +479,7 @@ impl Engine {
         }
     }
 
-    /// The peer asks for everything again; who asks more often waits.
+    /// Resends everything at the peer's request, subject to a rate limit.
     pub(super) fn resync(&mut self, now: Now, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;

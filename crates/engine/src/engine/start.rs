@@ -1,11 +1,11 @@
-//! From what was kept to being in service: read the log up to its head, compare boot
-//! generations, put the next one into the log.
+//! Starts the engine. It replays the stored log, catches up with the store, compares boot
+//! generations, and writes the next generation to the log.
 //!
-//! | the journal against the log | what it means | what is done |
+//! | finding | meaning | action |
 //! |---|---|---|
-//! | the store ends before what is kept | it is older than what this node has seen | STORE_ROLLBACK, and what it lacks is put back |
-//! | the log's generation > the journal's | journal lost or restored | quarantine: signs nothing for vote timeout + 4 × skew, then adopts |
-//! | else | a plain restart | no wait |
+//! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
+//! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for vote timeout + 4 × skew, and adopt the votes in the log. |
+//! | Neither. | This is a normal restart. | Start without waiting. |
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::statement::BootBody;
@@ -16,7 +16,7 @@ use super::local::Journal;
 use super::{Engine, Pending, Signing, Timer, WATCHED_AFTERWARDS};
 use crate::api::{Alert, ChainAsk, Effect, JournalEntry, Now, Record, Ticket};
 
-/// A vote that is dated further ahead than this needs no waiting for.
+/// A quarantine is not extended for a vote that is dated further ahead than this.
 const MOST_AHEAD_MS: u64 = 24 * 3_600_000;
 
 /// How long an unanswered start-up question is waited for, in milliseconds.
@@ -33,7 +33,7 @@ pub(super) enum Phase {
     CatchingUp(u64),
     /// The boot generation is on its way into the log.
     Booting,
-    /// Everything is as it should be.
+    /// The node is in service.
     InService,
 }
 
@@ -53,7 +53,7 @@ impl Engine {
         }
     }
 
-    /// Where the store before has ended says nothing about the log.
+    /// Asks for the head again, because the end of the previous store says nothing about the log.
     pub(super) fn ask_for_the_head_again(&mut self, now: Now) {
         if matches!(self.phase, Phase::AskedHead | Phase::CatchingUp(_)) {
             self.pending
@@ -163,9 +163,9 @@ impl Engine {
         }
     }
 
-    /// Signs no votes and outcomes until two choices of this trustee can no longer
-    /// prove a lie: a vote's lifetime, and twice the skew by which the times of
-    /// votes signed elsewhere may be off, and one more.
+    /// Stops signing votes and outcomes until a second choice could no longer count as double
+    /// voting. The wait is one vote lifetime, plus twice the skew for votes that were signed
+    /// elsewhere, plus one millisecond.
     fn quarantine(&mut self, now: Now) {
         let rules = self.state.rules();
         let wait = rules.vote_lifetime_ms() + 2 * rules.clock_skew_ms() + 1;
@@ -180,8 +180,8 @@ impl Engine {
         self.wake_at(Timer::Quarantine, mono_ms);
     }
 
-    /// The log shows a boot of this node. Two machines that run one trustee may
-    /// have asked for the same generation; whose it is, the statement tells.
+    /// Handles a boot of this trustee in the log. Two machines with the same keys may ask for the
+    /// same generation, so the statement's bytes tell whose boot it is.
     pub(super) fn booted(&mut self, now: Now, generation: u64, statement: &[u8]) {
         let ours = self.boots.iter().any(|boot| boot == statement);
         if self.phase == Phase::Booting && ours {
@@ -197,9 +197,8 @@ impl Engine {
                 });
             }
         } else if self.phase == Phase::Booting && !ours && generation >= self.generation {
-            // Another machine, or this one before a crash: its guard may hold more
-            // than this one's. The next generation is this process's, and silences
-            // the other.
+            // The boot is from another machine, or from this one before a crash, whose guard may
+            // have votes that ours lacks. Take the next generation, which stops the other process.
             self.generation = generation.saturating_add(1);
             if self.signing == Signing::Open {
                 self.quarantine(now);
@@ -207,7 +206,8 @@ impl Engine {
             self.put_boot(now);
         } else if self.phase == Phase::InService && !ours && generation >= self.generation {
             self.signing = Signing::Stopped(format!(
-                "another process with this trustee's keys has started (boot generation {generation}): stop one of the two"
+                "another process has started with this trustee's keys (boot generation \
+                 {generation}): stop one of the two processes"
             ));
             self.alert(Alert::NewerSelf { generation });
         }
@@ -234,11 +234,11 @@ impl Engine {
         self.touched.extend(waiting);
     }
 
-    /// This node has signed for another fork than the log has: it signs nothing more.
+    /// Stops signing, because this node's history conflicts with the log that it reads now.
     pub(super) fn stop_for_rollback(&mut self, detail: String) {
         self.signing = Signing::Stopped(format!("STORE_ROLLBACK: {detail}"));
         self.alert(Alert::StoreRollback { detail });
-        // Nor is signed or sent what was about to be, in the same breath.
+        // Also drop the signatures and sends that this event has already queued.
         self.out.retain(|effect| {
             let acts = matches!(
                 effect,
@@ -312,9 +312,9 @@ impl Engine {
         self.touch(&tx_id);
     }
 
-    /// A vote of this trustee that is in the log and not in the guard was signed by
-    /// somebody else, or by this node before its journal was put back to a backup: what
-    /// else the guard lacks, nobody knows.
+    /// Starts a quarantine if the log has a recent vote of this trustee that the guard lacks.
+    /// Another process signed that vote, or the journal was restored from a backup, so the guard
+    /// may lack other votes too.
     fn doubt_the_guard(&mut self, now: Now, tx_id: &TxId, guarded: bool) {
         let Some(vote) = self.own_recorded(tx_id) else {
             return;

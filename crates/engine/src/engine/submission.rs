@@ -1,21 +1,22 @@
-//! The steps to the chain (docs/protocol.md, "Exactly once").
+//! Submits a certified transaction to the ledger, in the stages below. See "Exactly once" in
+//! docs/protocol.md.
 //!
-//! | step here | asks | goes on when |
-//! |---|---|---|---|
-//! | Lease | nobody | no connected peer has it, or 60 s have passed: it is advice, never a right |
-//! | Row | audit: the PENDING row | it is durable |
-//! | Variants | audit: what was signed before | answered |
-//! | FirstLook | chain | nothing is there: sign; ours is there: watch |
-//! | Preparing | chain: sign, do not send | signed |
-//! | Storing | audit: hash and bytes | durable |
-//! | Head | the log's head, linearizably | it was read up to there |
-//! | LastLook | chain | nothing is there: send; no answer: Head |
-//! | Sending | chain | taken: watch; fee too low → Preparing, else → Head, at most 5 times, never a new nonce |
-//! | Watching | – | t observations conclude it; gone from the chain → Head |
+//! | stage | action | next |
+//! |---|---|---|
+//! | Lease | Wait while a connected peer holds the 60 s lease. The lease is only advisory. | Row |
+//! | Row | Write the PENDING row to the audit store. | Variants, once the row is durable |
+//! | Variants | Read the transactions that were signed before from the audit store. | FirstLook |
+//! | FirstLook | Look up the nonce on the chain. | Watching if ours is there. If nothing is there, Preparing, or Head if a variant is already signed. |
+//! | Preparing | Sign a transaction without sending it. | Storing |
+//! | Storing | Write its hash and bytes to the audit store. | Head, once they are durable |
+//! | Head | Read the log's head linearizably, and catch up with it. | LastLook |
+//! | LastLook | Look up the nonce again. | Sending if nothing is there. Head if there is no answer. |
+//! | Sending | Send the bytes. After 5 failures in a row, pause. Never use a new nonce. | Watching if accepted. Preparing if the fee is too low. Otherwise Head. |
+//! | Watching | Wait for t observations. | Head if the transaction disappears from the chain |
 //!
-//! A crash after any step starts again at Lease: each step is safe to repeat, for
-//! the reservation fixes account, nonce and payload. The step is entered only with
-//! the certificate in the log: without t decisions nothing is signed or sent.
+//! After a crash the submission starts again at Lease. Every stage is safe to repeat, because the
+//! reservation fixes the account, nonce and payload. Nothing is signed or sent until the
+//! certificate is in the log.
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::{Ballot, Lease};
@@ -27,8 +28,7 @@ use crate::api::{
     SendOutcome, Sighting, Ticket,
 };
 
-/// After this long a lease that somebody else holds is no reason to wait: its minute, and
-/// half of one for a clock that is off.
+/// The longest wait for another node's lease: its 60 s, plus 30 s for clock error.
 const LEASE_PATIENCE_MS: u64 = 90_000;
 
 /// How long an answer is waited for before the step is taken again.
@@ -38,7 +38,7 @@ pub(super) const ANSWER_MS: u64 = 10_000;
 const TRIES: u32 = 5;
 const FIRST_PAUSE_MS: u64 = 100;
 
-/// After all tries were in vain.
+/// The pause after all tries have failed.
 const LONG_PAUSE_MS: u64 = 10_000;
 
 /// First and longest pause between two looks at the chain.
@@ -47,9 +47,9 @@ pub(super) const LOOK_MS: (u64, u64) = (50, 2_000);
 /// How long a transaction that was taken may be invisible before it is sent again.
 const INVISIBLE_MS: u64 = 2_000;
 
-/// The step that a submission is at.
+/// The stage that a submission has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Step {
+enum Stage {
     #[default]
     Idle,
     Lease,
@@ -69,7 +69,7 @@ enum Step {
 /// One submission, as far as this process has come with it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Submission {
-    step: Step,
+    step: Stage,
     /// The question under way, and when it is asked again.
     asked: Option<(Ticket, u64)>,
     /// Nothing is done before this monotonic time.
@@ -77,7 +77,7 @@ pub(super) struct Submission {
     begun_mono: u64,
     watching_since: u64,
     tries: u32,
-    /// It was told that all tries in a row were in vain.
+    /// Whether an alert about the failed tries was raised.
     told: bool,
     /// How often this process sent it.
     pub(super) attempts: u32,
@@ -99,27 +99,27 @@ impl Submission {
         self.asked.is_some_and(|(asked, _)| asked == ticket)
     }
 
-    fn go(&mut self, step: Step) {
+    fn go(&mut self, step: Stage) {
         self.step = step;
         self.asked = None;
     }
 
-    fn pause(&mut self, now: Now, ms: u64, then: Step) {
+    fn pause(&mut self, now: Now, ms: u64, then: Stage) {
         self.go(then);
         self.pause_until = now.mono_ms + ms;
     }
 
-    /// The chain shows nothing: dropped, or undone by a reorganisation. The same bytes
-    /// again.
+    /// The chain does not show the transaction, so it was dropped or undone by a reorganisation.
+    /// Sends the same bytes again.
     pub(super) fn not_seen(&mut self, now: Now) {
-        if self.step == Step::Watching && now.mono_ms >= self.watching_since + INVISIBLE_MS {
-            self.go(Step::Head);
+        if self.step == Stage::Watching && now.mono_ms >= self.watching_since + INVISIBLE_MS {
+            self.go(Stage::Head);
         }
     }
 
-    /// Another try from this step on, a longer pause each time. True when so many were in
-    /// vain that people must hear of it; once for each submission.
-    fn try_again(&mut self, now: Now, from: Step) -> bool {
+    /// Schedules a retry from this stage, with exponential backoff. Returns true, once per
+    /// submission, when so many tries have failed that an alert is needed.
+    fn try_again(&mut self, now: Now, from: Stage) -> bool {
         self.tries += 1;
         if self.tries < TRIES {
             self.pause(now, FIRST_PAUSE_MS << (self.tries - 1), from);
@@ -145,9 +145,9 @@ impl Engine {
             && !ballot.given_up;
         if !go_on {
             if let Some(local) = self.locals.get_mut(tx_id)
-                && local.submission.step != Step::Idle
+                && local.submission.step != Stage::Idle
             {
-                local.submission.go(Step::Idle);
+                local.submission.go(Stage::Idle);
             }
             return None;
         }
@@ -172,21 +172,21 @@ impl Engine {
                 }
                 submission.asked = None;
                 // No answer: what was read of the log before may be old by now.
-                if matches!(submission.step, Step::LastLook | Step::Sending) {
-                    submission.go(Step::Head);
+                if matches!(submission.step, Stage::LastLook | Stage::Sending) {
+                    submission.go(Stage::Head);
                 }
             }
             match submission.step {
-                Step::Idle => {
+                Stage::Idle => {
                     let is_ours = lease.is_some_and(|lease| lease.holder == own);
                     let delay = if is_ours { 0 } else { turn * self.stagger_ms() };
                     let submission = &mut self.locals.get_mut(tx_id)?.submission;
-                    // The rank tells those apart, too, who lose patience with a lease.
+                    // The delay also staggers the nodes that stop waiting for a lease.
                     submission.begun_mono = now.mono_ms + delay;
                     submission.pause_until = submission.begun_mono;
-                    submission.go(Step::Lease);
+                    submission.go(Stage::Lease);
                 }
-                Step::Lease => {
+                Stage::Lease => {
                     let patience = submission.begun_mono + LEASE_PATIENCE_MS;
                     // Of those that wait for its end the first in turn goes on.
                     let after_ms = turn * LEASE_PATIENCE_MS;
@@ -197,18 +197,18 @@ impl Engine {
                     let held = lease.filter(|lease| until(lease) > now.wall_ms);
                     match held {
                         Some(lease) if lease.holder == own => {
-                            submission.go(Step::Row);
+                            submission.go(Stage::Row);
                         }
-                        _ if patience <= now.mono_ms => submission.go(Step::Row),
+                        _ if patience <= now.mono_ms => submission.go(Stage::Row),
                         Some(lease) => {
                             let free = now.mono_ms + (until(lease) - now.wall_ms);
                             return Some(free.min(patience));
                         }
-                        // Whoever wrote the certificate has had it, or submits nothing.
-                        None => submission.go(Step::Row),
+                        // The certificate's writer has lost its lease, or does not submit.
+                        None => submission.go(Stage::Row),
                     }
                 }
-                Step::Row => {
+                Stage::Row => {
                     let ask = AuditAsk::Pending {
                         tx_id: tx_id.clone(),
                         value: value.clone(),
@@ -216,18 +216,18 @@ impl Engine {
                     };
                     return self.ask_audit(now, tx_id, ask);
                 }
-                Step::Variants => {
+                Stage::Variants => {
                     let ask = AuditAsk::Variants {
                         tx_id: tx_id.clone(),
                         nonce: reservation.nonce,
                     };
                     return self.ask_audit(now, tx_id, ask);
                 }
-                Step::FirstLook | Step::LastLook => {
+                Stage::FirstLook | Stage::LastLook => {
                     let ask = look(reservation);
                     return self.ask_chain(now, tx_id, ask);
                 }
-                Step::Preparing => {
+                Stage::Preparing => {
                     let attempt = submission.fee;
                     let ask = ChainAsk::Prepare {
                         reservation: reservation.clone(),
@@ -235,9 +235,9 @@ impl Engine {
                     };
                     return self.ask_chain(now, tx_id, ask);
                 }
-                Step::Storing => {
+                Stage::Storing => {
                     let Some((attempt, prepared)) = submission.variants.last().cloned() else {
-                        submission.go(Step::Preparing);
+                        submission.go(Stage::Preparing);
                         continue;
                     };
                     let ask = AuditAsk::Variant {
@@ -248,31 +248,31 @@ impl Engine {
                     };
                     return self.ask_audit(now, tx_id, ask);
                 }
-                Step::Head => {
+                Stage::Head => {
                     let ticket = self.ask(now, Pending::SubmissionHead(tx_id.clone()));
                     self.out.push(Effect::ReadHead { ticket });
                     let again = now.mono_ms + ANSWER_MS;
                     self.locals.get_mut(tx_id)?.submission.asked = Some((ticket, again));
                     return Some(again);
                 }
-                Step::Awaiting(head) => {
+                Stage::Awaiting(head) => {
                     if position < head {
                         // Segments touch the transaction only when they are about
                         // it, so look again soon.
                         return Some(now.mono_ms + 10);
                     }
-                    submission.go(Step::LastLook);
+                    submission.go(Stage::LastLook);
                 }
-                Step::Sending => {
+                Stage::Sending => {
                     let Some((_, prepared)) = submission.variants.last() else {
-                        submission.go(Step::Preparing);
+                        submission.go(Stage::Preparing);
                         continue;
                     };
                     let raw = prepared.raw.clone();
                     return self.ask_chain(now, tx_id, ChainAsk::Send { raw });
                 }
                 // The observers say when there is something to do again.
-                Step::Watching => return None,
+                Stage::Watching => return None,
             }
         }
     }
@@ -305,8 +305,8 @@ impl Engine {
             && local.submission.is_asked(ticket)
         {
             match head {
-                Ok(head) => local.submission.go(Step::Awaiting(head)),
-                Err(_) => local.submission.pause(now, 1_000, Step::Head),
+                Ok(head) => local.submission.go(Stage::Awaiting(head)),
+                Err(_) => local.submission.pause(now, 1_000, Stage::Head),
             }
             self.touch(tx_id);
         }
@@ -323,18 +323,18 @@ impl Engine {
             let submission = &mut local.submission;
             let step = submission.step;
             match (step, answer) {
-                (Step::Row, AuditAnswer::Done) => submission.go(Step::Variants),
-                (Step::Variants, AuditAnswer::Variants(variants)) => {
+                (Stage::Row, AuditAnswer::Done) => submission.go(Stage::Variants),
+                (Stage::Variants, AuditAnswer::Variants(variants)) => {
                     submission.fee = variants.last().map_or(0, |(attempt, _)| *attempt);
                     submission.variants = variants;
-                    submission.go(Step::FirstLook);
+                    submission.go(Stage::FirstLook);
                 }
-                (Step::Storing, AuditAnswer::Done) => submission.go(Step::Head),
+                (Stage::Storing, AuditAnswer::Done) => submission.go(Stage::Head),
                 (_, AuditAnswer::Conflict(detail)) => {
                     submission.pause(now, LONG_PAUSE_MS, step);
                     alert = Some(format!("the audit store refuses the submission: {detail}"));
                 }
-                // Away: submissions pause, votes are still taken.
+                // The audit store is unavailable. Submissions pause, but votes are still accepted.
                 _ => submission.pause(now, 1_000, step),
             }
         }
@@ -377,36 +377,42 @@ impl Engine {
         let step = submission.step;
         let mut vain: Option<String> = None;
         match (step, answer) {
-            (Step::FirstLook, ChainAnswer::Seen(Sighting::Nothing)) => {
+            (Stage::FirstLook, ChainAnswer::Seen(Sighting::Nothing)) => {
                 let signed = !submission.variants.is_empty();
-                submission.go(if signed { Step::Head } else { Step::Preparing });
+                submission.go(if signed {
+                    Stage::Head
+                } else {
+                    Stage::Preparing
+                });
             }
-            (Step::LastLook, ChainAnswer::Seen(Sighting::Nothing)) => submission.go(Step::Sending),
-            (Step::FirstLook | Step::LastLook, ChainAnswer::Seen(seen)) => {
+            (Stage::LastLook, ChainAnswer::Seen(Sighting::Nothing)) => {
+                submission.go(Stage::Sending)
+            }
+            (Stage::FirstLook | Stage::LastLook, ChainAnswer::Seen(seen)) => {
                 let there = match &seen {
                     Sighting::Pending { payload, .. } | Sighting::Included { payload, .. } => {
                         Some(payload)
                     }
                     Sighting::Nothing | Sighting::Unused { .. } | Sighting::Final { .. } => None,
                 };
-                // Ours or foreign, there is nothing to send: the observers say what
-                // it is once it is deep enough. A foreign one that waits may still
-                // drop out.
+                // There is nothing to send, whether the transaction is ours or not. The observers
+                // report it once it is deep enough. A pending foreign transaction may still be
+                // dropped.
                 let foreign = there != payload.as_ref();
                 if foreign && matches!(seen, Sighting::Pending { .. }) {
                     // What was read of the log will be old by then.
                     let again = match step {
-                        Step::LastLook => Step::Head,
+                        Stage::LastLook => Stage::Head,
                         _ => step,
                     };
                     submission.pause(now, LONG_PAUSE_MS, again);
                 } else {
                     submission.watching_since = now.mono_ms;
-                    submission.go(Step::Watching);
+                    submission.go(Stage::Watching);
                 }
                 local.look_mono = Some(now.mono_ms);
             }
-            (Step::Preparing, ChainAnswer::Prepared(prepared)) => {
+            (Stage::Preparing, ChainAnswer::Prepared(prepared)) => {
                 let known = submission
                     .variants
                     .iter()
@@ -414,9 +420,9 @@ impl Engine {
                 if !known {
                     submission.variants.push((submission.fee, prepared));
                 }
-                submission.go(Step::Storing);
+                submission.go(Stage::Storing);
             }
-            (Step::Sending, ChainAnswer::Sent(outcome)) => {
+            (Stage::Sending, ChainAnswer::Sent(outcome)) => {
                 submission.attempts += 1;
                 let attempts = submission.attempts;
                 match outcome {
@@ -424,21 +430,21 @@ impl Engine {
                         submission.tries = 0;
                         submission.told = false;
                         submission.watching_since = now.mono_ms;
-                        submission.go(Step::Watching);
+                        submission.go(Stage::Watching);
                         local.look_mono = Some(now.mono_ms);
                         local.look_after_ms = LOOK_MS.0;
                     }
                     // Never a new nonce: look who used it.
                     SendOutcome::NonceTooLow => {
-                        let told = submission.try_again(now, Step::Head);
+                        let told = submission.try_again(now, Stage::Head);
                         vain = told.then(|| "the chain says that the nonce was used".into());
                     }
                     SendOutcome::Unknown(why) => {
-                        vain = submission.try_again(now, Step::Head).then_some(why);
+                        vain = submission.try_again(now, Stage::Head).then_some(why);
                     }
                     SendOutcome::Underpriced => {
                         submission.fee += 1;
-                        let told = submission.try_again(now, Step::Preparing);
+                        let told = submission.try_again(now, Stage::Preparing);
                         vain = told.then(|| "the fee is too low".into());
                     }
                 }
@@ -450,27 +456,29 @@ impl Engine {
                 let ticket = self.ask(now, Pending::Unawaited);
                 self.out.push(Effect::Audit { ticket, ask });
             }
-            (Step::Sending, answer) => {
+            (Stage::Sending, answer) => {
                 let why = match answer {
                     ChainAnswer::Unavailable(why) => why,
-                    _ => "the chain answered something else than was asked".into(),
+                    _ => "the chain's answer does not match the request".into(),
                 };
-                vain = submission.try_again(now, Step::Head).then_some(why);
+                vain = submission.try_again(now, Stage::Head).then_some(why);
             }
-            (Step::LastLook, _) => submission.pause(now, 1_000, Step::Head),
-            // The endpoint is away.
+            (Stage::LastLook, _) => submission.pause(now, 1_000, Stage::Head),
+            // The endpoint is unavailable.
             _ => submission.pause(now, 1_000, step),
         }
         if let Some(why) = vain {
             let tx_id = tx_id.clone();
-            let detail =
-                format!("sent {TRIES} times in vain, and it goes on; the last time: {why}");
+            let detail = format!(
+                "sending failed {TRIES} times in a row, and the node keeps trying; the last error \
+                 was: {why}"
+            );
             self.alert(Alert::Submission { tx_id, detail });
         }
     }
 
-    /// The nonce was somebody else's and another one is reserved: what was said and
-    /// signed about the old one is of no use.
+    /// Discards everything about the old nonce after another transaction took it and a new nonce
+    /// was reserved.
     pub(super) fn reserved_anew(&mut self, tx_id: &TxId) {
         if let Some(local) = self.locals.get_mut(tx_id) {
             local.decisions.clear();
@@ -478,8 +486,8 @@ impl Engine {
             local.own_observation = None;
             local.submission = Submission::default();
             local.look_mono = None;
-            // The answer under way is about the old nonce: taken for the new one's, it
-            // would say that this one was taken too, and leave a gap that nothing fills.
+            // A pending answer is about the old nonce. Applied to the new nonce, it would report
+            // that one as taken too, and leave a gap that nothing fills.
             local.looking = None;
         }
     }

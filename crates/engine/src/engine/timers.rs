@@ -1,4 +1,4 @@
-//! What wakes the engine, and when.
+//! The engine's timers, which tell the driver when to send the next tick.
 
 use quorate_protocol::TxId;
 
@@ -35,7 +35,7 @@ impl Engine {
             match timer {
                 Timer::Start => self.start(now),
                 Timer::Members => self.evaluate_members(now),
-                // After each event the log is written on.
+                // The log writer runs after every event anyway.
                 Timer::Log => {}
                 Timer::Quarantine => self.end_quarantine(now),
                 Timer::Greeting(stream) => self.end_greeting(stream),

@@ -1,4 +1,4 @@
-//! Which protocol version two nodes speak: the greatest that both have named in their
+//! Negotiates the protocol version. Two nodes use the highest version that both name in their
 //! hellos.
 
 use quorate_protocol::NodeId;
@@ -10,12 +10,12 @@ use crate::api::Alert;
 /// The greatest protocol version that this engine speaks; 3 brought the log of segments.
 pub const PROTOCOL_VERSION: u32 = 3;
 
-/// The least protocol version that it speaks: with an older one it has no log in common.
+/// The lowest protocol version that this engine supports. Older versions use an incompatible log.
 pub const PROTOCOL_MIN: u32 = 3;
 
 impl Engine {
-    /// Lets it speak these protocol versions only, least and greatest, as an older or a
-    /// newer engine would: to try them against each other.
+    /// Sets the range of supported protocol versions, to test older and newer engines against each
+    /// other.
     #[must_use]
     pub fn speaking(mut self, least: u32, greatest: u32) -> Self {
         self.speaks = (least, greatest);

@@ -1,11 +1,11 @@
-//! What clients are shown of a transaction.
+//! Answers clients' queries about a transaction: its ballot, its proof and its evidence.
 
 use quorate_protocol::{TxId, wire};
 
 use super::Engine;
 
 impl Engine {
-    /// The vote ledger of one transaction, with this node's own knowledge in it.
+    /// The view of one ballot, with this node's own knowledge of the submission added.
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
         let mut view = self.state.view(tx_id)?;
         if let (Some(submission), Some(local)) = (&mut view.submission, self.locals.get(tx_id)) {

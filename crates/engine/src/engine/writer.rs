@@ -1,7 +1,9 @@
-//! The replicated log: how this node reads it, and who writes it. Whoever wrote last goes
-//! on, by habit and not by right: the next in turn steps in when something that it holds is
-//! missing for too long. Two that write at once do no harm, for one gets the number and the
-//! other reads on.
+//! Reads and writes the replicated log.
+//!
+//! There is no elected leader. The node that wrote the last segment writes the next one, and the
+//! next node in turn takes over if a message that it holds stays out of the log for too long. Two
+//! concurrent writers do no harm, because only one gets the segment number and the other reads its
+//! segment.
 
 mod backlog;
 mod heads;
@@ -36,14 +38,14 @@ const HEAD_EVERY_MS: u64 = 10_000;
 /// How long votes wait for the heads that bring the log's time up to the clocks.
 const HEADS_MS: u64 = 250;
 
-/// The latest segments whose digests are kept, to hold what others say against them.
+/// How many recent segment digests are kept for comparison with other members' heads.
 const DIGESTS: usize = 4_096;
 
 /// What the log lacks, and what is known of who holds it.
 #[derive(Default)]
 pub(super) struct Writer {
     pub(super) backlog: Backlog,
-    /// Counts heads that were news.
+    /// Counts the new heads that were received.
     heard: u64,
     rests: Option<Rests>,
     writing: Option<Writing>,
@@ -58,23 +60,23 @@ pub(super) struct Writer {
     /// The last head of each member.
     heads: BTreeMap<NodeId, SignedHead>,
     digests: BTreeMap<u64, [u8; 32]>,
-    /// Something was decided by what this node holds now.
+    /// Whether this node should sign a new head as soon as it can.
     tells: bool,
-    /// No head is signed before: one is being signed, or the key was away.
+    /// No head is signed before this time, because one is being signed or the key was unavailable.
     next_head_mono: u64,
     told_mono: Option<u64>,
     /// When the store was asked last where the log ends.
     looked_mono: u64,
     /// Ballots whose decision waits until t hold the log.
     unheld: BTreeSet<TxId>,
-    /// Whose log is another one, as far as it was told.
+    /// The members whose heads show a different log.
     apart: BTreeSet<NodeId>,
-    /// It has left its log, and starts again.
+    /// Whether this node has abandoned its log and is about to restart.
     left: bool,
 }
 
-/// There was nothing to write or to say: nor is there before this changes, or that time has
-/// come.
+/// Records that there was nothing to write or sign. That stays true until one of these values
+/// changes or the time has come.
 struct Rests {
     position: u64,
     arrived: u64,
@@ -95,8 +97,8 @@ fn message(said: Said) -> LogMessage {
 }
 
 impl Writer {
-    /// Heads count under the rules that they name; and what counts only together may have lost
-    /// a part.
+    /// Resets the writer for new rules. Old heads no longer count, and a queued proof may have lost
+    /// a signer.
     pub(super) fn enter_epoch(&mut self) {
         self.backlog
             .keep(0, |message| matches!(message.said, Some(Said::Vote(_))));
@@ -159,7 +161,7 @@ impl Engine {
         }
     }
 
-    /// From here on others may be held against what this node holds.
+    /// Records the current head, so that other members' heads can be compared with it.
     pub(super) fn begin_log(&mut self) {
         let Head { number, digest } = self.state.head();
         self.writer.digests.insert(number, digest);
@@ -215,7 +217,7 @@ impl Engine {
     fn read_on(&mut self, now: Now, segment: &[u8]) -> Vec<BoardEntry> {
         let applied = self.state.apply_segment(segment, self.verifier.as_ref());
         let Head { number, digest } = self.state.head();
-        // What was kept was told of when it was read.
+        // Stored segments were already reported when they were first read.
         if let Some(void) = applied.void.filter(|_| self.phase != Phase::Kept) {
             let detail = format!("segment {number} has no effect: {void}");
             self.alert(Alert::StoreTampering { detail });
@@ -242,7 +244,7 @@ impl Engine {
         applied.entries
     }
 
-    /// Writes what the log lacks, or what time it is, if nothing is on its way.
+    /// Writes pending messages or advances the log's time, unless a write is in progress.
     pub(super) fn write_log(&mut self, now: Now) {
         let stopped = matches!(self.signing, Signing::Stopped(_));
         if self.writer.left || stopped || !self.is_live() || self.rests(now) {
@@ -261,7 +263,8 @@ impl Engine {
             }
             writer.writing = None;
         }
-        // A log that goes on from an old one begins when t agree on where that ended.
+        // A log that continues an older one starts only when t members agree on where that one
+        // ended.
         let begins = state.head().number == 0 && state.revision() > 0;
         if begins && writer.holders().count() < threshold {
             self.wake_log(now, wake);
@@ -271,7 +274,7 @@ impl Engine {
         let news = writer.heads.values();
         let news = news.filter(|head| state.wants_head(&head.node_id, &head.body));
         let news: Vec<SignedHead> = news.cloned().collect();
-        // Who is not the one to write gives it time to do so.
+        // A node that is not first in turn gives the writer time to act.
         let rings = state.would_ring(now.wall_ms.saturating_sub(patience), &news);
         // Votes that are written while the log's time lags can be dated back by the next writer.
         let lags = writer.backlog.has_first_votes(state, now)
@@ -281,13 +284,15 @@ impl Engine {
             .backlog
             .oldest(state, now)
             .map(|since| if since > 0 { since + wait_ms } else { 0 });
-        // What the last writer may have dated as it liked is held against another's clock.
+        // Write a segment so that the dates that the last writer accepted are compared with a
+        // second clock.
         let other = state.awaits_another_clock(&self.config.node_id);
         let due = earlier(due, other.then_some(writer.read_mono + patience));
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
             let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
             let next = state.next_alarm_ms(passed);
-            // When it is time each says what its clock shows, and writes when it is its turn.
+            // When the alarm is due, each node signs a head with its clock and then writes in its
+            // turn.
             let next = next.map(|at_ms| match at_ms > now.wall_ms {
                 true => at_ms - now.wall_ms,
                 false => (at_ms + patience).saturating_sub(now.wall_ms).max(50),
@@ -403,25 +408,27 @@ impl Engine {
         }
     }
 
-    /// The store ends there: it has lost the log's end if this node had more when it asked.
+    /// Raises an alert and restores segments if the store's last segment is below what this node
+    /// held when it asked.
     pub(super) fn is_short(&mut self, last: u64, held: u64) {
         if last < held {
             self.alert(Alert::StoreRollback {
                 detail: format!(
-                    "the store ends at segment {last}, and this node holds {held}: it puts them back"
+                    "the store ends at segment {last}, but this node has {held} segments and is \
+                     restoring the missing ones"
                 ),
             });
             self.put_back();
         }
     }
 
-    /// Has the store hold what this node does.
+    /// Restores this node's segments to the store.
     fn put_back(&mut self) {
         let held = self.committed();
         self.out.push(Effect::PutBack { held });
     }
 
-    /// The next entry of a state that is signed for.
+    /// Whether members sign a decision or an abort when a ballot enters this state.
     pub(super) fn is_signed_for(state: BallotState) -> bool {
         state == BallotState::Submitted || quorate_protocol::ballot::is_aborted(state)
     }

@@ -1,4 +1,4 @@
-//! Messages that may be asked for, and ids that were seen.
+//! Caches recent messages, so that peers can request them, and remembers the ids that were seen.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -106,10 +106,9 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
         }
     }
 
-    /// Keeps a message, to be announced and asked for. An author whose share is full
-    /// of what is still being announced gets no more of it: what was announced must be
-    /// there when it is asked for, or this node would break its word for others'
-    /// noise.
+    /// Keeps a message so that it can be announced and requested. If the author's share is full of
+    /// messages that are still being announced, the new message is not kept. Evicting one of those
+    /// would make this node fail requests for a message that it announced.
     pub(crate) fn keep(&mut self, params: &Params, now_ms: u64, share: usize, new: New<P, M>) {
         if self.kept.contains_key(&new.id) {
             return;
@@ -213,8 +212,8 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
         ids
     }
 
-    /// These were announced: their next round comes, or nobody needs to know any more
-    /// who has them.
+    /// Schedules the next round for these announced messages. After the last round, forgets which
+    /// peers have them.
     pub(crate) fn announced(&mut self, params: &Params, ids: &[MessageId]) {
         for id in ids {
             let Some(kept) = self.kept.get_mut(id) else {
@@ -263,7 +262,7 @@ impl<P: Clone + Ord, M: Clone> Cache<P, M> {
     }
 }
 
-/// The next beat at or after a time: what is announced on one beat shares its frames.
+/// Rounds a time up to the next tick, so that announcements share frames.
 fn on_beat(params: &Params, at_ms: u64) -> u64 {
     at_ms.div_ceil(params.tick_ms.max(1)) * params.tick_ms.max(1)
 }

@@ -1,31 +1,31 @@
-//! How statements reach many trustees over few links: the mesh of one node, as a pure
-//! state machine. No clock, no randomness, no socket: times and seeds are arguments.
+//! Gossip for large clusters, as a pure state machine for one node. It uses no clock, randomness or
+//! socket. Times and seeds are arguments.
 //!
-//! Up to [`FULL_MESH`] nodes everybody tells everybody, and nothing of this is needed.
-//! Above it a node pushes what is new to the peers in its *mesh*, about
-//! [`Params::degree`] of its peers, and they push it on. What a push did not reach is
-//! found by *announcements*, the ids of what is new, said to a few others; whoever
-//! lacks one *requests* it, from another announcer if the first does not deliver.
+//! With up to [`FULL_MESH`] nodes, every node sends to every other and gossip is not used. In a
+//! larger cluster a node pushes new messages to its *mesh* of about [`Params::degree`] peers, which
+//! push them on. It also *announces* the ids of new messages to a few other peers. A peer that
+//! lacks a message *requests* it, and asks another announcer if the first does not deliver.
 //!
-//! The model is GossipSub. Version 1.0 of its specification gives mesh, heartbeat and
-//! announcements ("Mesh maintenance", "Gossip emission", "Message cache"); version 1.1
-//! the backoff ("Prune backoff"), the scores ("Peer scoring": P2 first deliveries, P3
-//! mesh deliveries, P7 broken promises and grafts within the backoff) and the bounds
-//! ("Spam protection measures"). That an announced message is waited for a moment, as
-//! its push may be under way, and is then asked for at one announcer after the other,
-//! is Plumtree's (Leitão, Pereira, Rodrigues: *Epidemic Broadcast Trees*, 2007, section
-//! 3.3). Its pruning to a tree is not taken, for each lost frame would cut a branch off; nor
-//! flood publishing and peer exchange, for members are known and all streams stand.
+//! The design follows GossipSub. The mesh, the heartbeat and announcements are from version 1.0 of
+//! its specification ("Mesh maintenance", "Gossip emission", "Message cache"). Version 1.1 adds the
+//! backoff ("Prune backoff"), the scores ("Peer scoring": P2 first deliveries, P3 mesh deliveries,
+//! P7 broken promises and grafts within the backoff) and the limits ("Spam protection measures").
 //!
-//! | module | what is in it |
+//! As in Plumtree (Leitão, Pereira, Rodrigues: *Epidemic Broadcast Trees*, 2007, section 3.3), a
+//! node waits briefly for the push of an announced message, and then asks one announcer after
+//! another. The mesh is not pruned to a tree, because each lost frame would cut off a branch. Flood
+//! publishing and peer exchange are not used either, because the members are known and all streams
+//! stay open.
+//!
+//! | module | content |
 //! |---|---|
-//! | [`mesh`](Mesh) | the machine: what it hears, what it says |
-//! | `cache` | messages that may be asked for; ids that were seen |
-//! | `wants` | ids that were announced and have not come |
-//! | `peers` | what each peer is to this node: in the mesh or not, score, quotas |
+//! | [`mesh`](Mesh) | the state machine |
+//! | `cache` | the messages that peers may request, and the ids that were seen |
+//! | `wants` | the ids that were announced but have not arrived |
+//! | `peers` | each peer's mesh membership, score and quotas |
 //!
-//! Nothing is verified here: a message is handed in once it was found good. Its id and
-//! its author come from outside too.
+//! This module verifies nothing. The caller passes in only verified messages, and supplies their
+//! ids and authors.
 
 mod cache;
 mod mesh;

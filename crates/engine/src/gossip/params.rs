@@ -1,37 +1,38 @@
-//! The numbers of a mesh.
+//! The parameters of the gossip mesh, and their defaults.
 
-/// Up to so many nodes everybody tells everybody.
+/// The largest cluster in which every node sends directly to every other.
 pub const FULL_MESH: usize = 12;
 
 /// Names a message: a digest that is made outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId(pub [u8; 32]);
 
-/// The numbers of a mesh. Times are milliseconds.
+/// The parameters of a mesh. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Params {
-    /// How many peers are in a mesh, taken over the nodes. A node that has fewer by two
-    /// grafts: others graft it too, so it comes to have more than it asked for.
+    /// The target average number of mesh peers. A node grafts when it is two below this number,
+    /// because other nodes graft it too.
     pub degree: usize,
-    /// Below so many it hurries, and pushes to others meanwhile.
+    /// Below this degree a node grafts faster, and also pushes to peers outside the mesh.
     pub degree_least: usize,
-    /// With so many it takes no more.
+    /// At this degree a node accepts no more grafts.
     pub degree_most: usize,
-    /// So many of the mesh it has chosen itself, and keeps room for them: who grafts
-    /// everybody must not be all that anybody hears.
+    /// The number of mesh places that are reserved for peers that this node chose. This keeps peers
+    /// that graft everybody from controlling all that a node hears.
     pub degree_own: usize,
     /// How often the mesh is looked after.
     pub heartbeat_ms: u64,
-    /// The same while the mesh is too small. Announcements leave on this beat too.
+    /// The heartbeat interval while the mesh is too small. Announcements are also sent on this
+    /// interval.
     pub tick_ms: u64,
     /// When a message is announced, counted from its coming: once in each round.
     pub rounds_ms: [u64; 3],
     /// The most peers that are told of the same news in one round.
     pub lazy_most: usize,
-    /// One more peer is told for so many ids that there are to tell.
+    /// One more peer gets the announcement for every this many ids.
     pub ids_per_peer: usize,
-    /// An announcement with fewer ids is filled up to so many with the latest ones, whose
-    /// rounds are over: it costs no frame.
+    /// A smaller announcement is filled up to this size with recent ids, which needs no extra
+    /// frame.
     pub recent_in_frame: usize,
     /// How long an announced message is waited for before it is requested: its push
     /// may be under way.
@@ -62,9 +63,9 @@ pub struct Params {
     pub ids_in_frame: usize,
     /// The most messages that one peer gets on request between two heartbeats.
     pub served_to_peer: u32,
-    /// The most messages of one author that go on between two heartbeats.
+    /// The most messages of one author that are relayed between two heartbeats.
     pub relayed_of_author: u32,
-    /// Who has said nothing in the mesh while so many messages came leaves it.
+    /// A mesh peer is pruned if it has delivered nothing while this many messages arrived.
     pub silent_after: u32,
 }
 

@@ -1,10 +1,9 @@
-//! What each peer is to this node.
+//! Tracks each peer's mesh membership, score and quotas.
 //!
-//! A score says how useful a peer was lately, and nothing else: it chooses whom to ask
-//! first and whom to have in the mesh. It never shuts anybody out for good, for a peer
-//! that is slow, or whose frames are lost, must be able to come back: each heartbeat
-//! brings every score one step nearer to nothing, so that even the least one is above
-//! the floor again after [`SCORE_FLOOR`] − [`SCORE_LEAST`] heartbeats.
+//! A score measures only how useful a peer has been recently. It decides which peer is asked first
+//! and which peers are in the mesh. It never excludes a peer permanently, because a slow peer must
+//! be able to recover. Each heartbeat moves every score one step towards zero, so even the lowest
+//! score reaches the floor after [`SCORE_FLOOR`] − [`SCORE_LEAST`] heartbeats.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +13,10 @@ pub const SCORE_LEAST: i32 = -100;
 /// The highest score.
 pub const SCORE_MOST: i32 = 100;
 
-/// Below this score a peer is not believed to have what it announces, and is not in
-/// the mesh.
+/// Below this score a peer's announcements are ignored, and it is kept out of the mesh.
 pub const SCORE_FLOOR: i32 = -20;
 
-/// What one peer is to this node.
+/// This node's state for one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peer {
     pub(crate) connected: bool,
@@ -48,12 +46,13 @@ impl Peer {
         self.score = (self.score + points).clamp(SCORE_LEAST, SCORE_MOST);
     }
 
-    /// It is believed, and may be in the mesh.
+    /// Whether the peer is connected and its score is at least the floor.
     pub(crate) fn is_good(&self) -> bool {
         self.connected && self.score >= SCORE_FLOOR
     }
 
-    /// It can be spoken with. After a short time, which this says, it is where it was.
+    /// Marks the peer as connected. Returns true if it was gone only briefly and so keeps its place
+    /// in the mesh.
     pub(crate) fn up(&mut self, fresh: bool, patience: u32) -> bool {
         let short = !fresh && self.down < patience;
         self.connected = true;
@@ -88,8 +87,7 @@ impl Peer {
     }
 }
 
-/// All peers that were ever met. Scores and backoffs outlive a stream: who comes back
-/// is who it was.
+/// All peers that have ever connected. Scores and backoffs survive a reconnection.
 pub(crate) type Peers<P> = BTreeMap<P, Peer>;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Chance from a seed: the same numbers on every machine. Not for secrets.
+//! A seeded random number generator that gives the same numbers on every machine. It is not
+//! suitable for secrets.
 
 /// SplitMix64 (Steele, Lea, Flood: *Fast Splittable Pseudorandom Number Generators*,
 /// 2014).
@@ -10,7 +11,7 @@ impl Rng {
         Self(seed)
     }
 
-    /// Mixes more chance in.
+    /// Mixes more entropy into the state.
     pub(crate) fn stir(&mut self, more: u64) {
         self.0 = self.next().wrapping_add(more);
     }

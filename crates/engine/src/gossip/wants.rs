@@ -1,4 +1,5 @@
-//! Ids that were announced and have not come.
+//! Tracks the messages that were announced but have not arrived, and chooses which peer to ask for
+//! each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,9 +55,9 @@ impl<P: Clone + Ord> Wants<P> {
         self.wants.len()
     }
 
-    /// A peer says that it has a message which this node has not. The least of those
-    /// that were not asked makes room for a better one: whoever announces first must not
-    /// be all that is asked.
+    /// Records that a peer has a message that this node lacks. If the list is full, a better peer
+    /// replaces the worst one that has not been asked. Otherwise the earliest announcers could be
+    /// the only peers that are ever asked.
     pub(crate) fn announced(
         &mut self,
         params: &Params,
@@ -136,9 +137,8 @@ impl<P: Clone + Ord> Wants<P> {
         self.due.remove(&(at, id));
         let want = self.wants.get_mut(&id)?;
         let broken_by = want.asked.take();
-        // Those not asked yet first, the best of them before the others. Among equals the
-        // id's bytes choose: liars that announced before everybody else would otherwise
-        // be asked one after the other, and for every message the same one first.
+        // Prefer peers that were not asked yet, then higher scores. Ties are broken by the id's
+        // bytes. Otherwise faulty peers that announce first would always be asked first.
         let turn = |at: usize| id.0[at % id.0.len()];
         let able = want.announcers.iter().enumerate();
         let able = able.filter(|(_, (_, asked))| *asked < ASKED_MOST);

@@ -1,4 +1,5 @@
-//! What this node holds and the log lacks, and when that is too much.
+//! Queues the messages that are waiting to be written to the replicated log, and applies back
+//! pressure when the queue is too large or too old.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,14 @@ use super::message;
 use crate::api::Now;
 use crate::engine::outcomes::digest_of;
 
-/// Back pressure begins when this node's own votes that wait are so many bytes, or one of them
-/// has waited so long. Peers' votes do not count: a liar's would turn honest clients away.
+/// Back pressure starts when this node's own pending votes reach this size, or one of them has
+/// waited this long. Peers' votes do not count, because a faulty peer could otherwise block honest
+/// clients.
 const MOST_OWN_BYTES: usize = 16 << 20;
 const OVERDUE_MS: u64 = 5_000;
 
-/// The most votes that are held for the log. Each trustee has an equal share, so that a liar
-/// fills its own and nobody else's.
+/// The most peer votes that are held for the log. Each trustee has an equal share, so a faulty
+/// trustee can fill only its own.
 pub(in crate::engine) const MOST_HELD: usize = 65_536;
 
 /// A message that the log lacks.
@@ -29,8 +31,8 @@ struct Waiting {
     vote: Option<(NodeId, TxId)>,
     /// The time that a vote bears.
     dated_ms: u64,
-    /// When it came, on the monotonic clock. Others have it then, too, but for this node's
-    /// own start and proposal.
+    /// When the message arrived, on the monotonic clock. It is 0 for messages that only this node
+    /// has, such as its own boot or proposal, so that they are written at once.
     since: u64,
 }
 
@@ -83,7 +85,7 @@ pub(in crate::engine) struct Backlog {
     own: BTreeMap<u64, usize>,
     own_bytes: usize,
     pub(super) arrived: u64,
-    /// At which head of the log, and up to which of them, it was asked whether they are wanted.
+    /// The log head and the last message for which `keep_wanted` has run.
     sifted: (u64, u64),
 }
 
@@ -91,7 +93,7 @@ impl Backlog {
     /// Keeps a message until the log has it, or needs it no more.
     pub(in crate::engine) fn put(&mut self, now: Now, said: Said) {
         if matches!(said, Said::Boot(_)) {
-            // Of a start that is said again the last word counts.
+            // A new boot statement replaces the previous one.
             self.keep(0, |other| !matches!(other.said, Some(Said::Boot(_))));
         }
         let dated_ms = match &said {
@@ -103,8 +105,8 @@ impl Backlog {
         self.add(now, said, None, dated_ms);
     }
 
-    /// Keeps a peer's vote, if its trustee has no more than its share of what is held, and
-    /// no more than two on one transaction: they are all that evidence needs.
+    /// Holds a peer's vote if its trustee is within its share. At most two votes per trustee and
+    /// transaction are held, because evidence needs no more.
     pub(in crate::engine) fn hold(&mut self, now: Now, vote: &Vote, share: usize) -> Holds {
         if self.places.contains_key(&digest_of(&vote.signed)) {
             return Holds::Already;
@@ -174,8 +176,8 @@ impl Backlog {
         }
     }
 
-    /// What the log has need not be written again, whatever came of it; but for what counts
-    /// only together, of which somebody may have written a part.
+    /// Drops the messages that are now in the log, whatever their effect was. Parts of a proof are
+    /// kept, because another writer may have written only some of them.
     pub(super) fn read(&mut self, messages: &[LogMessage]) {
         if self.waiting.is_empty() {
             return;
@@ -210,7 +212,7 @@ impl Backlog {
         waiting.filter(move |waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms))
     }
 
-    /// Whether a vote can go into the log now whose date will count: a second one's does not.
+    /// Whether a first vote is ready to be written. Only a first vote's time affects the ballot.
     pub(super) fn has_first_votes(&self, state: &LogState, now: Now) -> bool {
         self.timely(state, now).any(|waiting| match &waiting.vote {
             Some((node_id, tx_id)) => state
@@ -220,7 +222,8 @@ impl Backlog {
         })
     }
 
-    /// What goes into one batch: what counts only together stays together.
+    /// Selects the messages for one batch. Parts of a proof get a higher size limit, so that they
+    /// stay together.
     pub(super) fn batch(&self, state: &LogState, now: Now) -> Vec<LogMessage> {
         let mut len = 0;
         let fits = |message: &&LogMessage| {
@@ -256,7 +259,8 @@ impl Backlog {
         let waited_ms = oldest.map_or(0, |oldest| now.mono_ms.saturating_sub(oldest.since));
         (self.own_bytes >= MOST_OWN_BYTES || waited_ms >= OVERDUE_MS + patience_ms).then(|| {
             format!(
-                "this node's votes have waited for the log for {} s, {} by now: it opens no further ballot until the store takes them",
+                "this node's votes have waited {} s for the replicated log ({} pending), so it \
+                 opens no new ballot until the store accepts them",
                 waited_ms / 1_000,
                 self.own.len()
             )

@@ -1,5 +1,8 @@
-//! What a node says of how far it holds the log, and what others say: only what t hold is decided.
-//! Who holds another log than t others do leaves it, for by that one nothing can have been decided.
+//! Signs this node's heads and compares them with those of other members. A head says how far a
+//! member holds the log.
+//!
+//! A node signs a decision only once t members hold the segment that led to it. A node whose log
+//! differs from that of t others abandons it, because nothing can have been decided on that branch.
 
 use quorate_protocol::TxId;
 use quorate_protocol::segment::Head;
@@ -28,8 +31,9 @@ impl Engine {
         self.writer.held_by(threshold).unwrap_or(0)
     }
 
-    /// The latest head beyond this node's that N − t + 1 others have signed, or all others. Fewer
-    /// must not lead it away from an honest store; so many could block every ballot anyway.
+    /// The latest head beyond this node's own that N − t + 1 other members, or all of them, have
+    /// signed. Fewer members must not be able to lead this node away from an honest store, and that
+    /// many could block every ballot anyway.
     pub fn head_of_others(&self) -> Option<Head> {
         let rules = self.state.rules();
         let enough = rules.starters().min(rules.total() - 1);
@@ -76,7 +80,7 @@ impl Engine {
         let writer = &mut self.writer;
         let order = |head: &SignedHead| (head.body.number, head.body.time_ms);
         let known = writer.heads.get(&head.node_id);
-        // A clock may be set back: then the later word is the one with the greater number.
+        // Compare the segment number first, because a clock can be set back.
         if known.is_some_and(|known| order(known) >= order(&head)) {
             return Worth::Spent;
         }
@@ -89,11 +93,13 @@ impl Engine {
         if !other {
             writer.apart.remove(&node_id);
         } else if writer.apart.insert(node_id.clone()) {
-            let detail = format!("{node_id} holds another log than this node at segment {number}");
+            let detail = format!(
+                "the replicated log of {node_id} differs from this node's at segment {number}"
+            );
             self.alert(Alert::StoreTampering { detail });
-            // It may have read it in the store.
+            // The peer may have read its version from the store.
             self.put_back();
-            // t others, or all where t needs all, know better than this node alone.
+            // Follow t others, or all others if t is N, rather than this node's own log.
             let rules = self.state.rules();
             let enough = rules.threshold().min(rules.total() - 1).max(1);
             if self.writer.apart.len() >= enough {
@@ -104,7 +110,8 @@ impl Engine {
         Worth::New
     }
 
-    /// t others hold another log. Nothing was decided by this one: that takes t who hold it.
+    /// Abandons this node's log because t others hold a different one. Nothing was decided on this
+    /// branch, because that needs t holders.
     fn leave_log(&mut self) {
         if !std::mem::replace(&mut self.writer.left, true) {
             let after = self.committed();
@@ -114,7 +121,7 @@ impl Engine {
 
     /// Says how far this node holds the log, where that is news to others.
     pub(in crate::engine) fn tell_head(&mut self, now: Now) {
-        // Who has lost its journal may hold less than others believe by what it said.
+        // A node that lost its journal may hold less than its earlier heads claim.
         let quarantined = matches!(self.signing, Signing::Quarantined { .. });
         if quarantined || now.mono_ms < self.writer.next_head_mono {
             return;
@@ -143,7 +150,7 @@ impl Engine {
             // All clocks were ahead: the log's time goes back when t say so.
             || (rested(RETRY_MS) && self.state.asks_back(&head));
         if wanted && now.mono_ms >= self.writer.looked_mono + HEAD_EVERY_MS {
-            // Nobody hears of what somebody takes out of the middle.
+            // No notification arrives when segments are deleted from the store, so poll it.
             self.writer.looked_mono = now.mono_ms;
             let ticket = self.ask(now, Pending::Unawaited);
             self.out.push(Effect::ReadHead { ticket });
@@ -166,7 +173,7 @@ impl Engine {
             statement::open::<HeadBody>(&signed, &rules, self.verifier.as_ref()).ok()
         });
         let Some(head) = opened else {
-            // The key was away: another try a while later.
+            // The key was unavailable. Try again later.
             self.writer.next_head_mono = now.mono_ms + RETRY_MS;
             let again = self.writer.next_head_mono.saturating_sub(HEAD_EVERY_MS);
             self.writer.told_mono = Some(again);
@@ -178,13 +185,13 @@ impl Engine {
             ..wire::Batch::default()
         };
         self.broadcast(now, batch);
-        // Its own last word counts, whatever its clock has said before.
+        // This node's latest head always replaces its previous one, even if the clock went back.
         self.writer.heads.insert(head.node_id.clone(), head);
         self.writer.heard += 1;
         self.look_at_unheld();
     }
 
-    /// This node's last word on how far it holds the log, for a peer that may not have it.
+    /// This node's latest head, for a peer that may not have it.
     pub(in crate::engine) fn own_head(&self) -> Option<SignedStatement> {
         let own = self.writer.heads.get(&self.config.node_id);
         own.map(|head| head.signed.clone())

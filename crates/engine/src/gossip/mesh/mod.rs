@@ -1,16 +1,16 @@
-//! The machine of one node. It is fed what comes ([`Mesh::peer_up`], [`Mesh::arrived`],
-//! [`Mesh::announced`] …), is woken at [`Mesh::next_wake`], and says through
-//! [`Mesh::take_outputs`] what is to be sent.
+//! The gossip state machine of one node. The caller feeds it events such as [`Mesh::peer_up`],
+//! [`Mesh::arrived`] and [`Mesh::announced`], wakes it at [`Mesh::next_wake`], and sends what
+//! [`Mesh::take_outputs`] returns.
 //!
-//! | heard | done |
+//! | event | action |
 //! |---|---|
-//! | a new message, from anybody | kept; pushed to the mesh, but not to those that have it (one of this node's own to some others too); announced in each round to a few that are not in the mesh |
-//! | a known one | its sender is known to have it |
-//! | an announcement | what is not known is waited for a moment, then requested of the announcer with the best score, then of the next one |
-//! | a request | what is kept is sent, up to a quota |
-//! | a graft | taken into the mesh, and told of the latest messages; pruned at once when the score is below the floor, the backoff not over, or the mesh full of peers that are of use |
-//! | a prune | out of the mesh for as long as it says |
-//! | a heartbeat | scores one step nearer to nothing; who is below the floor, or says nothing while others do, is pruned; one peer is grafted while there are too few |
+//! | a new message | Cache it and push it to the mesh peers that lack it. This node's own messages also go to some other peers. In each round, announce it to a few peers outside the mesh. |
+//! | a known message | Note that its sender has it. |
+//! | an announcement | Wait briefly for each unknown message. Then request it from the announcer with the best score, and then from the next. |
+//! | a request | Send the cached messages, up to a quota. |
+//! | a graft | Add the peer to the mesh and announce the latest messages to it. Prune it instead if its score is below the floor, its backoff is not over, or the mesh is full of useful peers. |
+//! | a prune | Remove the peer from the mesh for the backoff that it names. |
+//! | a heartbeat | Move scores one step towards zero. Prune peers that are below the floor or that stay silent while others deliver. Graft one peer if there are too few. |
 
 mod tend;
 
@@ -22,10 +22,10 @@ use crate::gossip::peers::{Peer, Peers};
 use crate::gossip::rng::Rng;
 use crate::gossip::wants::Wants;
 
-/// For a message that this peer brought first.
+/// The score for delivering a message first.
 const FIRST: i32 = 1;
 
-/// For a message that it announced and has not delivered when it was asked.
+/// The score for announcing a message and then not delivering it on request.
 const BROKEN_PROMISE: i32 = -1;
 
 /// The least share of an author in what is kept.
@@ -136,16 +136,17 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         }
     }
 
-    /// Mixes chance that nobody else knows into what is picked from now on.
+    /// Mixes unpredictable data into the random choice of peers.
     pub fn stir(&mut self, chance: u64) {
         self.rng.stir(chance);
     }
 
-    /// A peer can be spoken with. Call it for members only: what is known of a peer
-    /// stays when its stream ends. A `fresh` one knows nothing of this node: it has
-    /// started anew. One that was away for a short time has its place in the mesh still.
-    /// Whoever may have missed something is told of the latest messages: a peer in the
-    /// mesh, and anybody who was away for long.
+    /// Reports that a peer has connected. Call this for members only, because a peer's data is kept
+    /// after it disconnects.
+    ///
+    /// A `fresh` peer has restarted and knows nothing about this node. A peer that was disconnected
+    /// only briefly keeps its place in the mesh. The latest messages are announced to a mesh peer
+    /// and to a peer that was gone for long, because they may have missed some.
     pub fn peer_up(&mut self, now_ms: u64, peer: P, fresh: bool) {
         let known = self.peers.entry(peer.clone()).or_default();
         let short = known.up(fresh, self.params.patience);
@@ -159,7 +160,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         self.heartbeat_ms = beats.into_iter().flatten().min();
     }
 
-    /// A peer can be spoken with no more.
+    /// Reports that a peer has disconnected.
     pub fn peer_down(&mut self, peer: &P) {
         if let Some(peer) = self.peers.get_mut(peer) {
             peer.connected = false;
@@ -167,8 +168,9 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         self.sends.remove(peer);
     }
 
-    /// A message came from a peer; whether it is any good is not known yet. True when
-    /// it was seen before. Call it for each one that comes, before [`Self::accept`], [`Self::remember`] or [`Self::postpone`].
+    /// Reports a message from a peer that is not verified yet. Returns true if it was seen before.
+    /// Call this for every message, before [`Self::accept`], [`Self::remember`] or
+    /// [`Self::postpone`].
     pub fn arrived(&mut self, from: &P, id: &MessageId) -> bool {
         let known = self.cache.has_seen(id);
         if let Some(peer) = self.peers.get_mut(from) {
@@ -181,9 +183,9 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         known
     }
 
-    /// A message was found good and is to go on: one of this node's own, or one that
-    /// came from a peer. One that was seen before goes nowhere; nor does, until the next
-    /// heartbeat, one of an author that has sent too many.
+    /// Forwards a verified message from this node or from a peer. A message that was seen before is
+    /// not forwarded. Neither are the messages of an author that has exceeded its quota for this
+    /// heartbeat.
     pub fn accept(
         &mut self,
         now_ms: u64,
@@ -225,8 +227,8 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         self.cache.keep(&self.params, now_ms, share, new);
     }
 
-    /// A message was found good, but nobody needs it any more: it is not asked for
-    /// again, and goes nowhere.
+    /// Marks a verified but useless message as seen, so that it is neither requested again nor
+    /// forwarded.
     pub fn remember(&mut self, now_ms: u64, from: &P, id: MessageId) {
         if !self.cache.has_seen(&id) {
             self.settle(now_ms, Some(from), id);
@@ -251,8 +253,8 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         }
     }
 
-    /// Announces messages that still matter, however old, at once to the mesh and to a
-    /// few others. What is kept no more is kept anew.
+    /// Announces messages that are still needed, however old, to the mesh and a few other peers.
+    /// Messages that have left the cache are cached again.
     pub fn remind(&mut self, now_ms: u64, messages: Vec<(MessageId, P, M, usize)>) {
         if messages.is_empty() {
             return;
@@ -401,8 +403,9 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         (self.params.cache_most / authors).max(SHARE_LEAST)
     }
 
-    /// Whom news is pushed to: the mesh, and others while that is too small. What is
-    /// this node's own goes to others too, lest a mesh of liars keep it back.
+    /// The peers to which a new message is pushed: the mesh, and other peers while the mesh is too
+    /// small. This node's own messages also go to other peers, so that a mesh of faulty peers
+    /// cannot suppress them.
     fn eager(&mut self, own: bool) -> Vec<P> {
         let mut to = self.mesh_peers();
         let wanted = if own {
@@ -416,7 +419,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         to
     }
 
-    /// So many peers outside the mesh.
+    /// Picks `count` random peers outside the mesh.
     fn lazy(&mut self, count: usize) -> Vec<P> {
         let others = self.those(|peer| peer.connected && !peer.is_in_mesh());
         self.rng.pick(others, count)

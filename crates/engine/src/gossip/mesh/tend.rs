@@ -1,13 +1,13 @@
-//! Who is in the mesh: grafts and prunes, heard and said.
+//! Maintains the set of mesh peers by sending and handling grafts and prunes.
 
 use super::{Mesh, Output};
 use crate::gossip::peers::Peer;
 
-/// For a graft within the backoff.
+/// The score for a graft during the backoff.
 const RUDE_GRAFT: i32 = -10;
 
-/// A graft is not rude when it comes so little before the end of the backoff, in
-/// milliseconds: the two ends count from the sending and from the coming of the prune.
+/// A graft this close to the end of the backoff is not penalised, in milliseconds. One end counts
+/// from sending the prune and the other from receiving it.
 const RUDE_SLACK_MS: u64 = 5_000;
 
 /// The longest backoff that another node can impose, in milliseconds.
@@ -37,9 +37,9 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         self.catch_up(from);
     }
 
-    /// Whether there is room in the mesh for one more that grafts. In a full one a peer
-    /// that has brought nothing yet gives its place up: or whoever grafts first, and
-    /// brings nothing, would keep the others out.
+    /// Whether there is room for a peer that grafts. In a full mesh a peer that has delivered
+    /// nothing is pruned to make room. Otherwise idle peers that graft first could keep all others
+    /// out.
     fn makes_room(&mut self, now_ms: u64) -> bool {
         let room = self.params.degree_most - self.params.degree_own;
         let guests = self.those(|peer| peer.is_in_mesh() && !peer.chosen);
@@ -87,7 +87,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
             let able =
                 |peer: &Peer| !peer.is_in_mesh() && peer.is_good() && now_ms >= peer.backoff_until;
             let mut able = self.those(able);
-            // Who was of use before whom nobody knows, and both before who was not.
+            // Prefer peers whose score is not negative.
             let used: Vec<_> = able
                 .iter()
                 .filter(|p| self.score(p) >= 0)
@@ -117,7 +117,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
 
     fn prune(&mut self, now_ms: u64, to: &P) {
         let backoff_ms = self.params.backoff_ms;
-        // Longer than what the other end is told, lest a graft of this node be rude.
+        // Wait longer than the peer is told to, so that this node's next graft is not penalised.
         let slack_ms = 2 * self.params.heartbeat_ms;
         if let Some(peer) = self.peers.get_mut(to) {
             peer.leaves_mesh(now_ms + backoff_ms + slack_ms);
