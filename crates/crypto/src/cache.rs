@@ -1,5 +1,5 @@
-//! Signatures that were found good are not checked again: a vote arrives by many
-//! peers, and is judged by several readers of one node.
+//! Caches successful signature verifications. The same vote arrives from many peers, and several
+//! parts of one node verify it.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,23 +13,23 @@ use crate::verify::{Ed25519Verifier, ItemRef, VerifyItem, verify_refs};
 /// How many good signatures are remembered unless told otherwise.
 pub const DEFAULT_CAPACITY: usize = 65_536;
 
-/// Locks, so that readers on several threads seldom wait for each other.
+/// The number of locks. Sharding keeps threads from waiting for each other.
 const SHARDS: usize = 16;
 
 type Digest = [u8; 32];
 
-/// An [`Ed25519Verifier`] that remembers what it found good. Bad signatures are
-/// not remembered: whoever sends them could push the good ones out.
+/// An [`Ed25519Verifier`] that caches valid signatures. Invalid signatures are not cached, because
+/// an attacker could use them to evict the valid ones.
 ///
-/// Share it in an `Arc`. Memory is bounded by the capacity, about 80 bytes each.
+/// Share it in an `Arc`. Memory is bounded by the capacity, at about 80 bytes for each entry.
 pub struct CachedVerifier {
     shards: Vec<Mutex<Shard>>,
     /// Entries in one generation of one shard.
     generation: usize,
 }
 
-/// Two generations: new entries go to the young one; when it is full, it becomes
-/// the old one, and what nobody asked for since is forgotten.
+/// A cache with two generations. New entries go to the young generation. When that is full it
+/// replaces the old generation, whose unused entries are dropped.
 #[derive(Default)]
 struct Shard {
     young: HashSet<Digest>,
@@ -108,7 +108,7 @@ impl CachedVerifier {
         true
     }
 
-    /// Whether it is known, or `check` finds it good now.
+    /// Whether the digest is cached, or `check` succeeds now.
     fn is_good(&self, digest: Digest, check: impl FnOnce() -> bool) -> bool {
         if self.knows(&digest) {
             return true;
@@ -150,7 +150,7 @@ impl Verifier for CachedVerifier {
     }
 
     fn approves(&self, signer: &ChainAddress, message: &[u8], signature: &[u8]) -> bool {
-        // No scheme has this number, so these are no digests of the other kind.
+        // No scheme has the number -1, so these digests cannot collide with those of statements.
         let digest = digest_of(-1, [&signer.0, b"", message, signature]);
         self.is_good(digest, || {
             Ed25519Verifier.approves(signer, message, signature)
@@ -166,8 +166,8 @@ impl std::fmt::Debug for CachedVerifier {
     }
 }
 
-/// A poisoned lock is taken all the same: a set of digests has no half-done state
-/// that could turn a bad signature into a good one.
+/// Ignores lock poisoning. A set of digests has no intermediate state in which an invalid signature
+/// would pass.
 fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
     shard.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,6 +1,6 @@
-//! Chain keys: secp256k1, as Ethereum has them. A trustee's approves payments, a wallet's
-//! pays for gas. Their files are those that wallets export: a keystore and a file with its
-//! password, or the key itself.
+//! Ethereum keys (secp256k1) and their files. A trustee's chain key approves payments, and a wallet
+//! key pays for gas. A key file is either an encrypted keystore, with its password in a second
+//! file, or the plain private key.
 
 mod keystore;
 
@@ -18,51 +18,51 @@ pub use keystore::KeystoreError;
 /// Why a chain key could not be made, read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum EthereumKeyError {
-    /// The file, or that with its password.
+    /// The key file or the password file cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
     /// The file is there, but holds something else.
     #[error(
-        "{} holds no chain key: it must be a keystore in JSON, or the private key as 64 \
+        "{} does not contain a chain key: it must be a keystore in JSON, or the private key as 64 \
          hexadecimal digits",
         .0.display()
     )]
     Malformed(PathBuf),
-    /// A key or an address where the name of its file belongs. It is not repeated here, for
-    /// errors are seen by others.
+    /// A key or an address was given instead of a file name. The error does not repeat it, because
+    /// other people may see the error.
     #[error(
-        "a chain key or an address stands where the name of a file belongs: put the key into a \
-         file, and name that"
+        "expected a file name, but found a chain key or an address: put the key into a file and \
+         give the name of that file"
     )]
     NotAFile,
-    /// An address where the key belongs.
+    /// The file contains an address instead of a key.
     #[error(
-        "{} holds an address, not the key that it belongs to: export the private key, or a \
-         keystore, from the wallet",
+        "{} contains an address, not a private key: export the private key or a keystore from the \
+         wallet",
         .0.display()
     )]
     Address(PathBuf),
-    /// A keystore, and nothing to open it with.
+    /// The file is a keystore, but no password file was given.
     #[error(
-        "{} is a keystore: name the file that holds its password, too",
+        "{} is a keystore: also give the file that contains its password",
         .0.display()
     )]
     NoPassword(PathBuf),
-    /// A password file that holds none.
+    /// The password file contains no password.
     #[error(
-        "{} holds no password: it must be text in UTF-8, in the first line",
+        "{} does not contain a password: the first line must be the password, in UTF-8",
         .0.display()
     )]
     NotAPassword(PathBuf),
     /// The keystore was made with another password.
-    #[error("the password in {} is not that of {}", password.display(), path.display())]
+    #[error("the password in {} does not open the keystore {}", password.display(), path.display())]
     WrongPassword {
         /// The keystore.
         path: PathBuf,
         /// The file with the password.
         password: PathBuf,
     },
-    /// The keystore.
+    /// The keystore is invalid or unsupported.
     #[error("{} cannot be opened: {source}", path.display())]
     Keystore {
         /// Where it is.
@@ -71,7 +71,7 @@ pub enum EthereumKeyError {
         source: KeystoreError,
     },
     /// The operating system gave no randomness.
-    #[error("the operating system gave no randomness: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Randomness(getrandom::Error),
 }
 
@@ -87,7 +87,7 @@ impl EthereumKey {
         let mut bytes = Zeroizing::new([0; 32]);
         loop {
             getrandom::fill(&mut *bytes).map_err(EthereumKeyError::Randomness)?;
-            // Once in 2¹²⁷ they are no key.
+            // Random bytes are an invalid key about once in 2¹²⁷ tries.
             if let Some(key) = Self::from_bytes(&bytes) {
                 return Ok(key);
             }
@@ -100,13 +100,12 @@ impl EthereumKey {
         SigningKey::from_slice(secret).ok().map(Self)
     }
 
-    /// Reads a keystore, whose password is in the first line of the file `password`, or the
-    /// key as 64 hexadecimal digits, which needs none. Opening a keystore takes about a
-    /// second.
+    /// Reads a key file. For a keystore, the first line of the file `password` is the password, and
+    /// opening takes about a second. A plain key of 64 hexadecimal digits needs no password.
     ///
     /// # Errors
-    /// [`FileError::Exposed`] when others than its owner can reach one of the files, with the
-    /// command that mends it; otherwise another [`EthereumKeyError`].
+    /// [`FileError::Exposed`] if other users can access one of the files, with the command that
+    /// fixes it. Otherwise another [`EthereumKeyError`].
     pub fn read(path: &Path, password: Option<&Path>) -> Result<Self, EthereumKeyError> {
         let malformed = || EthereumKeyError::Malformed(path.to_owned());
         let named = path.to_str().map(digits).and_then(|d| hex::decode(d).ok());
@@ -142,8 +141,9 @@ impl EthereumKey {
         Self::from_bytes(&secret).ok_or_else(malformed)
     }
 
-    /// Writes a new file, for its owner only; never over an old one. With a file that holds a
-    /// password it is a keystore, without one the key itself.
+    /// Writes the key to a new file that only its owner can access. An existing file is never
+    /// overwritten. With a password file the result is a keystore, and without one it is the plain
+    /// key.
     ///
     /// # Errors
     /// [`FileError::Exists`] or another [`EthereumKeyError`].

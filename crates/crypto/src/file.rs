@@ -1,5 +1,6 @@
-//! How files get to disk and back: whole or not at all, secrets for their owner only,
-//! from the first moment on, and text as people's editors leave it.
+//! Reads and writes files safely. A failed write leaves no partial file. A file with a secret is
+//! restricted to its owner from the moment it is created. Text is accepted in the encodings that
+//! common editors produce.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -31,11 +32,15 @@ pub enum FileError {
         source: io::Error,
     },
     /// A file that must not be written over is there already.
-    #[error("{} exists already: remove it first if it is really not needed any more", .0.display())]
-    Exists(PathBuf),
-    /// A secret that others than its owner can reach.
     #[error(
-        "{} holds a secret but is open to others (mode {mode:04o}): in Kubernetes set the volume's defaultMode to 0400, elsewhere run `chmod 600 {}`",
+        "{} exists already: remove it first, but only if you are sure that it is no longer needed",
+        .0.display()
+    )]
+    Exists(PathBuf),
+    /// A file with a secret that other users can access.
+    #[error(
+        "{} contains a secret, but other users can access it (mode {mode:04o}): in Kubernetes set \
+         the volume's defaultMode to 0400, elsewhere run `chmod 600 {}`",
         path.display(),
         quoted(path)
     )]
@@ -46,10 +51,13 @@ pub enum FileError {
         mode: u32,
     },
     /// More than [`MAX_LEN`] bytes.
-    #[error("{} is larger than 1 MiB, so it is not the file that is wanted here", .0.display())]
+    #[error(
+        "{} is larger than 1 MiB, which is too large for this kind of file: check the path",
+        .0.display()
+    )]
     TooLarge(PathBuf),
     /// Neither UTF-8 nor UTF-16 with a byte-order mark.
-    #[error("{} holds no text: save it as UTF-8", .0.display())]
+    #[error("{} is not a text file: save it as UTF-8", .0.display())]
     Encoding(PathBuf),
     /// A PEM file that does not hold what it should, or more than is read of it.
     #[error("{} {reason}", path.display())]
@@ -122,31 +130,30 @@ pub fn text(bytes: &[u8]) -> Option<String> {
     odd.is_empty().then_some(text)
 }
 
-/// Whether others than this process's user can reach a secret in a file of this owner. Its
-/// group may read one that belongs to root: so container platforms hand secrets to a process
-/// that does not run as root, and PostgreSQL takes its keys.
+/// Whether users other than this process's user can access a secret with this mode and owner. A
+/// file that belongs to root may be readable by its group. Container platforms pass secrets to
+/// non-root processes in this way, and PostgreSQL has the same rule for its keys.
 fn is_exposed(mode: u32, owner: u32, user: u32) -> bool {
     let handed = owner == 0 && user != 0;
     mode & if handed { 0o037 } else { 0o077 } != 0
 }
 
-/// Reads a file that holds a secret, and refuses when others may read, write or execute
-/// it. The bytes are wiped from memory when dropped.
+/// Reads a file that contains a secret, and refuses it if others may read, write or execute it. The
+/// bytes are wiped from memory when dropped.
 ///
 /// # Errors
-/// [`FileError::Exposed`], whose text holds the command that mends it; otherwise as
-/// [`read`].
+/// [`FileError::Exposed`], whose text includes the command that fixes it. Otherwise as [`read`].
 pub fn read_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let io = || FileError::io("read", path);
     let file = File::open(path).map_err(io())?;
-    // Asked of the open file, so that what is checked is what is read.
+    // Check the open file, so that the file cannot be swapped between the check and the read.
     let metadata = file.metadata().map_err(io())?;
     let mode = metadata.mode() & 0o7777;
     if is_exposed(mode, metadata.uid(), rustix::process::geteuid().as_raw()) {
         let path = path.to_owned();
         return Err(FileError::Exposed { path, mode });
     }
-    // Room for all of it at once: a buffer that grows leaves copies behind.
+    // Allocate once, because a growing buffer leaves copies of the secret in memory.
     let room = metadata.len().min(MAX_LEN) as usize + 1;
     let mut bytes = Zeroizing::new(Vec::with_capacity(room));
     take(file, &mut bytes, path)?;
@@ -173,7 +180,7 @@ pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> 
     fill(file, bytes)
         .and_then(|()| sync_parent(path))
         .map_err(|error| {
-            // The first error is the one to tell.
+            // Report the write error, even if the removal fails too.
             let _ = fs::remove_file(path);
             FileError::io("write", path)(error)
         })
@@ -258,7 +265,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// The path as a shell takes it.
+/// Quotes the path for a shell, if necessary.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:@%".contains(c);

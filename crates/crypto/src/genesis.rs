@@ -1,4 +1,5 @@
-//! The genesis rules document, made from the members' records: `quorate rules init`.
+//! Builds the genesis rules document from the members' records, as `quorate rules init` does, and
+//! reads rules files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,17 +32,17 @@ pub enum GenesisError {
     File(#[from] FileError),
 }
 
-/// What a genesis says beside its members. Limits are those of
-/// [`quorate_protocol::rules`].
+/// The settings of a genesis other than its members. [`quorate_protocol::rules`] defines their
+/// limits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GenesisParams {
     /// The cluster's name: `[a-z0-9-]`, 1 to 63 characters.
     pub cluster_name: String,
     /// t: votes that decide.
     pub threshold: u32,
-    /// What dissent means.
+    /// The policy for dissenting votes.
     pub dissent: DissentPolicy,
-    /// What silence means.
+    /// The policy for members that do not vote.
     pub silence: SilencePolicy,
     /// Milliseconds from the vote that starts a ballot to its deadline.
     pub vote_timeout_ms: u64,
@@ -145,16 +146,16 @@ pub fn read_genesis(path: &Path) -> Result<Rules, GenesisError> {
     Ok(Rules::genesis(&file::read(path)?, &Ed25519Verifier)?)
 }
 
-/// Reads a genesis, or the chain of documents from one on, and checks each step. Whether it is
-/// the right cluster's the caller knows.
+/// Reads a genesis or a chain of rules documents, and verifies each epoch. The caller must check
+/// that the rules belong to the right cluster.
 ///
 /// # Errors
-/// Why not, for people.
+/// A human-readable description of what is wrong.
 pub fn read_rules(path: &Path) -> Result<Arc<Rules>, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     let neither = match Rules::genesis(&bytes, &Ed25519Verifier) {
         Ok(genesis) => return Ok(Arc::new(genesis)),
-        Err(error) => format!("holds neither a genesis nor a chain of rules: {error}"),
+        Err(error) => format!("contains neither a genesis nor a chain of rules: {error}"),
     };
     let chain = RulesChain::decode(&*bytes).unwrap_or_default();
     let cluster_id = ClusterId(digest_of(&chain.links.first().ok_or(&neither)?.document).0);

@@ -1,5 +1,5 @@
-//! Signing keys and the files they live in: PKCS#8 in PEM, mode 0600. A hybrid key has ML-DSA-87
-//! in a second block behind its Ed25519.
+//! Signing keys and their files. A key file is PKCS#8 in PEM with mode 0600. The file of a hybrid
+//! key has a second block with ML-DSA-87 after the Ed25519 block.
 
 use std::path::{Path, PathBuf};
 
@@ -21,15 +21,16 @@ pub enum KeyError {
     File(#[from] FileError),
     /// The file is there, but holds no such key.
     #[error(
-        "{} holds no Ed25519 private key in PKCS#8 PEM: `openssl pkey -in FILE -noout -text` shows what it holds",
+        "{} does not contain an Ed25519 private key in PKCS#8 PEM: `openssl pkey -in FILE -noout \
+         -text` shows what it contains",
         .0.display()
     )]
     Malformed(PathBuf),
     /// The library made no key.
-    #[error("no ML-DSA key could be made")]
+    #[error("cannot generate an ML-DSA key")]
     MlDsa,
     /// The operating system gave no randomness.
-    #[error("the operating system gave no randomness: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Randomness(getrandom::Error),
 }
 
@@ -37,7 +38,7 @@ pub enum KeyError {
 /// public key only.
 pub struct SigningKey {
     seed: Zeroizing<[u8; 32]>,
-    /// AWS-LC's signs faster than dalek's, which still reads and writes the files.
+    /// AWS-LC signs faster than dalek. dalek is still used to read and write the files.
     first: Ed25519KeyPair,
     second: Option<ml_dsa::Key>,
 }
@@ -66,7 +67,7 @@ impl SigningKey {
         key
     }
 
-    /// The same with a new ML-DSA-87 key as its second half.
+    /// Adds a new ML-DSA-87 key, which makes this a hybrid key.
     ///
     /// # Errors
     /// [`KeyError::Randomness`].
@@ -76,7 +77,7 @@ impl SigningKey {
         self.hybrid_from_seed(&seed)
     }
 
-    /// The same from a seed, as FIPS 204 derives it.
+    /// Adds an ML-DSA-87 key that is derived from a seed as in FIPS 204.
     ///
     /// # Errors
     /// [`KeyError::MlDsa`].
@@ -113,8 +114,8 @@ impl SigningKey {
     /// Reads a key file.
     ///
     /// # Errors
-    /// [`FileError::Exposed`] when others than its owner can reach it, with the
-    /// command that mends it; [`KeyError::Malformed`] when it holds something else.
+    /// [`FileError::Exposed`] if other users can access the file, with the command that fixes it.
+    /// [`KeyError::Malformed`] if the file does not contain such a key.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
         let pem = file::read_secret(path)?;
         file::text(&pem)
@@ -149,7 +150,7 @@ impl SigningKey {
         Ok(file::write_new(path, pem.as_bytes(), file::SECRET)?)
     }
 
-    /// Without the public key in it: version 1 of PKCS#8 is what every tool reads.
+    /// Omits the public key, because every tool can read version 1 of PKCS#8.
     fn pem(&self) -> Option<Zeroizing<String>> {
         let mut pair = KeypairBytes {
             secret_key: *self.seed,

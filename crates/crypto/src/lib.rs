@@ -1,10 +1,9 @@
-//! Signatures and the files that hold keys: one verification predicate for the
-//! whole cluster, signing keys that do not leak, member records, and the genesis
-//! rules document made from them.
+//! Signatures and key files for Quorate: verification that gives the same result on every node,
+//! signing keys, member records and the genesis rules document.
 //!
-//! Reading order: [`verify`] is the predicate, [`cache`] remembers what it said,
-//! [`key`] signs what trustees say and [`ethereum`] what they pay, [`mod@file`] is how
-//! anything gets to disk and [`pem`] how certificates are read from it, [`member`] and [`genesis`] are what a cluster starts from.
+//! [`verify`] verifies signatures, and [`cache`] caches the results. [`key`] signs statements, and
+//! [`ethereum`] signs payments. [`mod@file`] reads and writes files safely, and [`pem`] reads TLS
+//! certificates. [`member`] and [`genesis`] create the documents that a cluster starts from.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

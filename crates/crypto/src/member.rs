@@ -1,5 +1,5 @@
-//! Member records: what a trustee tells the cluster about itself, signed by all of its
-//! keys, and the files they travel in.
+//! Creates, writes and reads member records. A member record contains a trustee's id and public
+//! keys, and is signed by all of those keys.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +25,7 @@ pub enum MemberError {
     #[error("cluster name: {0}")]
     ClusterName(#[from] NameError),
     /// One key for two purposes.
-    #[error("vote key and node key of {0} are the same: make one key for each")]
+    #[error("the vote key and the node key of {0} are the same: generate a separate key for each")]
     SameKey(NodeId),
     /// The record.
     #[error("{}: {source}", path.display())]
@@ -60,8 +60,8 @@ pub fn make_member_record(
     Ok(signed)
 }
 
-/// The same for a chain key that is elsewhere: what is missing is its signature of
-/// [`chain_message`], which goes into `chain_signature`.
+/// Like [`make_member_record`], for a chain key that is held elsewhere. The caller must add that
+/// key's signature of [`chain_message`] as `chain_signature`.
 ///
 /// # Errors
 /// As [`make_member_record`].
@@ -94,7 +94,7 @@ pub fn begin_member_record(
     })
 }
 
-/// What the chain key signs the Keccak-256 of, to say that the record's address is its own.
+/// The message whose Keccak-256 the chain key signs to prove that it owns the record's address.
 pub fn chain_message(signed: &SignedMemberRecord) -> Vec<u8> {
     [Domain::Member.tag(), &signed.record].concat()
 }
@@ -118,8 +118,8 @@ pub fn write_member(
     Ok(path)
 }
 
-/// Reads a record and checks it: canonical, sound keys, all signatures. The cluster
-/// it is for is its own word.
+/// Reads a record and checks its encoding, keys and signatures. The cluster name is taken from the
+/// record itself and is not compared with anything.
 ///
 /// # Errors
 /// [`MemberError::Record`] or [`MemberError::File`].

@@ -1,4 +1,5 @@
-//! ML-DSA-87 (FIPS 204) with an empty context: the second half of a hybrid key.
+//! Signs and verifies with ML-DSA-87 (FIPS 204) and an empty context. This is the second half of a
+//! hybrid key.
 
 use aws_lc_rs::signature::{
     KeyPair as _, ML_DSA_87, ML_DSA_87_SIGNING, PqdsaKeyPair, UnparsedPublicKey,

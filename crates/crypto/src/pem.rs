@@ -1,7 +1,7 @@
-//! Certificates, revocation lists and keys in PEM files, as people put them together:
-//! joined without a newline between them, indented, with a byte-order mark. What a file
-//! holds is read whole, or the file is refused: a list that is passed over would let in
-//! whom it revokes.
+//! Reads TLS certificates, revocation lists and keys from PEM files. It accepts common defects,
+//! such as a missing newline between blocks, indentation and a byte-order mark. A file with a block
+//! that cannot be read is refused, because skipping a revocation list would admit the certificates
+//! that it revokes.
 
 use std::path::Path;
 
@@ -51,12 +51,12 @@ fn all<T: PemObject>(path: &Path, text: &str, wanted: &str) -> Result<Vec<T>, Fi
 fn holds_no(path: &Path, wanted: &str) -> FileError {
     FileError::Pem {
         path: path.to_owned(),
-        reason: format!("holds no {wanted} in PEM"),
+        reason: format!("contains no {wanted} in PEM format"),
     }
 }
 
-/// The text of a file in which all blocks are of this kind, or of one that says nothing
-/// about whom to trust: keys lie beside certificates, and certificates beside lists.
+/// Reads a file and checks that every block is of the wanted kind or is safe to skip. Keys may
+/// appear next to certificates, and certificates next to revocation lists.
 fn blocks(path: &Path, wanted: &str) -> Result<String, FileError> {
     let text = lines(&file::read_text(path)?);
     let labels = text.lines().filter_map(|line| line.strip_prefix(BEGIN));
@@ -71,12 +71,14 @@ fn blocks(path: &Path, wanted: &str) -> Result<String, FileError> {
         None => Ok(text),
         Some(label) => Err(FileError::Pem {
             path: path.to_owned(),
-            reason: format!("holds a block {label:?}, and only {wanted:?} is read here"),
+            reason: format!(
+                "contains a PEM block {label:?}, but only {wanted:?} is expected in this file"
+            ),
         }),
     }
 }
 
-/// Each block from a line of its own on, and no line with blanks around it.
+/// Starts each block on a new line and trims every line.
 fn lines(text: &str) -> String {
     let text = Zeroizing::new(text.replace(BEGIN, &format!("\n{BEGIN}")));
     let mut lines = String::with_capacity(text.len() + 1);
@@ -140,10 +142,13 @@ mod tests {
             (format!("{list}\n{}", block("CRL")), "\"CRL\""),
             (
                 format!("{list}\n-----BEGIN X509 CRL-----\nMAA="),
-                "holds no",
+                "contains no",
             ),
-            (block("CERTIFICATE"), "holds no certificate revocation list"),
-            (String::new(), "holds no"),
+            (
+                block("CERTIFICATE"),
+                "contains no certificate revocation list",
+            ),
+            (String::new(), "contains no"),
         ] {
             let error = counted(content.as_bytes()).unwrap_err();
             assert!(error.contains(named), "{error}");

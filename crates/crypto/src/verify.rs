@@ -1,6 +1,6 @@
-//! The one verification predicate: ZIP-215 for Ed25519. Single and batched checks
-//! agree by definition, because both multiply by the cofactor and both accept the
-//! same encodings; so no crafted signature is good at one node and bad at the next.
+//! Verifies Ed25519 signatures by the rules of ZIP-215. Under these rules single and batched
+//! verification always agree, because both multiply by the cofactor and accept the same encodings.
+//! No crafted signature can be valid at one node and invalid at another.
 
 use std::convert::Infallible;
 
@@ -45,8 +45,8 @@ impl Verifier for Ed25519Verifier {
             .second_half_verifies()
     }
 
-    /// Refuses what is no point, a second encoding of a point, and every point with
-    /// a small-order part: with one, several keys would answer for one secret.
+    /// Rejects invalid points, non-canonical encodings, and points with a small-order component.
+    /// With such a component, several public keys would match one secret.
     fn is_sound_key(&self, key: &PublicKey) -> bool {
         let Some(bytes) = ed25519_bytes(key) else {
             return false;
@@ -63,8 +63,8 @@ impl Verifier for Ed25519Verifier {
     }
 }
 
-/// Whose chain key signed the Keccak-256 of a message. None for what is no signature in the
-/// one form that counts: r, s and v, with s in the lower half and v 27 or 28.
+/// Recovers the address that signed the Keccak-256 of a message. Returns `None` unless the
+/// signature is r, s and v, with s in the lower half and v 27 or 28.
 pub fn signer_of(message: &[u8], signature: &[u8]) -> Option<ChainAddress> {
     let (rs, &[v @ (27 | 28)]) = signature.split_first_chunk::<64>()? else {
         return None;
@@ -117,7 +117,8 @@ impl<'a> From<&'a VerifyItem> for ItemRef<'a> {
 }
 
 impl ItemRef<'_> {
-    /// For one whose first half has verified, which is the cheaper.
+    /// Verifies the ML-DSA half of a hybrid signature. Call it only after the cheaper Ed25519 half
+    /// has verified.
     fn second_half_verifies(&self) -> bool {
         self.key.scheme == SignatureScheme::Ed25519
             || ml_dsa::verify(
@@ -146,7 +147,7 @@ pub(crate) fn verify_refs(items: &[ItemRef<'_>]) -> Vec<bool> {
 /// Whether every item that is well-formed verifies.
 fn whole_batch_verifies(items: &[Option<batch::Item>]) -> bool {
     let Some(randomness) = BatchRandomness::new() else {
-        // Without randomness a batch could be fooled; one by one it cannot.
+        // A batch without randomness could be forged, so fall back to single verification.
         return false;
     };
     let mut queue = batch::Verifier::new();

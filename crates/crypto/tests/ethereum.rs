@@ -1,5 +1,5 @@
-//! Chain keys against `proto/vectors/ethereum.json`, whose signatures ethers made and the
-//! Safe's own contracts took.
+//! Compares chain keys with `proto/vectors/ethereum.json`. ethers made those signatures, and the
+//! Safe contracts accepted them.
 
 use quorate_crypto::{Ed25519Verifier, EthereumKey};
 use quorate_protocol::Verifier;

@@ -1,4 +1,4 @@
-//! Hybrid keys: ML-DSA-87 is the standard's, and neither half passes for the whole.
+//! Tests that ML-DSA-87 matches the standard, and that a hybrid signature needs both of its halves.
 
 use ml_dsa::{ExpandedSigningKey, MlDsa87, Signature};
 use quorate_crypto::{Ed25519Verifier, SigningKey, VerifyItem, verify_batch};

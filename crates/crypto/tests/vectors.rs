@@ -1,5 +1,5 @@
-//! The test vectors for clients in other languages, with real signatures; and
-//! proofs with real signatures, of which no bit may change.
+//! Checks the test vectors for clients in other languages with real signatures, and tests that
+//! changing any bit of a proof makes it invalid.
 
 use quorate_crypto::{CachedVerifier, Ed25519Verifier, SigningKey};
 use quorate_protocol::proof::{Fact, verify};

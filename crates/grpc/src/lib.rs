@@ -1,5 +1,5 @@
-//! The gRPC service of `proto/quorate/v1`, generated over the messages of
-//! `quorate-wire`, and its descriptor set.
+//! The generated gRPC clients and servers of `proto/quorate/v1`, and their descriptor set. They use
+//! the messages of `quorate-wire`.
 
 /// Package `quorate.v1`: client and server of `VoteService`.
 #[allow(missing_docs, clippy::all, rustdoc::all)]

@@ -1,6 +1,6 @@
-//! The generated messages write what the .proto files mean: a second, reflective
-//! implementation reads and writes the same bytes, for every message there is. On
-//! this rests that canonical bytes are canonical in every language.
+//! Tests that the generated code encodes every message exactly as a second, reflective protobuf
+//! implementation does. Clients in other languages rely on this to produce the same canonical
+//! bytes.
 
 use std::collections::BTreeSet;
 

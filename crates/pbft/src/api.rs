@@ -1,4 +1,4 @@
-//! What goes into a replica and what comes out.
+//! The configuration and the outputs of a replica.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use crate::{Digest, Message, Record};
 /// Signs with the node key.
 pub type Signer = Arc<dyn Fn(Domain, &[u8]) -> Vec<u8> + Send + Sync>;
 
-/// One member of one instance.
+/// The configuration of one member in one PBFT instance.
 #[derive(Clone)]
 pub struct Config {
-    /// Name the members.
+    /// The rules that name the members.
     pub rules: Arc<Rules>,
-    /// What it orders stands behind this.
+    /// The head after which this instance orders segments.
     pub base: Head,
-    /// This member's place in the rules, from 0.
+    /// This member's index in the rules, from 0.
     pub own: usize,
     /// Its key.
     pub signer: Signer,
@@ -28,7 +28,7 @@ pub struct Config {
     pub view_timeout_ms: u64,
     /// Random, and new with every start.
     pub challenge: [u8; 32],
-    /// The wall clock when the replica's own was 0; only to date batches.
+    /// The wall-clock time at which the replica's clock was 0. It is used only to date batches.
     pub started_ms: u64,
 }
 
@@ -41,20 +41,20 @@ pub enum To {
     Member(usize),
 }
 
-/// What a replica wants done.
+/// The actions that the host must carry out for a replica.
 #[derive(Debug, Default)]
 pub struct Output {
-    /// Messages that promise nothing, and may leave at once.
+    /// Messages that promise nothing and may be sent immediately.
     pub at_once: Vec<(To, Message)>,
-    /// To be made durable in this order, and all or none of them.
+    /// Records that must be made durable atomically and in this order.
     pub records: Vec<Record>,
-    /// Messages that leave only when these and all earlier records are durable.
+    /// Messages that may be sent only after these and all earlier records are durable.
     pub messages: Vec<(To, Message)>,
-    /// What has happened by then.
+    /// Events to report once the records are durable.
     pub notices: Vec<Notice>,
 }
 
-/// Something to count or to tell.
+/// An event for metrics or log output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// It has proposed a segment.
@@ -74,16 +74,16 @@ pub enum Notice {
     },
     /// It has left its view.
     Left(Cause),
-    /// A member has signed two things in one place; the evidence goes into the log.
+    /// A member has signed two conflicting votes. The evidence is written to the log.
     Equivocation(usize),
-    /// So many bytes came that it had asked for.
+    /// This many requested bytes have arrived.
     Fetched(usize),
 }
 
 /// Why a view was left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A batch, or the view's beginning, was waited for in vain.
+    /// The wait for a batch, or for the start of the view, timed out.
     Slow,
     /// The primary has had its turn.
     Turn,

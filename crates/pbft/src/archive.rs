@@ -1,4 +1,5 @@
-//! What was delivered is served from the disk, beside the replica and after its end.
+//! Serves delivered segments to other members. It reads them from disk, so it works independently
+//! of the replica and after the instance has ended.
 
 use prost::bytes::Bytes;
 use quorate_protocol::wire::{PbftFetch, PbftHeaders, PbftVotes};
@@ -15,7 +16,8 @@ pub trait Archive {
     fn header(&mut self, number: u64) -> Option<Bytes>;
     /// One of its batches.
     fn batch(&mut self, number: u64, digest: &Digest) -> Option<Bytes>;
-    /// Its COMMITs, unless it was delivered by those of a later one.
+    /// The segment's COMMIT certificate, unless it was delivered under the certificate of a later
+    /// segment.
     fn commits(&mut self, number: u64) -> Option<PbftVotes>;
 }
 
@@ -36,7 +38,7 @@ pub fn serve(archive: &mut impl Archive, fetch: &PbftFetch) -> Vec<Message> {
     parts_of(&header, fetch, |digest| archive.batch(fetch.number, digest))
 }
 
-/// What a request names of one segment.
+/// The parts of one segment that a request asks for.
 pub(crate) fn parts_of(
     header: &Header,
     fetch: &PbftFetch,

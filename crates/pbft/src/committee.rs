@@ -1,4 +1,5 @@
-//! Who votes, how many it takes, and whether they have signed.
+//! The members of a PBFT instance, the size of a quorum, and the signing and verification of votes
+//! and certificates.
 
 use prost::bytes::Bytes;
 use quorate_protocol::Domain;
@@ -9,7 +10,8 @@ use quorate_protocol::wire::{PbftPhase, PbftSignature, PbftVotes, SignedStatemen
 
 use crate::{Config, Digest};
 
-/// The most members: with hybrid signatures their NEW-VIEW still fits a frame.
+/// The maximum number of members. Up to this size a NEW-VIEW with hybrid signatures fits in a
+/// frame.
 pub const MAX_MEMBERS: usize = 100;
 
 /// f: how many of `n` members may lie.
@@ -17,7 +19,7 @@ pub const fn tolerated(n: usize) -> usize {
     n.saturating_sub(1) / 3
 }
 
-/// The least number of `n` members of which any two sets share an honest one.
+/// The quorum for `n` members: the smallest size at which any two sets share an honest member.
 pub const fn quorum(n: usize) -> usize {
     (n + tolerated(n) + 1).div_ceil(2)
 }
@@ -61,7 +63,7 @@ impl Point {
     }
 }
 
-/// Bytes of another length are the digest of nothing.
+/// Returns the all-zero digest, which matches nothing, if the length is wrong.
 pub(crate) fn digest(bytes: &[u8]) -> Digest {
     bytes.try_into().unwrap_or_default()
 }
@@ -94,7 +96,7 @@ impl Committee {
         (view % self.members.len() as u64) as usize
     }
 
-    /// What a certificate is for; none stands for the base.
+    /// The point that a certificate is for. `None` means the base.
     pub(crate) fn point(&self, certificate: Option<&PbftVotes>) -> Point {
         certificate.map_or(
             Point {
@@ -141,7 +143,7 @@ impl Committee {
                 })
         };
         votes.digest.len() == 32
-            // Or one liar's vote would spoil the certificate that it goes into.
+            // Otherwise one faulty vote could make the certificate that includes it invalid.
             && (votes.lock_view == 0 || votes.phase() == PbftPhase::ViewChange)
             && votes.signatures.iter().all(is_good)
     }
@@ -164,7 +166,7 @@ impl Committee {
         self.point(certificate) == lock && certificate.is_none_or(|it| self.is_certificate(it))
     }
 
-    /// A vote as a third party can check it.
+    /// Converts a vote to a signed statement that a third party can verify.
     pub(crate) fn spelled_out(&self, vote: &PbftVotes) -> Option<SignedStatement> {
         Some(SignedStatement {
             statement: self.statement(self.members.get(voter(vote)?)?, vote),

@@ -1,18 +1,20 @@
-//! PBFT as a pure state machine: messages and time in; records, messages and segments out. It
-//! only orders batches, and knows nothing of what they mean.
+//! One PBFT replica as a pure state machine. A [`Replica`] takes messages and the time, and returns
+//! records to persist, messages to send and delivered segments. It only orders batches and does not
+//! interpret them.
 //!
-//! Segments are chained, so a certificate for one covers all before it. That leaves one rule for
-//! a change of view: *its first vote is for the tip*, the highest lock that a quorum names, and
-//! none is for a number below. It is enough because
+//! Segments form a hash chain, so a certificate for one segment covers all earlier ones. A view
+//! change therefore needs only one rule: the first vote of the new view is for the *tip*, which is
+//! the highest lock that a quorum reports, and no vote is for a lower number. This rule is enough
+//! for two reasons:
 //!
-//! 1. two certificates of one view share an honest member, who prepared rising numbers of one
-//!    chain: so one follows the other;
-//! 2. whoever commits a segment keeps a lock on it or on what follows, and commits nothing in a
-//!    view that it has left. Every quorum of VIEW-CHANGEs has such a member, so the tip is that
-//!    segment or follows it.
+//! 1. Two certificates of one view share an honest member, which prepared increasing numbers of one
+//!    chain. One of the two segments therefore extends the other.
+//! 2. A member that commits a segment keeps a lock on it or on a later one, and commits nothing in
+//!    a view that it has left. Every quorum of VIEW-CHANGEs includes such a member, so the tip is
+//!    that segment or extends it.
 //!
-//! Certificates of COMMITs are kept with the log. They stand for PBFT's checkpoints: they prove
-//! the log to who is behind, and move the window of open numbers.
+//! COMMIT certificates are stored with the log and replace PBFT's checkpoints. They prove the log
+//! to a member that is behind, and they advance the window of open numbers.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)

@@ -1,4 +1,4 @@
-//! Headers and batches that are not delivered yet.
+//! Holds the headers and batches that have not been delivered yet.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,11 +13,12 @@ use crate::{Digest, Record};
 /// The most bytes of batches in a segment; the rest is for its header.
 pub const MAX_PAYLOAD: usize = MAX_SEGMENT_LEN - 16 * 1024;
 
-/// The most batches, and bytes of them, that wait for one member's sake. That is who has sent
-/// them: by takers, a liar could fill its share at the primary alone, and have it deposed.
+/// The most batches and bytes that may wait for one member. The quota applies to the sender and not
+/// to the signer. Otherwise a faulty signer could fill its quota at the primary alone, and get the
+/// primary replaced.
 const SHARE: (usize, usize) = (64, 4 << 20);
 
-/// So many delivered batches are known when they come again.
+/// How many delivered batches are remembered in order to detect duplicates.
 const RECENT: usize = 2_048;
 
 #[derive(Clone)]
@@ -73,7 +74,7 @@ struct Batch {
     written: bool,
 }
 
-/// A batch that a member has signed, and that the primary owes a segment.
+/// A signed batch that the primary must still put into a segment.
 pub(crate) struct Waiting {
     pub(crate) digest: Digest,
     pub(crate) bytes: Bytes,
@@ -131,7 +132,7 @@ impl Parts {
         self.waiting.push(batch);
     }
 
-    /// The batches of a segment that are not here; none for one that is too large already.
+    /// The missing batches of a segment. Returns `None` if the segment is already too large.
     pub(crate) fn lacks<'a>(
         &'a self,
         header: &'a Header,
@@ -146,7 +147,8 @@ impl Parts {
         lacks.is_some_and(|mut lacks| lacks.next().is_none())
     }
 
-    /// The segments behind `from` up to `to`; or the last one that is not known to lead there.
+    /// The segments after `from` up to `to`. The error is the latest segment whose header is
+    /// missing.
     pub(crate) fn path(&self, from: Head, mut to: Head) -> Result<VecDeque<Head>, Head> {
         let mut path = VecDeque::new();
         while to != from {
@@ -156,7 +158,7 @@ impl Parts {
         Ok(path)
     }
 
-    /// Has what is here of a segment written, once.
+    /// Adds records for the available parts of a segment that are not on disk yet.
     pub(crate) fn write(&mut self, head: &Head, records: &mut Vec<Record>) {
         let Some(header) = self.headers.get_mut(head) else {
             return;
@@ -208,7 +210,7 @@ impl Parts {
             .chain(self.waiting.iter().map(|it| &it.digest))
             .collect();
         self.batches.retain(|digest, _| needed.contains(digest));
-        // A replay has only those that a written header names.
+        // A replay restores only the batches that a written header names.
         let written = self.headers.values().filter(|header| header.written);
         let kept: BTreeSet<_> = written.flat_map(|header| &header.batches).collect();
         self.batches

@@ -1,4 +1,4 @@
-//! Real replicas in a simulated world.
+//! Tests real PBFT replicas on simulated machines, disks and networks.
 
 mod pitfalls;
 mod schedule;

@@ -1,5 +1,5 @@
-//! Mistakes that implementations of PBFT are known for. `tools/pbft-mutants` makes each, and sees
-//! the test of its name fail.
+//! Tests for well-known mistakes in PBFT implementations. `tools/pbft-mutants` introduces each
+//! mistake and checks that the test of the same name fails.
 
 use quorate_pbft::Message;
 use quorate_protocol::segment::Head;

@@ -1,7 +1,7 @@
-//! Random schedules: f liars as Twins or by hand, partitions, loss, power cuts, old backups. When
-//! the faults are over every honest member's batch must be ordered.
+//! Runs random schedules with f faulty members (Twins or scripted), partitions, message loss, power
+//! cuts and old backups. Once the faults end, every honest member's batch must be ordered.
 //!
-//! `PBFT_SCHEDULES` says how many, and `QUORATE_TEST_SEED` from where.
+//! `PBFT_SCHEDULES` sets the number of schedules, and `QUORATE_TEST_SEED` sets the first seed.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros)]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

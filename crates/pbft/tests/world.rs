@@ -1,5 +1,5 @@
-//! Machines, disks and a network. Whatever a test does, no two honest members may deliver
-//! different segments, sign two things in one place, be convicted, or fill their memory.
+//! Simulates machines, disks and a network. In every test it checks that honest members never
+//! deliver different segments, sign conflicting votes, get convicted or exceed their memory bounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

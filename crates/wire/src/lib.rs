@@ -1,5 +1,5 @@
-//! The plain protobuf messages of `proto/quorate/v1`, generated; no gRPC here, so
-//! that the pure crates may use them.
+//! The generated protobuf messages of `proto/quorate/v1`. This crate contains no gRPC code, so the
+//! pure crates can depend on it.
 
 /// Package `quorate.v1`.
 #[allow(missing_docs, clippy::all, rustdoc::all)]
@@ -8,7 +8,7 @@ pub mod v1 {
 }
 
 impl v1::Ballot {
-    /// A day after its end, only how it ended is left of a ballot.
+    /// Whether the ballot was collected. A day after a ballot ends, only its final state is kept.
     pub fn is_collected(&self) -> bool {
         self.trustees.is_empty()
     }

@@ -1,3 +1,5 @@
+//! Tests that the cache keeps only valid signatures and stays within its capacity.
+
 use std::sync::Arc;
 
 use super::*;

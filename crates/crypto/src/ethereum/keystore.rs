@@ -1,6 +1,6 @@
-//! A chain key encrypted with a password: version 3 of the Web3 Secret Storage Definition,
-//! as geth, foundry and wallets write it. They differ in small things, which do not matter
-//! here: upper and lower case of the names, `0x` before digits, an address or none.
+//! Reads and writes password-encrypted keystores in version 3 of the Web3 Secret Storage
+//! Definition, as geth, foundry and wallets produce them. The reader accepts their small
+//! differences: the case of field names, a `0x` prefix, and a missing address.
 
 use aes::Aes128;
 use ctr::cipher::{KeyIvInit, StreamCipher};
@@ -11,21 +11,23 @@ use zeroize::Zeroizing;
 
 use super::{EthereumKey, digits};
 
-/// How much work scrypt may be, N × r × p: 512 MiB at the most, and twice what geth writes.
-/// A file that asks for more would hold a node's start up, or take its memory.
+/// The limit on scrypt's work, N × r × p. It allows at most 512 MiB, twice what geth uses. A file
+/// that asked for more could delay a node's start or exhaust its memory.
 const MAX_SCRYPT: u64 = 1 << 22;
 
-/// How often PBKDF2 may go round: 40 times what wallets write, some seconds.
+/// The limit on PBKDF2 iterations. It is 40 times what wallets use, and takes a few seconds.
 const MAX_ROUNDS: u64 = 10_000_000;
 
-/// Why a keystore gives no key.
+/// Why a keystore cannot be opened.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeystoreError {
     /// Not JSON, or another document.
-    #[error("it has no proper \"{0}\", so it is not whole, or no keystore of an account")]
+    #[error(
+        "\"{0}\" is missing or invalid, so the file is incomplete or is not an account keystore"
+    )]
     Field(&'static str),
-    /// Made in a way that no wallet of today has.
-    #[error("\"{name}\" is {found}, and only {known} can be read: export the key once more")]
+    /// The keystore uses a version or algorithm that is not supported.
+    #[error("\"{name}\" is {found}, but only {known} is supported: export the key again")]
     Unknown {
         /// The field.
         name: &'static str,
@@ -35,13 +37,13 @@ pub enum KeystoreError {
         known: &'static str,
     },
     /// Opening it would take too much time or memory.
-    #[error("it would take too long to open: export the key with the wallet's usual settings")]
+    #[error("it would take too long to open: export the key with the wallet's default settings")]
     Costly,
     /// The password is not the one that it was made with.
     #[error("the password is wrong")]
     Password,
-    /// The key in it is another than it says.
-    #[error("it says that it is the key of {said}, but holds that of {found}")]
+    /// The key does not match the address in the keystore.
+    #[error("it names the address {said}, but contains the key of {found}")]
     Address {
         /// What it says.
         said: String,
@@ -88,7 +90,8 @@ pub(super) fn seal(
         "cipher": "aes-128-ctr",
         "cipherparams": { "iv": hex::encode(iv) },
         "kdf": "scrypt",
-        // What OWASP advises; half of geth's, as a node waits for it at each start.
+        // These are OWASP's recommended parameters. They cost half of geth's, because a node opens
+        // the keystore at every start.
         "kdfparams": { "n": 1 << 17, "r": 8, "p": 1, "dklen": 32, "salt": hex::encode(salt) },
     });
     let mut secret = Zeroizing::new(key.0.to_bytes().to_vec());
@@ -105,7 +108,7 @@ pub(super) fn seal(
     Ok(format!("{file:#}"))
 }
 
-/// The key that a password stands for; both halves of it are used.
+/// Derives the key from the password. One half decrypts, and the other is for the MAC.
 fn derive(crypto: &Value, password: &[u8]) -> Result<Zeroizing<[u8; 32]>, KeystoreError> {
     let params = field(crypto, "kdfparams")?;
     let salt = bytes(params, "salt")?;

@@ -1,3 +1,5 @@
+//! Tests reading and writing Ethereum key files and password files.
+
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;

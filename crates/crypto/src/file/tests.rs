@@ -1,3 +1,5 @@
+//! Tests file modes, atomic writes, and the refusal of exposed or oversized files.
+
 use super::*;
 
 fn mode(path: &Path) -> u32 {

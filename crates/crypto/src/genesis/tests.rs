@@ -1,3 +1,5 @@
+//! Tests that a genesis is built deterministically and that invalid input is refused.
+
 use quorate_protocol::NodeId;
 
 use super::*;

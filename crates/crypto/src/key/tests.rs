@@ -1,3 +1,5 @@
+//! Tests generating, writing and reading signing keys.
+
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 

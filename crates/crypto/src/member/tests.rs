@@ -1,3 +1,5 @@
+//! Tests that member records survive a round trip and that altered records are refused.
+
 use super::*;
 
 fn keys(seed: u8) -> (SigningKey, SigningKey) {

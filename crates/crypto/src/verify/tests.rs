@@ -1,3 +1,5 @@
+//! Tests that single and batched verification follow ZIP-215 and agree on crafted signatures.
+
 use curve25519_dalek::constants::{ED25519_BASEPOINT_POINT, EIGHT_TORSION};
 use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
 use curve25519_dalek::scalar::Scalar;

@@ -1,5 +1,6 @@
-//! Delivers what is committed, and fetches what that and the next votes lack. Headers come a page
-//! at a time under one certificate, so whatever is taken is proven and memory is bounded.
+//! Delivers committed segments, and fetches the parts that delivery and the next votes need.
+//! Headers arrive one page at a time under one certificate, so they are proven and memory stays
+//! bounded.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,7 +28,7 @@ enum Want {
 pub(super) struct CatchUp {
     /// The COMMITs that are being delivered, or were last.
     pub(super) goal: Option<PbftVotes>,
-    /// What is left of the way there.
+    /// The segments that are still to be delivered to reach the goal.
     path: VecDeque<Head>,
     /// When to ask next, and who was asked last.
     wants: BTreeMap<Want, (u64, Option<usize>)>,
@@ -126,7 +127,8 @@ impl Replica {
         }
     }
 
-    /// Own votes go only for a certificate that is on the disk: after a power cut they make it anew.
+    /// Drops obsolete votes. This member's own votes are kept until their certificate is on disk,
+    /// because they are needed to rebuild it after a power cut.
     pub(super) fn forget_what_is_over(&mut self) {
         let goal = self.committee.point(self.catch_up.goal.as_ref());
         let (view, changing) = (self.promises.view, self.promises.changing);

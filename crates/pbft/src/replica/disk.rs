@@ -1,8 +1,10 @@
-//! What a replica keeps, and what it does when its disk is older than its word.
+//! Persists a replica's promises, and handles a disk that is older than the votes that the replica
+//! has sent.
 //!
-//! After a start it votes only when a quorum has shown it its last votes. If its disk lacks one
-//! it is *quiet*: it follows the log, and puts a batch into it that nobody can have seen before.
-//! The view that commits that batch is the last in which the lost disk can have voted.
+//! After a start, a replica votes only once a quorum has shown it its own last votes. If its disk
+//! lacks one of them, the replica becomes *quiet*. It follows the log without voting, and submits a
+//! fresh probe batch. The view that commits the probe is the last view in which it can have cast
+//! the lost votes.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,7 @@ use crate::committee::{Point, digest, voter};
 use crate::parts::Header;
 use crate::{Digest, Message, Record, To};
 
-/// Quiet, and it is not known yet until which view.
+/// The replica is quiet and does not know yet until which view.
 const UNKNOWN: u64 = u64::MAX;
 
 /// See [`PbftPromises`].
@@ -43,7 +45,8 @@ impl Promises {
         }
     }
 
-    /// Notes a vote as its own; says whether it is later than all before.
+    /// Records a vote of this member. Returns whether it is later than all earlier votes of its
+    /// phase.
     pub(super) fn sign(&mut self, vote: &PbftVotes) -> bool {
         let is_later = self
             .signed
@@ -110,7 +113,8 @@ fn answer(challenge: &[u8], yours: &[PbftVotes]) -> Digest {
 }
 
 impl Replica {
-    /// Takes what was written, from the beginning or from an [`Replica::image`] on.
+    /// Restores the replica from its records, starting at the beginning or at an
+    /// [`Replica::image`].
     pub fn replay(&mut self, records: impl IntoIterator<Item = Record>) {
         for record in records {
             match record {
@@ -157,7 +161,7 @@ impl Replica {
         }
     }
 
-    /// Records that stand for all so far, but for the delivered segments.
+    /// A compact set of records that replaces all earlier ones, except for the delivered segments.
     pub fn image(&self) -> Vec<Record> {
         let mut records = vec![
             delivery(self.head, &self.parts.recent),
@@ -176,7 +180,7 @@ impl Replica {
         records
     }
 
-    /// The disk is known to be old, or lost.
+    /// Marks the disk as outdated or lost, which makes the replica quiet.
     pub fn distrust_disk(&mut self) {
         (self.promises.quiet_until, self.promised) = (UNKNOWN, true);
     }
@@ -209,7 +213,7 @@ impl Replica {
         (self.promises.quiet_until, self.promised) = (goal.view + 1, true);
     }
 
-    /// Keeps another member's latest vote, for its next start.
+    /// Keeps another member's latest vote, to show it to that member after its next start.
     pub(super) fn note(&mut self, member: usize, vote: &PbftVotes) {
         let last = &mut self.peers[member].last;
         if member != self.own
@@ -259,7 +263,7 @@ impl Replica {
             To::Member(member),
             Message::Welcome(PbftWelcome { vote, yours }),
         ));
-        // What was sent before the other was there.
+        // Resend the batches that were sent before this member connected.
         let own = self.parts.waiting.iter().filter(|it| it.from == self.own);
         self.out
             .messages

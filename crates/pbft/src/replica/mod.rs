@@ -1,4 +1,5 @@
-//! One member's state. Each module beside this has the rules of one situation.
+//! The state of one PBFT member. The submodules implement normal operation, view changes, catching
+//! up, persistence and status reports.
 
 mod catch_up;
 mod disk;
@@ -26,7 +27,7 @@ use crate::{Config, Digest, Message, Notice, Output, Record, To};
 /// Segments that may be accepted and not delivered.
 const OPEN: u64 = 8;
 
-/// Votes are kept for so many numbers behind the head.
+/// Votes are kept for this many numbers after the head.
 const WINDOW: u64 = 32;
 
 /// How often progress is told, and what is unanswered is sent again.
@@ -41,7 +42,7 @@ struct Peer {
     answer_ms: u64,
     /// It has answered this start's challenge.
     welcomed: bool,
-    /// Its latest.
+    /// Its latest VIEW-CHANGE.
     change: Option<PbftViewChange>,
     /// Its last vote of each phase, and whether that is on the disk.
     last: BTreeMap<PbftPhase, (PbftVotes, bool)>,
@@ -50,28 +51,29 @@ struct Peer {
     banned: bool,
 }
 
-/// A member of an instance of PBFT. Hand it what has come, then [`Replica::step`].
+/// One member of a PBFT instance. Pass it the incoming messages and batches, then call
+/// [`Replica::step`].
 pub struct Replica {
     committee: Committee,
     own: usize,
     now_ms: u64,
     promises: disk::Promises,
-    /// They differ from those on the disk.
+    /// Whether the promises have changed since they were written to disk.
     promised: bool,
-    /// What it has signed and no certificate has made needless, and when.
+    /// The messages that this member signed and that no certificate covers yet, with their times.
     said: Vec<(Point, u64, Message)>,
     /// The last delivered segment.
     head: Head,
     /// The highest certificate of COMMITs.
     committed: Option<PbftVotes>,
     parts: Parts,
-    /// Each member's first, by number, view and phase.
+    /// Each member's first vote, by number, view and phase.
     votes: BTreeMap<(u64, u64, PbftPhase), normal::Slot>,
-    /// Its own place, too.
+    /// All members, including this one.
     peers: Vec<Peer>,
     timers: view_change::Timers,
     catch_up: catch_up::CatchUp,
-    /// The batch by which an old disk finds out what view it is.
+    /// The batch with which a replica with an outdated disk learns the current view.
     probe: Option<Digest>,
     beat_ms: u64,
     out: Output,
@@ -102,8 +104,9 @@ impl Replica {
         }
     }
 
-    /// Takes a batch that this member has signed, until [`Notice::Ordered`] names its digest.
-    /// None for one that is too large, known, or one too many.
+    /// Submits a batch that this member has signed. The replica keeps it until [`Notice::Ordered`]
+    /// names the returned digest. Returns `None` if the batch is too large, is already known, or
+    /// exceeds the quota.
     pub fn submit(&mut self, now_ms: u64, bytes: Bytes) -> Option<Digest> {
         let digest = batch_digest(&bytes);
         self.parts
@@ -152,8 +155,8 @@ impl Replica {
         self.tell_progress(member);
     }
 
-    /// Banned members lead no view. Their votes count on: to strike one from a certificate would
-    /// be to forget a segment.
+    /// Sets the banned members. A banned member cannot lead a view. Its votes still count, because
+    /// removing a vote from a certificate could lose a committed segment.
     pub fn set_banned(&mut self, banned: &BTreeSet<usize>) {
         for (member, peer) in self.peers.iter_mut().enumerate() {
             peer.banned = banned.contains(&member) && banned.len() < self.committee.quorum;
@@ -235,8 +238,8 @@ impl Replica {
         LogBatch { messages, taker }.encode_to_vec().into()
     }
 
-    /// Signs a vote, and tells all what `wrap` makes of it: itself at once, the others when that
-    /// is durable, and again until it has had its effect.
+    /// Signs a vote and broadcasts the message that `wrap` builds from it. This member handles it
+    /// at once. The others get it once it is durable, and it is resent until it has had its effect.
     fn say(&mut self, vote: PbftVotes, wrap: impl FnOnce(PbftVotes) -> Message) {
         let point = Point::of(&vote);
         self.promises.sign(&vote);
@@ -267,11 +270,12 @@ impl Replica {
             .iter()
             .filter(|(_, since_ms, _)| is_old(*since_ms));
         let mut again: Vec<_> = again.map(|(.., message)| message.clone()).collect();
-        // A liar may have shown its PREPARE to a few.
+        // A faulty member may have sent its PREPARE to only a few members.
         if !again.is_empty() && !self.promises.changing && self.lock() > self.committed() {
             again.extend(self.promises.lock.clone().map(Message::Votes));
         }
-        // Nobody deposes a primary over a batch that it and the others may never have seen.
+        // Resend the oldest batch, so that the primary is not replaced over a batch that it never
+        // saw.
         let oldest = self
             .parts
             .waiting

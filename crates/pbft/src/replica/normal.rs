@@ -1,4 +1,4 @@
-//! Within a view: PRE-PREPARE, PREPARE, COMMIT.
+//! Normal operation within one view: the PRE-PREPARE, PREPARE and COMMIT phases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,7 +112,8 @@ impl Replica {
         self.say(Point { view, head }.unsigned(PbftPhase::Prepare), wrap);
     }
 
-    /// Whether votes for this are kept. The head's count on, for it may be a new view's tip.
+    /// Whether votes for this view and number are kept. The head is included, because it may be the
+    /// tip of a new view.
     pub(super) fn is_in_window(&self, view: u64, number: u64) -> bool {
         view.abs_diff(self.promises.view) <= 1
             && (self.head.number..=self.head.number + WINDOW).contains(&number)
@@ -136,7 +137,8 @@ impl Replica {
         let first = slot.and_then(|slot| slot.votes.get(&member));
         let is_needless = match first {
             Some(first) => first.digest == vote.digest,
-            // Now and then one is checked all the same, to show an old disk what it has said.
+            // Verify a surplus vote occasionally, so that its sender can be shown it after losing
+            // its disk.
             None => {
                 member != primary
                     && slot.is_some_and(|slot| slot.agreed == Some(head))
@@ -151,7 +153,8 @@ impl Replica {
         }
         self.note(member, &vote);
         let slot = self.votes.entry(place).or_default();
-        // Whoever was told otherwise by the primary then has both.
+        // If the primary proposed something else to that member, it then has both votes as
+        // evidence.
         if let Some(told) = slot
             .votes
             .get(&primary)
@@ -247,7 +250,7 @@ impl Replica {
             return self.say(point.unsigned(PbftPhase::Commit), Message::Votes);
         }
         self.committed = Some(certificate);
-        // COMMITs are as good as the NEW-VIEW that came before them.
+        // A COMMIT certificate proves the NEW-VIEW that preceded it.
         if self.awaits(point.view) {
             self.begin(point.view, point.head);
         } else if point.view == self.promises.view

@@ -1,4 +1,4 @@
-//! How a replica is, for its host and for people.
+//! Reports the status of a replica to its host and to operators.
 
 use prost::bytes::Bytes;
 use quorate_protocol::segment::Head;
@@ -14,7 +14,7 @@ impl Replica {
         self.head
     }
 
-    /// Whether it hears a quorum and is about as far as they are.
+    /// Whether the replica reaches a quorum and has nearly caught up with it.
     pub fn is_current(&self) -> bool {
         self.lag() <= OPEN && self.is_welcome() && self.reached() >= self.committee.quorum
     }
@@ -39,15 +39,17 @@ impl Replica {
             )
         } else if self.lag() > OPEN {
             format!(
-                "catching up: {} of {}",
+                "catching up: segment {} of {}",
                 self.head.number,
                 self.committed().head.number
             )
         } else if !self.may_vote() {
-            "quiet: this disk lacks votes that this member may have cast; it votes again when the others have changed their view".to_owned()
+            "quiet: this member's disk may lack votes that it has cast, so it votes again only \
+             after the next view change"
+                .to_owned()
         } else if self.promises.changing {
             format!(
-                "changing to view {view}: {} of {quorum} ask for it",
+                "changing to view {view}: {} of the {quorum} members needed have asked for it",
                 self.asking().min(quorum)
             )
         } else {
@@ -55,7 +57,7 @@ impl Replica {
         })
     }
 
-    /// How it is; times of finality and addresses are its host's to add.
+    /// The replica's status. The host adds the finality times and the addresses.
     pub fn status(&self) -> PbftStatus {
         let (members, view) = (&self.committee.members, self.promises.view);
         let name = |member: usize| members[member].node_id.to_string();

@@ -1,4 +1,4 @@
-//! From one primary to the next.
+//! The view change, which replaces one primary with the next.
 
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftNewView, PbftPhase, PbftViewChange, PbftVotes};
@@ -7,14 +7,15 @@ use super::Replica;
 use crate::committee::{Point, tolerated, voter};
 use crate::{Cause, Digest, Message, Notice};
 
-/// How long a primary leads after its first segment. So one that is just fast enough goes too,
-/// and who has left a view alone is joined by the others.
+/// How long a primary leads after its first segment. Regular rotation also replaces a primary that
+/// is just fast enough to avoid the timeout, and lets the others join a member that left a view
+/// alone.
 const TURN_MS: u64 = 60_000;
 
 /// How often the timeout doubles at most.
 const MOST_DOUBLINGS: u32 = 5;
 
-/// After so many segments it halves again.
+/// The timeout halves again after this many segments.
 pub(super) const CHECKPOINT: u64 = 100;
 
 #[derive(Default)]
@@ -56,7 +57,7 @@ impl Replica {
                 self.timers.give_up_ms,
             ) = (oldest, self.now_ms, None);
         }
-        // Who is cut off or behind cannot tell whether the primary is slow.
+        // A member that is cut off or behind cannot tell whether the primary is slow.
         let can_tell = self.may_vote() && self.is_current();
         if !can_tell || self.promises.changing {
             self.timers.turn_ms = None;
@@ -97,7 +98,8 @@ impl Replica {
 
     fn cause_to_leave(&mut self) -> Option<Cause> {
         let (changing, primary) = (self.promises.changing, &self.peers[self.primary()]);
-        // Nobody runs ahead alone: what an old disk may do rests on that, too.
+        // No member moves further ahead without a quorum. The handling of outdated disks relies on
+        // this too.
         if changing && self.asking() < self.committee.quorum {
             return None;
         }
@@ -243,7 +245,8 @@ impl Replica {
         {
             self.begin(view, head);
             tip.iter().for_each(|tip| self.raise_lock(tip));
-            // It need not be here: the quorum that certified it keeps it until it is delivered.
+            // The tip need not be available here. The quorum that certified it keeps it until it is
+            // delivered.
             if self.may_vote() {
                 self.prepare(head, Message::Votes);
             }

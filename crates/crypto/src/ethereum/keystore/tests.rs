@@ -1,3 +1,6 @@
+//! Tests that keystores from the specification and from wallets open, and that invalid keystores
+//! give useful errors.
+
 use super::*;
 
 /// Made by ethers 5.4, which writes "Crypto". Its password is "correct horse".
