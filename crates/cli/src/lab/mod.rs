@@ -1,5 +1,7 @@
-//! All that plays or lies on purpose. `quorate-node`, which trustees run, is built without it,
-//! and so without the simulator's fake signatures.
+//! The commands for experiments and tests: `dev`, `demo`, `pbft`, `sim` and `test-byzantine`.
+//!
+//! Trustees run `quorate-node`, which is built without this module. That binary therefore contains
+//! neither the liars nor the simulator's fake signatures.
 
 mod byzantine;
 mod commands;

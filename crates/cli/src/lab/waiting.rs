@@ -1,4 +1,4 @@
-//! What the lab waits for.
+//! Helpers with which the lab's commands wait for a ballot to reach a state.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use crate::waiting::until_some;
 /// Long enough for a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How long nodes may take to come into service: of many on a small machine each waits for
-/// all others.
+/// How long nodes may take to come into service. This is long because each node waits for all the
+/// others, and many nodes may share a small machine.
 pub(crate) const START: Duration = Duration::from_secs(120);
 
-/// Looks at a ballot through one node until it is as wanted.
+/// Polls a ballot at one node until it meets a condition.
 ///
 /// # Errors
-/// When the node fails otherwise than by not knowing the ballot yet, or, after
-/// `patience`, with what was seen last.
+/// When the node returns an error other than "not found" or "unavailable", or when `patience` runs
+/// out. A timeout error includes the last state seen.
 pub(crate) async fn until_ballot(
     client: &Client,
     tx_id: &str,
@@ -43,12 +43,12 @@ pub(crate) async fn until_ballot(
     })
     .await;
     found.map_err(|failure| match failure.exit() {
-        Exit::Deadline => Failure::new(Exit::Deadline, format!("{failure}; seen last: {seen}")),
+        Exit::Deadline => Failure::new(Exit::Deadline, format!("{failure}; last seen: {seen}")),
         _ => failure,
     })
 }
 
-/// Whether nothing will move this ballot any more, reorganisations of the chain aside.
+/// Whether the ballot is in a final state, which only a chain reorganisation can change.
 pub(crate) fn is_final(ballot: &Ballot) -> bool {
     !matches!(
         ballot.state(),

@@ -1,5 +1,5 @@
-//! Signs two values for one transaction and tells one half of the nodes the one and
-//! the other half the other.
+//! The `double-vote` test. The liar signs two values for one transaction, and sends each value to
+//! one half of the nodes.
 
 use quorate_sim::liars::LiarKind;
 use quorate_wire::v1::Ballot;
@@ -10,12 +10,12 @@ use crate::failure::Outcome;
 /// The first value; the other one is the next number.
 const FIRST: u64 = 1;
 
-/// Lies, and gives the ballot when the liar is caught.
+/// Casts the double vote, and returns the ballot once the liar is banned.
 ///
 /// # Errors
 /// When it cannot lie, or is not caught.
 pub(crate) async fn act(stage: &Stage) -> Outcome<Ballot> {
-    // A stream that is dropped may take with it what was said last.
+    // Keep the streams open, because dropping a stream can lose the last frames sent on it.
     let mut player = stage.enter(LiarKind::Equivocator).await?;
     player.ask(FIRST).await;
     let caught = stage.until_caught();

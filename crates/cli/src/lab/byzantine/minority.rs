@@ -1,4 +1,4 @@
-//! Votes against what the others are about to agree on.
+//! The `minority` test. The liar votes against the value that the honest trustees agree on.
 
 use quorate_sim::liars::LiarKind;
 use quorate_wire::v1::{Ballot, Standing};
@@ -6,11 +6,11 @@ use quorate_wire::v1::{Ballot, Standing};
 use super::Stage;
 use crate::failure::Outcome;
 
-/// What the liar is asked to vote for, as the honest trustees do.
+/// The value that the honest trustees vote for. The liar is asked for it too.
 const HONEST: u64 = 1;
 
-/// Dissents first, so that it is in the log before the threshold; then the others
-/// vote. Gives the ballot when the liar is caught.
+/// The liar dissents first, so that its vote is in the replicated log before the threshold is
+/// reached. Then the honest trustees vote. Returns the ballot once the liar is banned.
 ///
 /// # Errors
 /// When it cannot lie, or is not caught.

@@ -1,6 +1,8 @@
-//! Trustees that lie on purpose. The lies are the simulator's (`quorate_sim::liars`);
-//! here is what is about the stage: who votes when, and when it is over. A liar has a
-//! trustee's keys and its node's certificate, and no sign guard.
+//! Runs a Byzantine trustee (a liar) against real nodes.
+//!
+//! The behaviours come from the simulator (`quorate_sim::liars`). This module decides who votes
+//! when, and when a test is over. A liar has a trustee's keys and its node's TLS certificate, but
+//! it has no sign guard to stop it from signing conflicting statements.
 
 pub(crate) mod double_vote;
 pub(crate) mod minority;
@@ -38,8 +40,8 @@ pub(crate) struct Liar {
     tls: Arc<ClientTls>,
 }
 
-/// The boot generation in the liar's hello. Nobody holds it against the log: it is
-/// there for the honest node, which stops signing when a later one shows.
+/// The boot generation in the liar's hello. No peer compares it with the replicated log. The field
+/// exists for the trustee's honest node, which stops signing when it sees a later one.
 const GENERATION: u64 = 1;
 
 impl Liar {
@@ -74,10 +76,10 @@ impl Liar {
         &self.node_id
     }
 
-    /// A stream to a node on which the liar may say anything: its hello is good.
+    /// Opens a stream to a node with a valid hello. The liar can then send anything on it.
     ///
     /// # Errors
-    /// When the node cannot be reached or does not take the liar for a member.
+    /// When the node is unreachable or does not accept the liar as a member.
     pub(crate) async fn session(&self, addr: &str) -> Outcome<RawSession> {
         let target = RawTarget {
             tls: self.tls.clone(),
@@ -93,7 +95,7 @@ impl Liar {
                 GENERATION,
             );
             match session.await {
-                // Where the liar's own node has just ended, they dial it still.
+                // If the liar's own node has just stopped, its peers are still dialling it.
                 Err(RawError::Later { retry, .. }) if Instant::now() + retry < until => {
                     tokio::time::sleep(retry).await;
                 }
@@ -104,10 +106,10 @@ impl Liar {
             let who = &self.node_id;
             Failure::new(
                 Exit::Unavailable,
-                format!("{addr} does not talk to {who}: {e}"),
+                format!("cannot open a stream to {addr} as {who}: {e}"),
             )
             .hint(format!(
-                "if {who} is banned already, take another trustee or a new cluster"
+                "if {who} is already banned, choose another trustee or start a new cluster"
             ))
         })
     }

@@ -1,5 +1,5 @@
-//! Lies that each node sees on its own stream and answers at once: it hangs up, refuses
-//! the liar, and accuses it.
+//! Tests of misbehaviour that each node detects on its own stream, such as an invalid signature.
+//! The node closes the stream, refuses further connections from the liar, and accuses it.
 
 use quorate_sim::liars::LiarKind;
 use quorate_wire::v1::Ballot;
@@ -13,8 +13,8 @@ pub(crate) const FORGED: u64 = 666;
 /// What the honest trustees vote for.
 const HONEST: u64 = 1;
 
-/// Offends every node; when all have hung up, the honest trustees vote. Gives the ballot
-/// when it is over and the liar banned.
+/// Sends the invalid message to every node. When all nodes have closed their streams, the honest
+/// trustees vote. Returns the ballot once it has ended and the liar is banned.
 ///
 /// # Errors
 /// When it cannot lie, or is not caught.

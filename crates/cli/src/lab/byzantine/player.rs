@@ -1,5 +1,6 @@
-//! A liar of the simulator on live streams: what reaches it is its cue, and what it says
-//! is sent. It has no log and no chain here, so it asks neither.
+//! Connects one of the simulator's liars to real streams. Incoming frames become the liar's cues,
+//! and the frames that it produces are sent. The liar has no access to the replicated log or the
+//! chain here, so its requests to them are dropped.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -14,10 +15,10 @@ use super::Stage;
 use crate::failure::{Failure, Outcome};
 use crate::output::clock_ms;
 
-/// Each liar tells its plainest lie, so that one run is like the next.
+/// With this value each liar picks its simplest lie, so that every run is the same.
 const DICE: u64 = 0;
 
-/// The liar says it again after so long, while nothing has come of it.
+/// The liar repeats a lie at this interval until the lie has had its effect.
 const AGAIN: Duration = Duration::from_secs(3);
 
 /// One liar, and its streams to all the others.
@@ -29,7 +30,7 @@ pub(crate) struct Player<'a> {
 }
 
 impl Stage {
-    /// The liar comes on, greets every node and does what it does unasked.
+    /// Connects the liar to every node, and lets it do whatever it does without being asked.
     ///
     /// # Errors
     /// When a node cannot be reached or refuses the liar.
@@ -49,9 +50,9 @@ impl Stage {
         Ok(player)
     }
 
-    /// Waits for what must come of a lie, and tells it again meanwhile. The liar's own node
-    /// runs, too: when that dials a node, the node hangs up on the liar, and may not have
-    /// heard it.
+    /// Waits for the expected result of a lie, and repeats the lie meanwhile. The liar's own node
+    /// is running too. When that node dials a peer, the peer closes the liar's stream and may miss
+    /// the lie.
     ///
     /// # Errors
     /// Those of `outcome`.
@@ -65,7 +66,7 @@ impl Stage {
             let mut on_stage = None;
             loop {
                 tokio::time::sleep(AGAIN).await;
-                // Whoever refuses the liar has heard enough.
+                // A node that refuses the liar has already seen the lie.
                 let streams = self.honest.iter().map(async |honest| {
                     let session = self.liar.session(&honest.endpoint).await.ok()?;
                     Some((honest.node_id.clone(), session))
@@ -88,27 +89,27 @@ impl Stage {
 }
 
 impl Player<'_> {
-    /// Its client wants it to vote for a number.
+    /// Tells the liar that its client wants to vote for a number.
     pub(crate) async fn ask(&mut self, number: u64) {
         let tx_id = &self.stage.tx_id;
         let choice = &Choice::from(Value::Number(number));
         self.cue(Cue::Asked { tx_id, choice }).await;
     }
 
-    /// Every node ends its stream to the liar.
+    /// Waits until every node has closed its stream to the liar.
     ///
     /// # Errors
     /// When one of them goes on listening.
     pub(crate) async fn until_hung_up(self) -> Outcome {
         for (peer, session) in self.streams {
             session.ended().await.map_err(|e| {
-                Failure::failed(format!("{peer} goes on listening to the liar: {e}"))
+                Failure::failed(format!("{peer} did not close its stream to the liar: {e}"))
             })?;
         }
         Ok(())
     }
 
-    /// Hears what the nodes say, and lies on, for as long as this is waited for.
+    /// Passes incoming frames to the liar and sends its lies, until this future is dropped.
     pub(crate) async fn listen(&mut self) -> Infallible {
         loop {
             let wake = self.wake;
@@ -154,7 +155,7 @@ impl Player<'_> {
         }
     }
 
-    /// Who has hung up has heard enough.
+    /// Sends a lie. Errors are ignored, because a node that closed its stream has seen enough.
     async fn tell(&mut self, lie: Lie) {
         let stream_to = |to: &NodeId| {
             let mut streams = self.streams.iter();

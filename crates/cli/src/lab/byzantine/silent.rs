@@ -1,4 +1,4 @@
-//! Says nothing at all, for as long as the ballot lasts.
+//! The `silent` test. The liar sends nothing for as long as the ballot lasts.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::lab::waiting::{PATIENCE, is_final, until_ballot};
 /// What the others vote for.
 const HONEST: u64 = 1;
 
-/// The others vote and decide. Gives the ballot when it is over and the deadline has
-/// passed, so that the silent one is marked.
+/// The other trustees vote and decide. Returns the ballot once it has ended and its deadline has
+/// passed, because only then is the liar marked as silent.
 ///
 /// # Errors
 /// When that does not happen.

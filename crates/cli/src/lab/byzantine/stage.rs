@@ -1,5 +1,4 @@
-//! Who is on the stage when a trustee lies: the liar, and the honest others as their
-//! clients see them.
+//! The participants of one Byzantine test: the liar, and a client for each honest trustee.
 
 use std::sync::Arc;
 
@@ -26,27 +25,27 @@ pub(crate) struct Honest {
     pub(crate) client: Client,
 }
 
-/// One lie's stage.
+/// The setup of one Byzantine test.
 pub(crate) struct Stage {
     /// The liar.
     pub(crate) liar: Liar,
     /// The others.
     pub(crate) honest: Vec<Honest>,
-    /// The rules they stand under.
+    /// The rules of the cluster.
     pub(crate) rules: Arc<Rules>,
     /// The transaction it is about.
     pub(crate) tx_id: TxId,
 }
 
 impl Stage {
-    /// The first honest trustee: whom a liar likes to forge, and who tells how the
-    /// ballot stands.
+    /// The first honest trustee. A liar forges this trustee's votes, and the test reads the
+    /// ballot's status from its node.
     ///
     /// # Errors
     /// When there is none.
     pub(crate) fn first(&self) -> Outcome<&Honest> {
         self.honest.first().ok_or_else(|| {
-            Failure::usage("a lie needs at least one honest trustee")
+            Failure::usage("this test needs at least one honest trustee besides the liar")
                 .hint("start a larger cluster: quorate dev --nodes 5 --threshold 4")
         })
     }
@@ -63,8 +62,8 @@ impl Stage {
         try_join_all(open).await
     }
 
-    /// All the others vote for a number, each at its own node, at the same time. Those
-    /// that are banned for an earlier lie have no vote.
+    /// All honest trustees vote for a number at the same time, each at its own node. Trustees that
+    /// were banned in an earlier test are refused, which is not an error.
     ///
     /// # Errors
     /// When a vote is refused for another reason.
@@ -87,7 +86,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The ballot, as soon as it is as wanted.
+    /// Waits until the ballot meets a condition, and returns it.
     ///
     /// # Errors
     /// When that does not happen.

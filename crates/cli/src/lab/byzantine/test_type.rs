@@ -1,4 +1,5 @@
-//! The lies that a trustee can be made to tell, by the names that people type.
+//! The kinds of misbehaviour that `test-byzantine` and `dev lie` offer, by their command-line
+//! names.
 
 use clap::ValueEnum;
 use quorate_sim::liars::LiarKind;
@@ -6,32 +7,32 @@ use quorate_sim::liars::LiarKind;
 /// A lie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TestType {
-    /// Signs two values and tells each half of the nodes another one
+    /// Signs two values, and sends each value to one half of the nodes
     #[value(aliases = ["equivocator", "equivocate"])]
     DoubleVote,
-    /// Votes against what the others agree on
+    /// Votes against the value that the other trustees agree on
     Minority,
-    /// Sends everyone votes "from" the others, signed with the wrong key
+    /// Sends votes in the other trustees' names, signed with its own key
     #[value(alias = "impersonator")]
     InvalidSignature,
-    /// Sends everyone a vote of its own whose signature does not verify
+    /// Sends a vote in its own name with an invalid signature
     Forger,
-    /// Says nothing until the deadline has passed
+    /// Does not vote before the deadline
     Silent,
-    /// Sends bytes that are no frame
+    /// Sends bytes that are not a valid frame
     Malformed,
-    /// Sends everyone made-up evidence against another trustee
+    /// Sends fabricated evidence against another trustee
     FalseWitness,
-    /// Votes under rules that nobody knows: excused, and counted nowhere
+    /// Votes under unknown rules. The vote is not counted, and the trustee is not banned
     WrongRules,
-    /// Repeats to everyone what it hears: allowed, and without effect
+    /// Replays the statements that it receives. This is allowed and has no effect
     Replayer,
-    /// Votes on a hundred transactions that nobody asked for, in vain
+    /// Votes on a hundred transactions that no client asked for. None of them is decided
     Flooder,
 }
 
 impl TestType {
-    /// As people type it.
+    /// The name on the command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::DoubleVote => "double-vote",
@@ -47,7 +48,7 @@ impl TestType {
         }
     }
 
-    /// Who tells it.
+    /// The simulator's liar that behaves this way.
     pub(crate) fn liar(self) -> LiarKind {
         match self {
             Self::DoubleVote => LiarKind::Equivocator,
@@ -70,7 +71,7 @@ impl std::str::FromStr for TestType {
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         <Self as ValueEnum>::from_str(name, true).map_err(|_| {
             let names: Vec<_> = Self::value_variants().iter().map(|t| t.name()).collect();
-            format!("there is no lie {name:?}; there are {}", names.join(", "))
+            format!("unknown lie {name:?}; choose one of {}", names.join(", "))
         })
     }
 }

@@ -1,6 +1,6 @@
-//! Lies that nobody is punished for, because an honest trustee may have said the same:
-//! statements under rules that others do not know yet, what others said repeated, and
-//! more votes than anybody wants. They must come to nothing.
+//! Tests of behaviour that must not lead to a ban, because an honest trustee could do the same:
+//! signing under rules that other nodes do not know yet, replaying other trustees' statements, and
+//! voting on transactions that no client asked for. None of it may affect the ballot.
 
 use quorate_sim::liars::LiarKind;
 use quorate_wire::v1::Ballot;
@@ -21,13 +21,13 @@ pub(crate) async fn act(stage: &Stage, kind: LiarKind) -> Outcome<Ballot> {
     player.ask(HONEST).await;
     stage.honest_votes(HONEST).await?;
     let ballot = tokio::select! {
-        ballot = stage.until("the ballot to end all the same", is_final) => ballot?,
+        ballot = stage.until("the ballot to end despite the liar", is_final) => ballot?,
         never = player.listen() => match never {},
     };
     let liar = stage.liar.node_id();
     if is_banned(&ballot, liar.as_str()) {
         return Err(Failure::failed(format!(
-            "{liar} was banned for what an honest trustee may say"
+            "{liar} was banned for behaviour that is also possible for an honest trustee"
         )));
     }
     Ok(ballot)

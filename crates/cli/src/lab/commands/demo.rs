@@ -1,4 +1,4 @@
-//! `quorate demo`: seven scenarios, told and checked.
+//! `quorate demo` runs seven scenarios on local clusters and checks the result of each.
 
 use std::path::PathBuf;
 
@@ -11,26 +11,27 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate demo
-  quorate demo --scenario 2                  the double vote only
-  quorate demo --keep proofs/                keeps the certificate and the evidence
+  quorate demo --scenario 2                  run only the double-vote scenario
+  quorate demo --keep proofs/                save the certificates and the evidence
   quorate demo --json | jq .holds
 
-Every scenario runs on five nodes with their own keys, certificates and mTLS streams, in a
-directory that is removed afterwards. The exit code is 0 only if every outcome is as told.";
+Each scenario starts five real nodes with their own keys, TLS certificates and mutual TLS
+connections. Their files are in a temporary directory that is removed afterwards. The exit code
+is 0 only if every check passes.";
 
-/// Show what a cluster of five trustees does: seven scenarios, each checked
+/// Run seven scenarios on a cluster of five trustees, and check each result
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DemoArgs {
-    /// Only this scenario; may be repeated
+    /// Run only this scenario (can be repeated)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
     scenario: Vec<u8>,
 
-    /// Keep the certificate and the evidence in this directory
+    /// Save the decision certificates, abort proofs and evidence in this directory
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
 
-    /// What the nodes log, on standard error
+    /// Log level of the nodes; they log to standard error
     #[arg(
         long,
         value_name = "LEVEL",

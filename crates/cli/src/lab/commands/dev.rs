@@ -1,4 +1,4 @@
-//! `quorate dev`: a cluster on this machine.
+//! `quorate dev` runs a cluster on this machine for development and experiments.
 
 use std::path::{Path, PathBuf};
 
@@ -25,27 +25,30 @@ Examples:
   quorate dev
   quorate dev --nodes 7 --threshold 5 --base-port 9101
   quorate dev --vote-timeout 5 --data-dir /tmp/try    short deadlines, to see a silent trustee
-  quorate dev --processes --ready-file ready.json     each node a process of its own
-  quorate dev --clean --seed 7                        a new cluster with the keys of seed 7
-  quorate dev --chain anvil                           pays on a local Ethereum chain
-  quorate dev --chain geth --fork osaka               the same on a real geth
-  quorate dev status                                  while it runs, in another terminal
+  quorate dev --processes --ready-file ready.json     run each node as a separate process
+  quorate dev --clean --seed 7                        a new cluster with keys derived from seed 7
+  quorate dev --chain anvil                           pay on a local Ethereum chain
+  quorate dev --chain geth --fork osaka               the same with geth
+  quorate dev status                                  in another terminal, while the cluster runs
   quorate dev lie node5 double-vote
 
-While it runs, the commands above hurt it: docs/playground.md has a session.
+The subcommands inject faults into the running cluster. docs/playground.md has a guided tour.
 
-Runs until Ctrl-C or SIGTERM. Started again with the same --data-dir it goes on with the same
-cluster, whose rules no flag can change; --clean starts anew. Without --data-dir it is ~/.local/share/quorate/dev.
-Writes one context per node, so that the other commands find the cluster without flags.";
+The cluster runs until Ctrl-C or SIGTERM. Its files are in ~/.local/share/quorate/dev unless you
+give --data-dir. If you start it again with the same directory, the same cluster continues, and
+flags cannot change its rules. Use --clean to delete it and create a new one.
 
-/// Run a cluster on this machine, or hurt the one that runs
+This command saves a context (an address and TLS certificates) for each node, so that other
+commands find the cluster without flags.";
+
+/// Run a cluster on this machine, or inject faults into the running cluster
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DevArgs {
     #[command(subcommand)]
     act: Option<DevAct>,
 
-    /// Where the cluster's files lie
+    /// Directory for the cluster's files
     #[arg(long, value_name = "DIR", env = "QUORATE_DEV_DIR", global = true)]
     data_dir: Option<PathBuf>,
 
@@ -56,16 +59,16 @@ pub(crate) struct DevArgs {
 /// What a cluster is started with.
 #[derive(Debug, Args)]
 struct StartArgs {
-    /// Trustees (N) [default: 5]
+    /// Number of trustees (N) [default: 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=200))]
     nodes: Option<u16>,
 
-    /// Votes that decide (t) [default: two thirds of N, rounded up]
+    /// Number of equal votes needed for a decision (t) [default: two thirds of N, rounded up]
     #[arg(long, value_name = "T", value_parser = clap::value_parser!(u16).range(1..=200))]
     threshold: Option<u16>,
 
-    /// The first node's port, the others follow, and those for health and metrics a
-    /// hundred above; 0 for any that are free [default: 9001]
+    /// gRPC port of the first node. The other nodes use the next ports, and the ports for health
+    /// and metrics are at least 100 higher. 0 picks free ports [default: 9001]
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
 
@@ -73,44 +76,44 @@ struct StartArgs {
     #[arg(long, value_name = "SECS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     vote_timeout: Option<u64>,
 
-    /// Milliseconds between reaching the threshold and reserving [default: 100]
+    /// Milliseconds to wait between reaching the threshold and reserving a nonce [default: 100]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=60_000))]
     settle_window: Option<u64>,
 
-    /// Written when all nodes are in service: a JSON file with endpoints, certificates
-    /// and keys
+    /// Write this JSON file once all nodes are in service. It lists their endpoints and the paths
+    /// of their TLS certificates and keys
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
 
-    /// Keep the log in etcd: in those that are named, or else in one that is started
-    /// here and ends with the cluster
+    /// Store the replicated log in etcd at these endpoints. Without a value, a local etcd is
+    /// started and stopped with the cluster
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', num_args = 0..)]
     etcd: Option<Vec<String>>,
 
-    /// Pay on an Ethereum chain that is started here and ends with the cluster, instead of
-    /// the embedded ledger
+    /// Pay on a local Ethereum chain instead of the embedded ledger. The chain is started and
+    /// stopped with the cluster
     #[arg(long, value_enum, value_name = "CHAIN")]
     chain: Option<Software>,
 
-    /// The rules of a new geth chain [default: amsterdam]
+    /// Hard fork of a new geth chain [default: amsterdam]
     #[arg(long, value_enum, value_name = "FORK", requires = "chain")]
     fork: Option<Fork>,
 
-    /// Run each node as a process of its own, and start it again when it ends by itself
+    /// Run each node as a separate process, and restart it if it exits unexpectedly
     #[arg(long)]
     processes: bool,
 
-    /// Delete the cluster that is there, with all that it decided, and start anew
+    /// Delete the existing cluster, including all its decisions, and create a new one
     #[arg(long)]
     clean: bool,
 
-    /// Make a new cluster's signing keys from this text, the same ones each time:
-    /// whoever knows the text has the keys, so they are worth nothing
+    /// Derive a new cluster's signing keys from this text, so that they are the same every time.
+    /// Anyone who knows the text has the keys, so use this only for tests
     #[arg(long, value_name = "TEXT")]
     seed: Option<String>,
 
-    /// What the nodes log: to their node.log with --processes, else to standard error
-    /// [default: warn with --processes, else error]
+    /// Log level of the nodes. With --processes each node logs to its node.log, otherwise to
+    /// standard error [default: warn with --processes, otherwise error]
     #[arg(long, value_name = "LEVEL", env = "RUST_LOG")]
     log_level: Option<String>,
 
@@ -130,13 +133,14 @@ pub(crate) fn default_dir() -> Outcome<PathBuf> {
     };
     let base = path("XDG_DATA_HOME").or_else(|| path("HOME").map(|home| home.join(".local/share")));
     let base = base.ok_or_else(|| {
-        Failure::usage("no home directory is known").hint("say where with --data-dir DIR")
+        Failure::usage("cannot find your home directory")
+            .hint("choose a directory with --data-dir DIR")
     })?;
     Ok(base.join("quorate/dev"))
 }
 
 impl StartArgs {
-    /// A flag that says how to start a cluster.
+    /// The first given flag that applies only to starting a cluster.
     fn given(&self) -> Option<&'static str> {
         let flags = [
             ("--nodes", self.nodes.is_some()),
@@ -165,9 +169,10 @@ pub(crate) async fn run(args: DevArgs, out: Out) -> Outcome {
         (None, _) => start(args.start, dir, out).await,
         (Some(act), None) => dev_act::run(act, &Layout::new(dir), out).await,
         (Some(_), Some(flag)) => Err(Failure::usage(format!(
-            "{flag} is for starting a cluster, not for one that runs"
+            "{flag} applies only when starting a cluster, and cannot be used with a \
+             subcommand"
         ))
-        .hint("leave it out, or leave the act out")),
+        .hint("remove the flag, or remove the subcommand to start a cluster")),
     }
 }
 
@@ -205,7 +210,7 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     if let Some(file) = &args.ready_file {
         remove(file)?;
     }
-    // From here on Ctrl-C means: stop what was started.
+    // From here on, Ctrl-C stops everything that has been started.
     let told_to_stop = signals::until_told_to_stop();
     tokio::pin!(told_to_stop);
     let own_etcd = match &mut plan.etcd {
@@ -257,14 +262,14 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     if let Some(etcd) = own_etcd {
         etcd.stop().await;
     }
-    out.line("stopped; the cluster goes on with the next `quorate dev` on the same data");
+    out.line("stopped; run `quorate dev` with the same data directory to continue this cluster");
     served
 }
 
-/// Somebody to pay on a local chain: the second of the accounts that every anvil has.
+/// An example payee on a local chain: the second of anvil's default accounts.
 const PAYEE: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 
-/// Beside the cluster's files, for commands that look for it.
+/// The ready file in the cluster's directory, where other commands look for it.
 pub(crate) fn standing_ready_file(dir: &Path) -> PathBuf {
     dir.join("ready.json")
 }
@@ -284,7 +289,7 @@ async fn serve(
         ready.write(&standing_ready_file(cluster.layout().root()))?;
         ready_file.as_ref().map_or(Ok(()), |file| ready.write(file))
     };
-    // The content is what the file promises: all nodes are in service.
+    // All nodes are in service now, as the ready file promises.
     write_ready(playground.cluster())?;
     print(playground.cluster(), &contexts, &ui, out);
     loop {
@@ -316,7 +321,7 @@ async fn serve(
                 out.json(&json!({ "event": "act", "report": report }));
                 out.line(format!("{}  {}", clock(clock_ms()), report.done));
             }
-            // Whoever asked may have gone.
+            // The caller may have disconnected.
             let _ = answer.send(done.into());
         }
         write_ready(playground.cluster())?;
@@ -359,7 +364,7 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     out.json(&json!({ "event": "ready", "contexts": contexts, "cluster": ready, "ui": ui.json() }));
     let rules = cluster.rules();
     out.line(format!(
-        "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be away",
+        "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be unavailable",
         if cluster.continued() {
             "continuing a"
         } else {
@@ -371,8 +376,8 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     ));
     if cluster.seeded() {
         out.note(
-            "WARNING: these keys come from a seed. Whoever knows it can sign for every trustee: \
-             they are worth nothing, and must never guard anything",
+            "WARNING: these keys are derived from a seed. Anyone who knows the seed can \
+             sign for every trustee, so never use them to protect anything of value",
         );
     }
     out.line(format!("cluster id  {}", out.bold(rules.cluster_id())));
@@ -380,7 +385,7 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     out.line(format!("contexts    {}", contexts.display()));
     if let Some(endpoints) = cluster.etcd() {
         out.line(format!(
-            "board       in etcd at {}: etcdctl --endpoints {} get --prefix /quorate/{}/",
+            "log         in etcd at {}: etcdctl --endpoints {} get --prefix /quorate/{}/",
             endpoints.join(", "),
             endpoints.join(","),
             rules.cluster_name()
@@ -388,7 +393,7 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     }
     if let Some(chain) = &ready.chain {
         out.line(format!(
-            "chain       anvil at {}, paid from {}",
+            "chain       Ethereum node at {}, paying account {}",
             chain.rpc_url, chain.account
         ));
     }
@@ -414,10 +419,10 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
         .map(|node| node.node_id.as_str())
         .collect();
     out.line(format!(
-        "\nWatch it in a browser (the link works once; `quorate ui` gives another):\n  {}",
+        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
         out.bold(&ui.link)
     ));
-    out.line("\nTry, in another terminal:");
+    out.line("\nTry these commands in another terminal:");
     let (tx_id, what) = match &ready.chain {
         None => ("tx_001", "--value 42".to_owned()),
         Some(_) => ("invoice-17", format!("--call {PAYEE} --amount 0.1ether")),
@@ -447,15 +452,16 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     };
     out.line("  quorate info --all; quorate peers; quorate reputation; quorate monitor");
     if ready.chain.is_some() {
-        // The liars here, and the example below, vote for numbers.
-        out.line("\nCtrl-C stops it.");
+        // The liars and the grpcurl example vote for numbers, which Ethereum cannot pay.
+        out.line("\nPress Ctrl-C to stop the cluster.");
         return;
     }
     out.line(format!(
         "  quorate test-byzantine --test-type double-vote{where_it_is}"
     ));
     out.line(format!(
-        "  quorate dev lie node5 double-vote{where_it_is}       then vote, and see docs/playground.md"
+        "  quorate dev lie node5 double-vote{where_it_is}    # then vote; see \
+         docs/playground.md"
     ));
     if let Some(node) = ready.nodes.first() {
         out.line(format!(
@@ -467,10 +473,10 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
             node.endpoint
         ));
     }
-    out.line("\nCtrl-C stops it.");
+    out.line("\nPress Ctrl-C to stop the cluster.");
 }
 
-/// A path as a shell takes it.
+/// Quotes a path for a shell, if it needs quoting.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);

@@ -1,4 +1,5 @@
-//! `quorate dev ACT`: what is done to the nodes of a cluster that `quorate dev` runs.
+//! The subcommands of `quorate dev`, which inspect a running local cluster and inject faults into
+//! it.
 
 use std::time::Duration;
 
@@ -14,76 +15,76 @@ use crate::output::{Out, Tone};
 /// What can be done to a cluster that runs.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DevAct {
-    /// Show what was done to each node, and which are in service
+    /// Show the state of each node, its injected faults, and whether it is in service
     #[command(after_help = "Example:\n  quorate dev status")]
     Status,
-    /// Let a node drain and keep it down
+    /// Shut a node down gracefully, and leave it stopped
     #[command(after_help = "Example:\n  quorate dev stop node2")]
     Stop {
         /// The node
         node: String,
     },
-    /// Start a node that is down, or an honest one in a liar's place
+    /// Start a stopped node, or replace a liar with the honest node
     #[command(after_help = "Example:\n  quorate dev start node2")]
     Start {
         /// The node
         node: String,
     },
-    /// Let a node stand still: it keeps its connections and does nothing
+    /// Freeze a node. It keeps its connections open but does nothing
     #[command(after_help = "Example:\n  quorate dev pause node2")]
     Pause {
         /// The node
         node: String,
     },
-    /// Let a node that was paused go on
+    /// Resume a paused node
     #[command(after_help = "Example:\n  quorate dev resume node2")]
     Resume {
         /// The node
         node: String,
     },
-    /// End a node as kill -9 does, and keep it down
+    /// Kill a node as kill -9 does, and leave it stopped
     #[command(after_help = "Example:\n  quorate dev kill node2")]
     Kill {
         /// The node
         node: String,
     },
-    /// Cut the network into parts; the largest keeps the log
+    /// Partition the network. Only the largest part can reach the replicated log
     #[command(after_help = "\
 Examples:
   quorate dev partition node1,node2 node3,node4,node5
   quorate dev partition 'node1,node2|node3,node4,node5'
-  quorate dev partition node5                 against all the others")]
+  quorate dev partition node5                 cut node5 off from all other nodes")]
     Partition {
-        /// Nodes with commas between them; a part for each argument. Who is named in none
-        /// is in one part with all such
+        /// One comma-separated list of nodes for each part. All nodes that you do not name form one
+        /// more part
         #[arg(required = true, value_name = "NODES")]
         parts: Vec<String>,
     },
-    /// Slow a node down: each frame and each request to the log waits so long
+    /// Delay each of a node's frames and each of its requests to the replicated log
     #[command(
         after_help = "Examples:\n  quorate dev delay node2 200ms\n  quorate dev delay node2 0"
     )]
     Delay {
         /// The node
         node: String,
-        /// From 0 to 2s
+        /// The delay, from 0 to 2s, such as 200ms
         #[arg(value_parser = parse_delay)]
         delay: Duration,
     },
-    /// One network again, and no delays; who is down stays down
+    /// Remove all partitions and delays. Stopped nodes stay stopped
     #[command(after_help = "Example:\n  quorate dev heal")]
     Heal,
-    /// Put a liar in a node's place: it has the trustee's keys, and lies whenever the
-    /// others vote
+    /// Replace a node with a liar, which uses the trustee's keys and misbehaves whenever the other
+    /// trustees vote
     #[command(after_help = "\
 Examples:
   quorate dev lie node5 double-vote
   quorate dev lie node5 silent
-  quorate dev start node5                     an honest node again")]
+  quorate dev start node5                     make node5 honest again")]
     Lie {
         /// The node
         node: String,
-        /// The lie, as with `quorate test-byzantine`
+        /// How the node misbehaves; the choices are those of `quorate test-byzantine`
         #[arg(value_enum)]
         liar: TestType,
     },
@@ -114,7 +115,7 @@ impl From<DevAct> for Act {
     }
 }
 
-/// Parts by arguments or by `|`, nodes by commas.
+/// Splits the arguments into parts. A `|` also separates parts, and commas separate nodes.
 fn split(parts: &[String]) -> Vec<Vec<String>> {
     let names = |part: &str| {
         let names = part.split(',').map(str::trim);

@@ -1,4 +1,4 @@
-//! One file for each command of the lab.
+//! The command-line arguments and entry points of the lab's commands, one module each.
 
 pub(super) mod demo;
 pub(super) mod dev;

@@ -1,5 +1,5 @@
-//! `quorate sim`: real engines in a simulated world, where a seed decides everything
-//! that goes wrong.
+//! `quorate sim` runs the real engines in a deterministic simulation. One seed decides every fault,
+//! so every failure can be replayed.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,71 +14,74 @@ use crate::output::Out;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate sim                                    fresh seeds for 20 seconds
-  quorate sim --seed 42                          one schedule, the same every time
-  quorate sim --seed 42 --trace                  its story: who did what, and when
-  quorate sim --minutes 60 --keep-going          a long hunt that outlives a failure
+  quorate sim                                    run random seeds for 20 seconds
+  quorate sim --seed 42                          run one schedule, the same way every time
+  quorate sim --seed 42 --trace                  print who did what, and when
+  quorate sim --minutes 60 --keep-going          run for an hour, and continue after failures
   quorate sim --schedules 5000 --scenario chains
-  quorate sim --minutes 5 --nodes 5              only schedules of five nodes
-  quorate sim --scenario list                    what there is
+  quorate sim --minutes 5 --nodes 5              run only schedules with five nodes
+  quorate sim --scenario list                    list the scenarios
   quorate sim --scenario row-04-threshold --trace
   quorate sim --script target/sim/failed-42.txt --trace
 
-Nodes, store and chain live in this process; no file of a real node and no port is touched. What
-runs is the engine that nodes run. The exit code is 1 if anything that must hold did not: then the
-command that replays it is printed, and a smaller schedule that fails alike is written down.";
+A schedule is one simulated run: a cluster, its votes and its faults. The simulator runs the same
+engine as a real node, with a simulated network, store and chain. It opens no ports and does not
+touch the files of real nodes.
 
-/// The hunt of somebody who does not say how long.
+The exit code is 1 if an invariant is violated. The simulator then prints the command that replays
+the failure, and saves a smaller schedule that violates the same invariant.";
+
+/// How long the simulator runs when no limit is given.
 const USUAL: Duration = Duration::from_secs(20);
 
-/// Hunt for faults: real engines in a simulated world, one seed decides what goes wrong
+/// Search for bugs by running the real engines in a deterministic simulation with faults
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SimArgs {
-    /// Run the schedule of this seed; with --schedules or --minutes, start there
-    /// [default: a fresh one]
+    /// Run the schedule of this seed. With --schedules or --minutes, start at this seed
+    /// [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 
-    /// Run so many schedules
+    /// Number of schedules to run
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     schedules: Option<u64>,
 
-    /// Run schedules for so many minutes; 0.5 is half of one
+    /// Number of minutes to run; fractions such as 0.5 are allowed
     #[arg(long, value_name = "N", value_parser = parse_minutes)]
     minutes: Option<Duration>,
 
-    /// A kind of bad day, or a script by its name; `list` lists both
+    /// A family of faults or a built-in script; `list` lists both
     #[arg(long, value_name = "NAME")]
     scenario: Option<String>,
 
-    /// Run only schedules of so many nodes; seeds that draw others are passed over
+    /// Run only schedules with this number of nodes, and skip other seeds
     #[arg(long, value_name = "N", value_parser = parse_nodes)]
     nodes: Option<usize>,
 
-    /// Run the schedule that a file describes
+    /// Run the schedule in this script file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "schedules", "minutes", "scenario", "nodes"])]
     script: Option<PathBuf>,
 
-    /// Tell the story of one schedule
+    /// Print the events of one schedule in order
     #[arg(long, conflicts_with_all = ["schedules", "minutes", "keep_going"])]
     trace: bool,
 
-    /// How many threads run schedules [default: one for each core]
+    /// Number of threads [default: one for each core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     threads: Option<u16>,
 
-    /// Go on after a failure
+    /// Continue after a failure
     #[arg(long)]
     keep_going: bool,
 
-    /// Where the schedules of failures go
+    /// Directory for the scripts of failed schedules
     #[arg(long, value_name = "DIR", default_value = "target/sim")]
     out: PathBuf,
 }
 
 fn parse_minutes(text: &str) -> Result<Duration, String> {
-    let wrong = || "a number of minutes above 0 and below a million".to_owned();
+    let wrong = || "must be a number of minutes above 0 and below a million".to_owned();
     let minutes: f64 = text.parse().map_err(|_| wrong())?;
     if minutes > 0.0 && minutes < 1e6 {
         Ok(Duration::from_secs_f64(minutes * 60.0))
@@ -89,7 +92,7 @@ fn parse_minutes(text: &str) -> Result<Duration, String> {
 
 fn parse_nodes(text: &str) -> Result<usize, String> {
     let nodes = text.parse().ok().filter(|n| (1..=MOST_NODES).contains(n));
-    nodes.ok_or_else(|| format!("a number from 1 to {MOST_NODES}: so many nodes schedules have"))
+    nodes.ok_or_else(|| format!("must be a number of nodes from 1 to {MOST_NODES}"))
 }
 
 pub(crate) async fn run(args: SimArgs, out: Out) -> Outcome {
@@ -112,10 +115,11 @@ fn wanted(args: SimArgs) -> Outcome<Wanted> {
             let hunted = args.schedules.is_some() || args.minutes.is_some();
             if args.seed.is_some() || args.nodes.is_some() || hunted {
                 return Err(Failure::usage(format!(
-                    "{} is a script: one schedule, with a seed and nodes of its own",
+                    "{} is a script, which already fixes the seed and the nodes of a \
+                     single schedule",
                     script.name
                 ))
-                .hint("leave --seed, --nodes, --schedules and --minutes out"));
+                .hint("remove --seed, --nodes, --schedules and --minutes"));
             }
             return Wanted::script(script, trace);
         }

@@ -1,5 +1,5 @@
-//! `quorate test-byzantine`: lies on purpose, with a trustee's own keys, and shows what
-//! the cluster does about it.
+//! `quorate test-byzantine` misbehaves with the keys of one trustee of a local cluster, and shows
+//! how the cluster responds.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,16 +34,19 @@ Examples:
   quorate dev --vote-timeout 5            then, in another terminal:
   quorate test-byzantine --test-type silent
 
-Needs a cluster that `quorate dev` started on this machine, because it takes the trustee's keys
-from its files. The trustee is banned for good (but not for silence, wrong-rules, replayer and
-flooder, which prove nothing): with one banned, five trustees still decide with four votes; for
-more, delete the data directory and start anew. The simulator has these liars and more.";
+This command needs a cluster that `quorate dev` started on this machine, because it reads the
+trustee's keys from that cluster's files.
 
-/// Lie on purpose, and see what the cluster does about it
+Most tests get the trustee banned, and the ban outlasts the test. The exceptions are silent,
+wrong-rules, replayer and flooder, which prove no misbehaviour. A default cluster of five trustees
+still decides with one trustee banned. To ban another one, first create a new cluster with
+`quorate dev --clean`. `quorate sim` tests these kinds of misbehaviour and more.";
+
+/// Make a trustee of a local cluster misbehave, and show how the cluster responds
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TestByzantineArgs {
-    /// The lie
+    /// How the trustee misbehaves
     #[arg(long, value_enum)]
     test_type: TestType,
 
@@ -55,7 +58,7 @@ pub(crate) struct TestByzantineArgs {
     #[arg(long, value_name = "TX", value_parser = parse_tx_id, allow_hyphen_values = true)]
     tx_id: Option<TxId>,
 
-    /// Where the files of the local cluster lie
+    /// Directory of the local cluster
     #[arg(long, value_name = "DIR", env = "QUORATE_DEV_DIR")]
     data_dir: Option<PathBuf>,
 }
@@ -70,17 +73,19 @@ pub(crate) async fn run(args: TestByzantineArgs, out: Out) -> Outcome {
     if args.test_type == TestType::Silent {
         let seconds = Duration::from_millis(stage.rules.vote_timeout_ms()).as_secs();
         out.note(format!(
-            "the deadline is {seconds} s after the vote that starts the ballot; `quorate dev \
-             --vote-timeout 5` on a new --data-dir has a shorter one"
+            "waiting for the deadline, which is {seconds} s after the vote that starts \
+             the ballot; for a shorter wait, run `quorate dev --vote-timeout 5` with a \
+             new --data-dir"
         ));
     }
     let began = Instant::now();
     let ballot = act(args.test_type, &stage).await.map_err(|failure| {
-        // Most often because earlier lies have used the trustees up.
+        // The usual cause is that earlier tests got too many trustees banned.
         match (failure.exit(), failure.advice()) {
             (Exit::Deadline, None) => failure.hint(format!(
-                "t = {} trustees besides the liar must not be banned: `quorate status {}` names \
-                 who is; for more, delete the data directory and start anew",
+                "this test needs t = {} unbanned trustees besides the liar; \
+                 `quorate status {}` shows who is banned, and `quorate dev --clean` \
+                 replaces the cluster with a new one",
                 stage.rules.threshold(),
                 stage.tx_id
             )),
@@ -97,7 +102,7 @@ pub(crate) async fn run(args: TestByzantineArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// Puts the lie on the stage. Gives the ballot when it is over.
+/// Runs the test, and returns the ballot once it has ended.
 async fn act(test_type: TestType, stage: &Stage) -> Outcome<Ballot> {
     match test_type {
         TestType::DoubleVote => double_vote::act(stage).await,
@@ -118,12 +123,12 @@ fn ready(dir: &std::path::Path) -> Outcome<Ready> {
     if !path.exists() {
         return Err(Failure::new(
             Exit::Unavailable,
-            format!("no local cluster runs on {}", dir.display()),
+            format!("no local cluster is running in {}", dir.display()),
         )
         .hint("start one with `quorate dev`, or name its directory with --data-dir"));
     }
     serde_json::from_slice(&files::read(&path)?).map_err(|e| {
-        Failure::usage(format!("{} is no ready file: {e}", path.display()))
+        Failure::usage(format!("{} is not a valid ready file: {e}", path.display()))
             .hint("stop `quorate dev` and start it again")
     })
 }
@@ -234,7 +239,7 @@ fn print(
         charges => charges.join(", "),
     };
     let evidence = match proofs.evidence.len() {
-        0 => "none that would convince a third party".to_owned(),
+        0 => "none that a third party could verify".to_owned(),
         count => format!(
             "{count}: quorate certificate {} --evidence-dir lies/",
             ballot.tx_id

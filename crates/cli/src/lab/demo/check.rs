@@ -1,4 +1,4 @@
-//! What a scenario claims, and whether it came out so.
+//! Records the checks of one demo scenario, and prints which of them passed.
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ impl Report {
         self.reason.clone_from(&ballot.reason);
     }
 
-    /// Something that must be true, and what was seen.
+    /// Records a check, whether it passed, and the observed value.
     pub(crate) fn claim(&mut self, text: impl Display, holds: bool, seen: impl Display) {
         self.claims.push(Claim {
             text: text.to_string(),
@@ -64,7 +64,7 @@ impl Report {
         });
     }
 
-    /// Two things that must be equal.
+    /// Checks that an observed value equals the expected value.
     pub(crate) fn equal<T: PartialEq + Display>(
         &mut self,
         text: impl Display,
@@ -80,7 +80,7 @@ impl Report {
         self.claim(text, holds, seen);
     }
 
-    /// The ballot is in this state.
+    /// Checks the ballot's state.
     pub(crate) fn state(&mut self, ballot: &Ballot, expected: BallotState) {
         let text = format!("the ballot ends as {}", state_word(expected).0);
         self.claim(
@@ -90,7 +90,7 @@ impl Report {
         );
     }
 
-    /// A trustee stands so, and is banned or not.
+    /// Checks a trustee's standing in the ballot, and whether the trustee is banned.
     pub(crate) fn standing(
         &mut self,
         ballot: &Ballot,
@@ -108,10 +108,14 @@ impl Report {
             || "not a trustee".to_owned(),
             |trustee| standing_text(trustee.standing(), trustee.banned),
         );
-        self.claim(format!("{node_id} stands as {expected}"), holds, seen);
+        self.claim(
+            format!("the ballot lists {node_id} as {expected}"),
+            holds,
+            seen,
+        );
     }
 
-    /// A violation by a trustee is in the ballot.
+    /// Checks that the ballot records this violation by the trustee.
     pub(crate) fn violation(&mut self, ballot: &Ballot, node_id: &str, kind: ViolationType) {
         let kinds: Vec<_> = ballot
             .violations
@@ -131,7 +135,7 @@ impl Report {
         );
     }
 
-    /// A scenario that could not go on.
+    /// Records that an error stopped the scenario.
     pub(crate) fn broke_off(&mut self, failure: &Failure) {
         self.took = self.began.elapsed();
         let advice = failure
@@ -145,7 +149,7 @@ impl Report {
         );
     }
 
-    /// Everything came out as told.
+    /// Whether there are checks and all of them passed.
     pub(crate) fn holds(&self) -> bool {
         !self.claims.is_empty() && self.claims.iter().all(|claim| claim.holds)
     }
@@ -155,7 +159,7 @@ impl Report {
         self.number
     }
 
-    /// For people.
+    /// Prints the report as a table.
     pub(crate) fn print(&self, out: Out) {
         out.line(out.bold(format!("{}. {}", self.number, self.title)));
         let mut table = out.table(&[]);
@@ -191,7 +195,7 @@ impl Report {
         out.line("");
     }
 
-    /// For machines.
+    /// The report as JSON.
     pub(crate) fn json(&self) -> Value {
         let claims: Vec<_> = self
             .claims

@@ -1,4 +1,4 @@
-//! The scenario in which a submitter dies at the worst moment.
+//! The demo scenario in which a node crashes just after it sent a transaction to the chain.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -28,8 +28,8 @@ pub(super) async fn after_sending(report: &mut Report, theatre: &Theatre) -> Out
     told
 }
 
-/// The first node whose chain has taken a transaction dies before it can note down
-/// that it sent it.
+/// Crashes the first node that gets a transaction accepted by the chain, before that node can
+/// record that it sent the transaction.
 fn crash_after_sending(node_id: NodeId, crashed: Crashed) -> Faults {
     Faults::crash_before(move |effect| {
         let sent = matches!(
@@ -52,10 +52,9 @@ fn crash_after_sending(node_id: NodeId, crashed: Crashed) -> Faults {
 async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> Outcome {
     let tx_id = tx("demo-6")?;
     report.restart_clock();
-    // The node that dies answers nobody any more, and its client's call fails: that is
-    // part of the story.
+    // The call to the crashed node is expected to fail.
     let _ = four_votes(cluster, &tx_id, 42).await;
-    let dead = crate::waiting::until_some("a submitter to die", PATIENCE, async || {
+    let dead = crate::waiting::until_some("the submitting node to crash", PATIENCE, async || {
         Ok(crashed
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -80,14 +79,14 @@ async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> 
     report.ended(&ended);
     let stopped = cluster.stopped(&dead).await;
     report.claim(
-        "the submitter died after sending",
+        "the submitting node crashed after sending",
         stopped == Some(Stopped::Crash),
-        stopped.map_or_else(|| "it runs".into(), |how| format!("{dead}: {how:?}")),
+        stopped.map_or_else(|| "still running".into(), |how| format!("{dead}: {how:?}")),
     );
     report.state(&ended, BallotState::Confirmed);
     let records = Records::open(cluster)?;
     report.equal("ledger entries", records.entries(&tx_id).await?, 1);
-    // The dead one comes back without the fault, on what it left behind.
+    // Restart the crashed node from its files, without the injected fault.
     cluster.stop_node(&dead).await;
     cluster.start_node(&dead, &Faults::default()).await?;
     cluster.until_in_service().await?;
@@ -100,28 +99,24 @@ async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> 
         is_final,
     )
     .await?;
-    let text = format!("{dead}, started again, sees the same end");
+    let text = format!("after a restart, {dead} reports the same result");
     report.equal(
         text,
         state_word(seen.state()).0,
         state_word(ended.state()).0,
     );
-    // Whoever writes the log submits, and that may be the one that has not voted.
+    // The node that writes the replicated log submits, and that node may not have voted.
     let standing = match node_ids.last() == Some(&dead) {
         true => Standing::Missing,
         false => Standing::Agreed,
     };
     report.standing(&seen, dead.as_str(), standing, false);
     report.equal(
-        "ledger entries, after that",
+        "ledger entries after the restart",
         records.entries(&tx_id).await?,
         1,
     );
     let row = records.audit_state(&tx_id, "CONFIRMED").await?;
-    report.equal(
-        "the row in the audit store says",
-        row,
-        "CONFIRMED".to_owned(),
-    );
+    report.equal("state in the audit store", row, "CONFIRMED".to_owned());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Scenarios in which nobody lies.
+//! The demo scenarios in which all trustees are honest.
 
 use futures_util::future::try_join_all;
 use quorate_protocol::proof::Fact;
@@ -34,8 +34,8 @@ pub(super) fn ballot(answer: SubmitResponse) -> Outcome<Ballot> {
         .ok_or_else(|| Failure::failed("the node answered without a ballot"))
 }
 
-/// The first four trustees vote for a number at their nodes, all at once, and wait
-/// for the chain. Gives the ballot as the first one sees it then.
+/// The first four trustees vote for a number at the same time and wait for the chain to confirm it.
+/// Returns the ballot as the first trustee's node reports it.
 ///
 /// # Errors
 /// When one of them is refused.
@@ -71,11 +71,7 @@ async fn four_equal_votes_on(report: &mut Report, theatre: &Theatre, cluster: &C
     let records = Records::open(cluster)?;
     report.equal("ledger entries", records.entries(&tx_id).await?, 1);
     let row = records.audit_state(&tx_id, "CONFIRMED").await?;
-    report.equal(
-        "the row in the audit store says",
-        row,
-        "CONFIRMED".to_owned(),
-    );
+    report.equal("state in the audit store", row, "CONFIRMED".to_owned());
     let first = cluster.client(&cluster.node_ids()[0])?;
     let fact = theatre
         .proven(&first, &tx_id, cluster.rules().cluster_id())
@@ -86,7 +82,7 @@ async fn four_equal_votes_on(report: &mut Report, theatre: &Theatre, cluster: &C
             if *proven == tx_id && *value == Value::Number(VALUE) && voters.len() == 4
     );
     report.claim(
-        "the saved certificate proves it offline, with the cluster id alone",
+        "the saved certificate verifies offline, using only the cluster id",
         holds,
         match &fact {
             Fact::Decided { value, voters, .. } => format!("{value} by {} votes", voters.len()),
@@ -117,7 +113,7 @@ async fn second_value_on(report: &mut Report, cluster: &Cluster) -> Outcome {
     let after = first.status(tx_id.as_str()).await?;
     report.ended(&after);
     match second {
-        Ok(_) => report.claim("the second value is refused", false, "it was taken"),
+        Ok(_) => report.claim("the second value is refused", false, "it was accepted"),
         Err(refusal) => {
             let code = refusal.code().map_or("no code", code_name);
             report.equal(
@@ -140,13 +136,13 @@ async fn second_value_on(report: &mut Report, cluster: &Cluster) -> Outcome {
         "recorded anew"
     };
     report.equal(
-        "the first value again has no effect",
+        "repeating the first vote changes nothing",
         seen,
         "recorded before",
     );
     let after = first.status(tx_id.as_str()).await?;
     let state = state_word(after.state()).0;
-    report.equal("the ballot goes on", state, "COLLECTING");
+    report.equal("the ballot stays open", state, "COLLECTING");
     report.standing(&after, node_ids[0].as_str(), Standing::Voted, false);
     report.equal("violations", after.violations.len(), 0);
     Ok(())

@@ -1,4 +1,4 @@
-//! Scenarios in which trustee 5 lies, or says nothing.
+//! The demo scenarios in which the fifth trustee lies or does not vote.
 
 use quorate_audit::AuditStore;
 use quorate_audit::rows::Filter;
@@ -15,7 +15,7 @@ use crate::failure::{Failure, Outcome};
 use crate::lab::byzantine::{Stage, double_vote as doubly, minority, offence, silent};
 use crate::lab::local::{Cluster, Mode, Plan};
 
-/// What every scenario with a liar begins and ends with.
+/// The cluster and the liar of one scenario.
 struct Act {
     cluster: Cluster,
     stage: Stage,
@@ -77,7 +77,8 @@ async fn tell_dissent(report: &mut Report, theatre: &Theatre, act: &Act) -> Outc
     tell_proven_lie(report, theatre, act, &ended, ViolationType::MinorityVote).await
 }
 
-/// Abort, evidence, ban, abort proof, audit rows, and an empty ledger.
+/// Checks the abort, the evidence, the abort proof and the audit rows, and that the ledger is
+/// empty.
 async fn tell_proven_lie(
     report: &mut Report,
     theatre: &Theatre,
@@ -95,7 +96,7 @@ async fn tell_proven_lie(
         Fact::Lied(lie) if lie.node_id == act.liar && lie.kind == kind && lie.tx_id == *tx_id
     );
     report.claim(
-        "the saved evidence proves the lie offline, with the cluster id alone",
+        "the saved evidence verifies offline, using only the cluster id",
         holds,
         match &evidence {
             Fact::Lied(lie) => format!("{} by {}", violation_word(lie.kind), lie.node_id),
@@ -109,14 +110,14 @@ async fn tell_proven_lie(
         other => format!("{other:?}"),
     };
     report.claim(
-        "the saved abort proof shows that the transaction is dead",
+        "the saved abort proof shows that the transaction cannot be approved",
         holds,
         seen,
     );
     let records = Records::open(&act.cluster)?;
     let row = records.audit_state(tx_id, "ABORTED_BYZANTINE").await?;
     report.equal(
-        "the row in the audit store says",
+        "state in the audit store",
         row,
         "ABORTED_BYZANTINE".to_owned(),
     );
@@ -131,7 +132,7 @@ async fn tell_proven_lie(
         .collect();
     let holds = charged.len() == 1 && charged[0].node_id == act.liar;
     report.claim(
-        "one violation in the audit store, the liar's",
+        "the audit store records this violation once, for the liar",
         holds,
         charged.len(),
     );
@@ -159,7 +160,7 @@ async fn tell_forged_vote(report: &mut Report, act: &Act) -> Outcome {
         .iter()
         .any(|tally| tally.value.as_ref().and_then(|value| value.kind.as_ref()) == Some(&forged));
     report.claim(
-        "the forged vote counts nowhere",
+        "the forged vote is not counted",
         !has_forged,
         format!("{} value", ended.tally.len()),
     );
@@ -168,13 +169,17 @@ async fn tell_forged_vote(report: &mut Report, act: &Act) -> Outcome {
     let threshold = act.stage.rules.threshold();
     let by = records.accusers(&act.liar, threshold).await?;
     let enough = by.len() >= threshold;
-    report.claim("t trustees accuse the forger", enough, by.join(", "));
+    report.claim(
+        "at least t trustees accuse the forger",
+        enough,
+        by.join(", "),
+    );
     let rows = records
         .audit
         .accusations(&Filter::node(&victim))
         .await
         .map_err(Failure::failed)?;
-    report.equal(format!("accusations of {victim}"), rows.len(), 0);
+    report.equal(format!("accusations against {victim}"), rows.len(), 0);
     report.equal("ledger entries", records.entries(tx_id).await?, 1);
     Ok(())
 }
@@ -199,7 +204,7 @@ async fn tell_silence(report: &mut Report, act: &Act) -> Outcome {
         Some(Ok(value)) => value.to_string(),
         _ => "nothing".into(),
     };
-    report.equal("the others decide for", seen, "1".to_owned());
+    report.equal("the other trustees decide the value", seen, "1".to_owned());
     report.standing(&ended, act.liar.as_str(), Standing::Silent, false);
     report.violation(&ended, act.liar.as_str(), ViolationType::SilentFailure);
     let records = Records::open(&act.cluster)?;

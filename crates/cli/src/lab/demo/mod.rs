@@ -1,5 +1,5 @@
-//! Seven scenarios on five trustees, four of whom decide: each is acted out over real
-//! mTLS streams, told in a small table, and checked claim by claim.
+//! The seven scenarios of `quorate demo`. Each runs on a new cluster of five trustees with a
+//! threshold of four, over real mutual TLS connections, and prints a table of its checks.
 
 mod check;
 mod crash;
@@ -20,33 +20,42 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 use crate::signals;
 
-/// What there is to see, in the order in which it is shown.
+/// The scenarios, in the order in which they run.
 const SCENARIOS: [(u8, &str); 7] = [
-    (1, "four equal votes: decided, submitted once, proven"),
-    (2, "a double vote: evidence, ban, abort"),
-    (3, "a dissenting vote before the threshold: ban, abort"),
+    (
+        1,
+        "Four trustees vote for the same value, and it is submitted exactly once",
+    ),
+    (
+        2,
+        "A trustee votes twice: it is banned and the ballot is aborted",
+    ),
+    (
+        3,
+        "A trustee votes against the majority: it is banned and the ballot is aborted",
+    ),
     (
         4,
-        "a forged vote: the forger is banned, its victim untouched, the ballot decides",
+        "A trustee forges votes: only the forger is banned, and the ballot is decided",
     ),
     (
         5,
-        "a silent trustee: the rest decide, the silent one is marked at the deadline",
+        "A trustee does not vote: the others decide, and it is marked as silent",
     ),
     (
         6,
-        "a submitter killed after sending: recovered, one ledger entry",
+        "A node crashes after sending to the chain, and nothing is submitted twice",
     ),
     (
         7,
-        "a second value at an honest node: refused by its sign guard",
+        "A client tries to change its vote, and its node refuses to sign",
     ),
 ];
 
 /// Shows some scenarios, or all.
 ///
 /// # Errors
-/// When an outcome is not as told.
+/// When a check fails.
 pub(crate) async fn run(chosen: &[u8], keep: Option<&Path>, log_level: &str, out: Out) -> Outcome {
     let log = LogSettings {
         level: log_level.into(),
@@ -56,11 +65,11 @@ pub(crate) async fn run(chosen: &[u8], keep: Option<&Path>, log_level: &str, out
     let began = Instant::now();
     out.line(format!(
         "{}\n",
-        out.bold("Quorate: five trustees, four equal votes decide (N = 5, t = 4)")
+        out.bold("Quorate demo: five trustees, and four equal votes decide (N = 5, t = 4)")
     ));
     let theatre = Theatre::open(keep)?;
     let mut reports = Vec::new();
-    // Ctrl-C must leave nothing behind either: dropping what runs ends and removes it.
+    // After Ctrl-C, dropping the running scenario stops its nodes and removes its files.
     let told_to_stop = signals::until_told_to_stop();
     tokio::pin!(told_to_stop);
     for (number, title) in SCENARIOS {
@@ -71,7 +80,7 @@ pub(crate) async fn run(chosen: &[u8], keep: Option<&Path>, log_level: &str, out
         let report = tokio::select! {
             report = show(number, title, &theatre) => report,
             name = &mut told_to_stop => {
-                return Err(Failure::failed(format!("the demo was ended by {name}")));
+                return Err(Failure::failed(format!("the demo was interrupted by {name}")));
             }
         };
         progress.finish_and_clear();
@@ -92,23 +101,25 @@ pub(crate) async fn run(chosen: &[u8], keep: Option<&Path>, log_level: &str, out
     if !failed.is_empty() {
         let numbers: Vec<_> = failed.iter().map(ToString::to_string).collect();
         return Err(
-            Failure::failed(format!("not as told: scenario {}", numbers.join(", ")))
-                .hint("see what the nodes say: RUST_LOG=info quorate demo --scenario N"),
+            Failure::failed(format!("checks failed in scenario {}", numbers.join(", "))).hint(
+                "run it again with the nodes' log output: RUST_LOG=info quorate demo \
+                 --scenario N",
+            ),
         );
     }
     out.line(out.paint(
         Tone::Good,
         format!(
-            "{} of {} scenarios as told, in {:.1} s",
+            "{} of {} scenarios passed in {:.1} s",
             reports.len(),
             reports.len(),
             began.elapsed().as_secs_f64()
         ),
     ));
     if let Some(keep) = keep {
-        out.line(format!("proofs kept in {}", keep.display()));
+        out.line(format!("proofs saved in {}", keep.display()));
     }
-    out.line("Next: quorate dev");
+    out.line("Next, run `quorate dev` to start a cluster that you can vote on.");
     Ok(())
 }
 
@@ -129,7 +140,7 @@ async fn show(number: u8, title: &'static str, theatre: &Theatre) -> Report {
     report
 }
 
-/// Something moves on a terminal while a scenario runs.
+/// Shows a spinner on a terminal while a scenario runs.
 fn progress(out: Out, number: u8, title: &str) -> ProgressBar {
     if !out.is_live() {
         return ProgressBar::hidden();

@@ -1,5 +1,5 @@
-//! Where the scenarios are acted out: fresh clusters in a directory that goes away,
-//! and the records that they leave.
+//! The environment of the demo: a temporary directory for its clusters, and access to the proofs,
+//! ledger entries and audit rows that the scenarios check.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ impl Theatre {
         let scratch = tempfile::Builder::new()
             .prefix("quorate-demo-")
             .tempdir()
-            .map_err(|e| Failure::failed(format!("no temporary directory: {e}")))?;
+            .map_err(|e| Failure::failed(format!("cannot create a temporary directory: {e}")))?;
         Ok(Self {
             scratch,
             keep: keep.map(Path::to_owned),
@@ -59,7 +59,7 @@ impl Theatre {
     /// reads it back, and checks it offline with the cluster id alone.
     ///
     /// # Errors
-    /// When there is none, or it does not hold.
+    /// When no proof appears, or the proof is invalid.
     pub(super) async fn proven(
         &self,
         client: &Client,
@@ -80,7 +80,7 @@ impl Theatre {
     /// Saves the evidence of lies, reads it back, and checks it likewise.
     ///
     /// # Errors
-    /// When there is none, or it does not hold.
+    /// When there is no evidence, or the evidence is invalid.
     pub(super) async fn evidence(
         &self,
         client: &Client,
@@ -91,16 +91,16 @@ impl Theatre {
         let saved = save_evidence(tx_id.as_str(), &answer, &self.proofs())?;
         let file = saved
             .first()
-            .ok_or_else(|| Failure::failed(format!("there is no evidence in {tx_id}")))?;
+            .ok_or_else(|| Failure::failed(format!("the node has no evidence for {tx_id}")))?;
         verified(file, cluster_id)
     }
 }
 
-/// What a third party does with a proof.
+/// Verifies a proof file as a third party would.
 fn verified(file: &Path, cluster_id: ClusterId) -> Outcome<Fact> {
     proof::verify(&files::read(file)?, &cluster_id, None, &Ed25519Verifier)
         .map(|verified| verified.fact)
-        .map_err(|e| Failure::failed(format!("{} proves nothing: {e}", file.display())))
+        .map_err(|e| Failure::failed(format!("{} is not a valid proof: {e}", file.display())))
 }
 
 /// The last trustee: it plays the liar.
@@ -108,11 +108,10 @@ pub(super) fn last(cluster: &Cluster) -> Outcome<NodeId> {
     cluster
         .node_ids()
         .pop()
-        .ok_or_else(|| Failure::failed("a cluster without nodes"))
+        .ok_or_else(|| Failure::failed("the cluster has no nodes"))
 }
 
-/// The last trustee lies, the others are honest. The liar's own node is stopped: its
-/// keys are in other hands now.
+/// Makes the last trustee the liar. Its node is stopped, because the liar now uses its keys.
 ///
 /// # Errors
 /// When keys cannot be read.
@@ -194,8 +193,8 @@ impl Records {
             .count())
     }
 
-    /// The state of a transaction's row in the audit store, as soon as it is `wanted`;
-    /// after a while whatever it is.
+    /// Waits until a transaction's audit row is in state `wanted`, or until a timeout. Returns the
+    /// last state seen.
     ///
     /// # Errors
     /// When the audit store cannot be read.
@@ -212,13 +211,13 @@ impl Records {
             }
             Ok((seen == wanted).then_some(()))
         };
-        // What is not there in time is told as it is.
+        // After a timeout, the caller reports the last state seen.
         let _ = until_some("the audit row", PATIENCE, look).await;
         Ok(seen)
     }
 
-    /// Who accuses a member in the audit store, as soon as they are so many; after a while
-    /// however many.
+    /// Waits until the audit store lists `wanted` accusers of a member, or until a timeout. Returns
+    /// the accusers seen last.
     ///
     /// # Errors
     /// When the audit store cannot be read.

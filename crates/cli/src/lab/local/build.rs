@@ -1,5 +1,5 @@
-//! Makes a local cluster's files (keys, certificates, genesis, configurations), or
-//! takes up those that are there.
+//! Creates the files of a local cluster (keys, TLS certificates, genesis and configurations), or
+//! reuses the files of an existing cluster.
 
 use std::fs::{File, TryLockError};
 use std::net::{TcpListener, UdpSocket};
@@ -19,8 +19,8 @@ use super::layout::{Layout, node_ids};
 use crate::failure::{Failure, Outcome};
 use crate::files::write_atomically;
 
-/// What a local cluster is made from. What is not given is taken from the cluster
-/// that is there, or has a default.
+/// The settings of a local cluster. A missing setting is taken from the existing cluster, or has a
+/// default.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// Where it goes.
@@ -36,7 +36,7 @@ pub(crate) struct Plan {
     pub(crate) vote_timeout_ms: Option<u64>,
     /// Milliseconds between threshold and reservation; likewise.
     pub(crate) settle_window_ms: Option<u64>,
-    /// Makes a new cluster's signing keys reproducible, and worth nothing.
+    /// Makes a new cluster's signing keys reproducible, and therefore insecure.
     pub(crate) seed: Option<String>,
     /// The log of this process, which nodes inside share.
     pub(crate) log: Option<LogHandle>,
@@ -96,19 +96,19 @@ pub(crate) struct Built {
     pub(crate) etcd: Option<Vec<String>>,
     /// Where its Ethereum node answers, if it pays there.
     pub(crate) rpc_url: Option<String>,
-    /// Nobody else runs this cluster meanwhile.
+    /// Stops another process from running this cluster at the same time.
     _lock: File,
     _claims: Vec<Claim>,
 }
 
-/// Keeps a port from others who look for any, though nobody listens there yet, or for a
-/// while: a UDP socket with its number.
+/// A UDP socket with the same number as a TCP port. It stops other local clusters from picking that
+/// port while no node is listening on it.
 type Claim = UdpSocket;
 
-/// Makes the files, or takes up those that are there.
+/// Creates the cluster's files, or reuses the existing ones.
 ///
 /// # Errors
-/// When a file or port cannot be had, or the cluster that is there is another one.
+/// When a file or port is unavailable, or the existing cluster does not match the plan.
 pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
     let layout = Layout::new(plan.dir.clone());
     let lock = lock(&layout)?;
@@ -147,7 +147,7 @@ pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
     })
 }
 
-/// Nobody runs the cluster in this directory.
+/// Checks that no process is running the cluster in this directory.
 ///
 /// # Errors
 /// When somebody does.
@@ -155,7 +155,7 @@ pub(crate) fn check_not_running(dir: &Path) -> Outcome {
     lock(&Layout::new(dir.to_owned())).map(drop)
 }
 
-/// Before anything is written: the files of a running cluster must stay as they are.
+/// Locks the directory. Call this before writing, so that a running cluster's files stay intact.
 fn lock(layout: &Layout) -> Outcome<File> {
     let (root, path) = (layout.root(), layout.lock());
     file::create_private_dir(root).map_err(Failure::failed)?;
@@ -165,10 +165,10 @@ fn lock(layout: &Layout) -> Outcome<File> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(Failure::failed(format!(
-            "the cluster in {} is running already",
+            "the cluster in {} is already running",
             root.display()
         ))
-        .hint("stop that one first, or start another with --data-dir DIR --base-port 9101")),
+        .hint("stop it first, or start a second cluster with --data-dir DIR --base-port 9101")),
         Err(TryLockError::Error(e)) => Err(cannot(&e)),
     }
 }
@@ -193,17 +193,17 @@ fn same_cluster(plan: &Plan, rules: &Rules) -> Outcome {
     for (flag, is, asked) in found {
         if let Some(asked) = asked.filter(|asked| *asked != is) {
             return Err(Failure::usage(format!(
-                "the cluster in {} has --{flag} {is}, not {asked}: its rules are signed and do \
-                 not change by a flag",
+                "the cluster in {} was created with --{flag} {is}, not {asked}; a flag \
+                 cannot change its signed rules",
                 plan.dir.display()
             ))
-            .hint("use another --data-dir, or delete this one to start a new cluster"));
+            .hint("remove the flag, use another --data-dir, or replace the cluster with --clean"));
         }
     }
     Ok(())
 }
 
-/// Keys that are there stay what they are.
+/// Checks that the existing keys were derived from the given seed.
 fn same_seed(plan: &Plan, layout: &Layout) -> Outcome {
     let Some(asked) = &plan.seed else {
         return Ok(());
@@ -213,10 +213,10 @@ fn same_seed(plan: &Plan, layout: &Layout) -> Outcome {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "the cluster in {} has other keys than those of seed {asked:?}",
+        "the keys of the cluster in {} were not derived from seed {asked:?}",
         plan.dir.display()
     ))
-    .hint("start anew with --clean, or use another --data-dir"))
+    .hint("replace the cluster with --clean, or use another --data-dir"))
 }
 
 /// A key of a seed: one for each purpose.
@@ -233,11 +233,13 @@ fn ethereum_key(plan: &Plan, role: &str, node_id: &NodeId) -> Outcome<EthereumKe
         return EthereumKey::generate().map_err(Failure::failed);
     };
     let key = EthereumKey::from_bytes(&seeded(seed, &format!("{role} {node_id}")));
-    key.ok_or_else(|| Failure::usage("no key comes of this seed: take another"))
+    key.ok_or_else(|| {
+        Failure::usage("this seed does not give a valid Ethereum key; choose another --seed")
+    })
 }
 
-/// A log does not move from a file to etcd or back: to its nodes it would look as if
-/// it had been put back to its beginning.
+/// Refuses to move the replicated log between a file and etcd. To the nodes, the empty store would
+/// look like a rollback to the beginning.
 fn same_state(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
     let first = rules.members().next();
     let Some(config) = first.map(|member| layout.node(&member.node_id).config()) else {
@@ -253,7 +255,7 @@ fn same_state(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
         false => ("in a file", "start it without --etcd"),
     };
     Err(Failure::usage(format!(
-        "the cluster in {} keeps its log {is}",
+        "the cluster in {} stores its replicated log {is}",
         plan.dir.display()
     ))
     .hint(format!(
@@ -261,7 +263,7 @@ fn same_state(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
     )))
 }
 
-/// Where a cluster pays is in its rules.
+/// Checks that the plan names the same chain as the cluster's rules.
 fn same_chain(plan: &Plan, rules: &Rules) -> Outcome {
     let (is, how) = match rules.safe().map(|safe| Software::of(safe.chain_id)) {
         made if made == plan.software => return Ok(()),
@@ -278,7 +280,7 @@ fn same_chain(plan: &Plan, rules: &Rules) -> Outcome {
     )
 }
 
-/// The line of a node's configuration that says so.
+/// The configuration line that selects etcd.
 const IN_ETCD: &str = "coordinator = \"etcd\"";
 
 fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
@@ -292,10 +294,10 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     }
     let cannot = |e: &dyn std::fmt::Display| {
         Failure::failed(format!(
-            "cannot make a cluster in {}: {e}",
+            "cannot create a cluster in {}: {e}",
             plan.dir.display()
         ))
-        .hint("if an earlier start was cut short, delete the directory and start again")
+        .hint("if an earlier start was interrupted, delete the directory and start again")
     };
     let name = "dev".to_owned();
     file::create_private_dir(&layout.shared()).map_err(|e| cannot(&e))?;
@@ -388,8 +390,10 @@ fn certify_operator(layout: &Layout, node_id: &NodeId) -> Outcome {
         validity: Validity::leaf(),
     };
     pki::issue(&issue).map(drop).map_err(|e| {
-        Failure::failed(format!("cannot make the operator of {node_id}: {e}"))
-            .hint("if an earlier start was cut short, delete the directory and start again")
+        Failure::failed(format!(
+            "cannot create the operator's TLS certificate for {node_id}: {e}"
+        ))
+        .hint("if an earlier start was interrupted, delete the directory and start again")
     })
 }
 
@@ -419,28 +423,30 @@ fn ports(base: u16, nodes: usize) -> Outcome<(Vec<Ports>, Vec<Claim>)> {
 fn range(base: u16, count: u16) -> Outcome<Vec<u16>> {
     let range = base..base.saturating_add(count);
     if range.len() != usize::from(count) {
-        return Err(
-            Failure::usage("there are no ports beyond 65535").hint("choose a lower --base-port")
-        );
+        return Err(Failure::usage("the cluster would need ports above 65535")
+            .hint("choose a lower --base-port"));
     }
     if let Some((port, error)) = range.clone().find_map(|port| Some((port, taken(port)?))) {
         return Err(
-            Failure::failed(format!("port {port} cannot be used: {error}"))
-                .hint("stop what listens there, or choose another --base-port (0 for any)"),
+            Failure::failed(format!("port {port} cannot be used: {error}")).hint(
+                "stop the program that uses it, or choose another --base-port (0 picks \
+                 free ports)",
+            ),
         );
     }
     Ok(range.collect())
 }
 
-/// Below the range from which systems take ports for outgoing connections: such a
-/// connection could otherwise take the port before its node does.
+/// Picks free ports below the ephemeral range. An outgoing connection could otherwise take a port
+/// before its node listens on it.
 fn any_ports(count: u16) -> Outcome<(Vec<u16>, Vec<Claim>)> {
     const RANGE: std::ops::Range<u16> = 20_000..32_000;
     let mut random = [0; 2];
-    getrandom::fill(&mut random).map_err(|e| Failure::failed(format!("no randomness: {e}")))?;
+    getrandom::fill(&mut random)
+        .map_err(|e| Failure::failed(format!("cannot get random numbers from the system: {e}")))?;
     let begin = u16::from_le_bytes(random) % (RANGE.end - RANGE.start);
-    // Once around the range from a random place, so that clusters started at the same
-    // time do not meet.
+    // Search the range once from a random start, so that clusters that start at the same time do
+    // not collide.
     let around = (begin..RANGE.end - RANGE.start).chain(0..begin);
     let free = around.filter_map(|offset| {
         let port = RANGE.start + offset;
@@ -450,7 +456,7 @@ fn any_ports(count: u16) -> Outcome<(Vec<u16>, Vec<Claim>)> {
     let free: (Vec<_>, Vec<_>) = free.take(usize::from(count)).unzip();
     if free.0.len() < usize::from(count) {
         return Err(Failure::failed("there are not enough free ports")
-            .hint("stop some of what listens on this machine"));
+            .hint("stop some programs that listen on ports 20000 to 31999"));
     }
     Ok(free)
 }
@@ -472,7 +478,7 @@ fn config(
     let Ports { grpc: port, health } = ports;
     let node = layout.node(node_id);
     let path = |path: PathBuf| toml::Value::String(path.display().to_string());
-    // Two are enough, in case that one is down; from them it learns of the rest.
+    // Two bootstrap peers are enough, even if one is down. The node learns the rest from them.
     let peers: Vec<_> = nodes
         .iter()
         .filter(|(peer, _)| peer != node_id)

@@ -1,5 +1,5 @@
-//! An Ethereum node for a local cluster: anvil or geth, with a chain of its own, a block each
-//! second, and the contracts that an account needs.
+//! Runs anvil or geth for a local cluster. The chain is private, produces one block each second,
+//! and has the contracts that the paying account needs.
 
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -24,18 +24,18 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The software of a local chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Software {
-    /// Foundry's node for tests. A block is final two seconds later
+    /// Foundry's test node. A block is final after two seconds
     Anvil,
-    /// go-ethereum in development mode. Every 32nd block makes those before it final
+    /// go-ethereum in development mode. Every 32nd block finalises the blocks before it
     Geth,
 }
 
-/// The rules of a new geth chain.
+/// The hard fork of a new geth chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Fork {
-    /// The gas prices before Amsterdam
+    /// Uses the gas prices from before Amsterdam
     Osaka,
-    /// New storage slots and accounts cost several times as much
+    /// New storage slots and accounts cost several times as much gas as in Osaka
     Amsterdam,
 }
 
@@ -69,7 +69,7 @@ impl Software {
         let part = if self == Self::Geth { "geth" } else { "chain" };
         find(file).ok_or_else(|| {
             let name = file.trim_start_matches("bin/");
-            Failure::failed(format!("{name} is missing on this machine")).hint(format!(
+            Failure::failed(format!("{name} is not installed on this machine")).hint(format!(
                 "run this in a checkout to install it: tools/setup {part}"
             ))
         })
@@ -184,11 +184,11 @@ async fn init_geth(tool: &Tool<'_>, fork: Option<Fork>) -> Outcome<PathBuf> {
     if let Some(made) = all.find(|made| tool.dir.join(name(*made)).exists()) {
         if fork.is_some_and(|fork| fork != made) {
             return Err(Failure::usage(format!(
-                "the chain in {} follows {}",
+                "the chain in {} was created with --fork {}",
                 tool.dir.display(),
                 name(made)
             ))
-            .hint("leave --fork out, or start a new cluster with --clean"));
+            .hint("remove --fork, or replace the cluster with --clean"));
         }
         return Ok(tool.dir.join(name(made)));
     }
@@ -205,7 +205,7 @@ async fn init_geth(tool: &Tool<'_>, fork: Option<Fork>) -> Outcome<PathBuf> {
         .map_err(|e| tool.cannot(&e))?;
     if !ended.status.success() {
         let said = String::from_utf8_lossy(&ended.stderr);
-        return Err(tool.cannot(&said.lines().last().unwrap_or("it says nothing")));
+        return Err(tool.cannot(&said.lines().last().unwrap_or("it printed no error")));
     }
     std::fs::rename(new, &dir).map_err(|e| tool.cannot(&e))?;
     Ok(dir)
@@ -256,7 +256,7 @@ impl Faucet {
             while self.balance(whom).await? < least.0 {
                 if began.elapsed() > PATIENCE {
                     return Err(Failure::failed(format!(
-                        "the local chain has not given {whom} its money"
+                        "the local chain did not fund {whom} in time"
                     )));
                 }
                 sleep(Duration::from_millis(200)).await;
@@ -273,8 +273,9 @@ impl Faucet {
     }
 
     async fn ask<T: DeserializeOwned>(&self, method: &str, params: Value) -> Outcome<T> {
-        let failed =
-            |error: RpcError| Failure::failed(format!("the local chain: {method}: {error}"));
+        let failed = |error: RpcError| {
+            Failure::failed(format!("{method} failed on the local chain: {error}"))
+        };
         self.0.ask(method, params).await.map_err(failed)
     }
 }

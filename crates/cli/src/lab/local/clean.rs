@@ -1,4 +1,5 @@
-//! Starting anew: what an earlier local cluster left is deleted, and nothing else.
+//! Implements `quorate dev --clean`, which deletes the files of a local cluster and leaves all
+//! other files in its directory alone.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +23,7 @@ const OWN: [&str; 11] = [
     "lock",
 ];
 
-/// Deletes a cluster's files, if there are any. What lies beside them stays.
+/// Deletes a cluster's files, if there are any. Other files in the directory are kept.
 ///
 /// # Errors
 /// When the cluster runs, the directory is not one of a cluster, or a file cannot be
@@ -48,10 +49,10 @@ pub(crate) fn clean(dir: &Path) -> Outcome {
             "{} is not the directory of a local cluster: nothing was deleted",
             dir.display()
         ))
-        .hint("name the one that `quorate dev` made, or an empty one, with --data-dir"));
+        .hint("give --data-dir a directory that `quorate dev` created, or an empty directory"));
     }
     check_not_running(dir)?;
-    // Now with the lock, which that has made if it was not there.
+    // List the directory again, because the check above may have created the lock file.
     let entries = entries().map_err(|e| cannot(dir, e))?;
     for path in entries.iter().filter(|path| is_own(path)) {
         let deleted = match path.is_dir() && !path.is_symlink() {

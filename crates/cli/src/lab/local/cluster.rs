@@ -1,4 +1,4 @@
-//! The running nodes of a local cluster.
+//! Starts, stops and queries the nodes of a local cluster.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -61,8 +61,8 @@ impl Cluster {
         self.built.etcd.as_deref()
     }
 
-    /// Makes the files, or takes up those that are there, starts every node and waits
-    /// until all are in service.
+    /// Creates or reuses the cluster's files, starts every node, and waits until all nodes are in
+    /// service.
     ///
     /// # Errors
     /// When a file or port cannot be had, a node does not start, or does not come into
@@ -155,8 +155,7 @@ impl Cluster {
         }
     }
 
-    /// Stops one node where it stands, or lets it go on; `faults` are those that it was
-    /// started with.
+    /// Pauses or resumes one node. `faults` must be the faults that the node was started with.
     ///
     /// # Errors
     /// When its process cannot be signalled.
@@ -247,8 +246,8 @@ impl Cluster {
         waited.map_err(|failure| {
             let log = self.built.layout.node(node_id).log();
             let hint = match self.mode {
-                Mode::Processes => format!("its log is {}", log.display()),
-                Mode::Inside => "start with RUST_LOG=info to see why".to_owned(),
+                Mode::Processes => format!("see the node's log output in {}", log.display()),
+                Mode::Inside => "start again with RUST_LOG=info to see the reason".to_owned(),
             };
             Failure::new(Exit::Unavailable, failure).hint(hint)
         })
@@ -322,7 +321,7 @@ impl Cluster {
         })
     }
 
-    /// What others need to know.
+    /// The content of the ready file.
     pub(crate) fn ready(&self) -> Ready {
         let nodes = self.node_ids().into_iter().map(|node_id| {
             let context = self.context(&node_id);
@@ -371,8 +370,8 @@ impl Cluster {
     }
 }
 
-/// The environment of this process says nothing about nodes inside, for all of them
-/// would take it for theirs: but for where their traces go.
+/// Starts a node as a task of this process. The node ignores the process's environment, because
+/// every node would apply the same overrides. Only the telemetry settings are passed on.
 async fn start_inside(
     node: &NodeLayout,
     faults: &Faults,

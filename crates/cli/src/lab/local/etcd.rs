@@ -1,4 +1,4 @@
-//! An etcd of one member for a local cluster, started here and ended with it.
+//! Runs a single-member etcd that starts and stops with a local cluster.
 
 use std::net::UdpSocket;
 use std::path::Path;
@@ -22,9 +22,9 @@ impl LocalEtcd {
     /// When there is no etcd on this machine, or it does not start.
     pub(crate) async fn start(dir: &Path) -> Outcome<Self> {
         let binary = find("bin/etcd").ok_or_else(|| {
-            Failure::failed("there is no etcd on this machine").hint(
-                "in a checkout run tools/setup test, which builds one; or install it (Debian: \
-                 etcd-server); or name a running one: --etcd HOST:PORT",
+            Failure::failed("etcd is not installed on this machine").hint(
+                "build it with `tools/setup test` in a checkout, install it (Debian: \
+                 etcd-server), or use a running etcd with --etcd HOST:PORT",
             )
         })?;
         let mut tool = Tool {
@@ -32,7 +32,7 @@ impl LocalEtcd {
             binary,
             args: Vec::new(),
             dir,
-            // What it answered is on its disk.
+            // SIGKILL is safe, because etcd has every acknowledged write on disk.
             end: "-9",
             not_for_it: "ETCD_",
         };

@@ -1,5 +1,5 @@
-//! What a local cluster that pays on Ethereum has beside others: a chain key and a gas
-//! wallet for each trustee, and its account on the chain.
+//! The extra setup of a local cluster that pays on Ethereum: a chain key and a gas wallet for each
+//! trustee, and the paying account on the chain.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ pub(super) fn write_keys(
     Ok(approver)
 }
 
-/// Puts money where it is needed, and the account on the chain. Again is harmless.
+/// Funds the gas wallets and the paying account, and deploys the account. It is safe to call again.
 ///
 /// # Errors
 /// When the chain does not do it.

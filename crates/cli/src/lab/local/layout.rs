@@ -1,4 +1,4 @@
-//! Where the files of a local cluster lie.
+//! The paths of a local cluster's files.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,8 @@ impl Layout {
         &self.root
     }
 
-    /// The genesis document. It is written last: with it the cluster is whole.
+    /// The genesis document. It is written last, so its presence means that the cluster is
+    /// complete.
     pub(crate) fn genesis(&self) -> PathBuf {
         self.root.join("genesis.rules")
     }
@@ -43,7 +44,7 @@ impl Layout {
         self.root.join("seed")
     }
 
-    /// Where `quorate dev` takes acts while it runs.
+    /// The control socket of a running `quorate dev`.
     pub(crate) fn control(&self) -> PathBuf {
         self.root.join("control.sock")
     }

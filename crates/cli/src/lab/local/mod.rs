@@ -1,6 +1,6 @@
-//! A cluster on this machine: its files, its nodes as tasks of this process or as
-//! processes of their own, and what others need to know to talk to it. Shared by
-//! `dev`, `demo` and `test-byzantine`.
+//! Runs a cluster on this machine for `dev`, `demo` and `test-byzantine`. This module creates the
+//! cluster's files, runs its nodes as tasks or as separate processes, and tells clients how to
+//! reach them.
 
 mod build;
 mod chain;

@@ -1,4 +1,4 @@
-//! A node as a process of its own, started again when it ends by itself.
+//! Runs a node as a child process, and restarts it when it exits unexpectedly.
 
 use std::fs::OpenOptions;
 use std::process::Stdio;
@@ -19,8 +19,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// How long a node has to drain, by the protocol 30 s, and a little more.
 const DRAIN: Duration = Duration::from_secs(35);
 
-/// A process and the end of its standard input that keeps it alive: waiting for a
-/// child would close it.
+/// A child process and the pipe to its standard input, which keeps the node running. The pipe is
+/// held separately, because waiting for the child would close it.
 struct Running {
     child: Child,
     stdin: Option<ChildStdin>,
@@ -35,7 +35,7 @@ enum End {
     Killed,
 }
 
-/// A node's process and whoever looks after it.
+/// A node's process and the task that supervises it.
 #[derive(Debug)]
 pub(crate) struct Supervised {
     pid: watch::Receiver<u32>,
@@ -45,7 +45,7 @@ pub(crate) struct Supervised {
 }
 
 impl Supervised {
-    /// Starts the node and looks after it. The line is the first that it is told.
+    /// Starts and supervises the node. `line` is the first line written to its standard input.
     ///
     /// # Errors
     /// When it cannot be started at all.
@@ -69,13 +69,12 @@ impl Supervised {
         self.pid.clone()
     }
 
-    /// Tells the node a line on its standard input, and every process that comes after
-    /// this one.
+    /// Writes a line to the node's standard input, now and after every restart.
     pub(crate) fn tell(&self, line: String) {
         self.told.send_replace(line);
     }
 
-    /// Stops the process where it stands, or lets it go on.
+    /// Pauses or resumes the process.
     ///
     /// # Errors
     /// When there is no such process at the moment.
@@ -87,7 +86,7 @@ impl Supervised {
         };
         send(pid, signal).map_err(|e| {
             Failure::failed(format!("cannot signal process {pid}: {e}"))
-                .hint("it may have ended just now: look with `quorate dev status`")
+                .hint("the process may just have exited; check with `quorate dev status`")
         })
     }
 
@@ -110,7 +109,7 @@ impl Supervised {
 
 fn send(pid: u32, signal: Signal) -> std::io::Result<()> {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    let pid = pid.ok_or_else(|| std::io::Error::other("it has ended"))?;
+    let pid = pid.ok_or_else(|| std::io::Error::other("the process has exited"))?;
     Ok(kill_process(pid, signal)?)
 }
 
@@ -127,7 +126,7 @@ async fn look_after(
             Ok(()) = lines.changed() => {
                 let line = format!("{}\n", lines.borrow_and_update().clone());
                 if let Some(stdin) = &mut running.stdin {
-                    // Whoever does not listen has ended, which is seen below.
+                    // A failed write means that the node has exited, which is handled below.
                     let _ = stdin.write_all(line.as_bytes()).await;
                 }
                 continue;
@@ -152,8 +151,8 @@ async fn look_after(
     }
 }
 
-/// A node drains when its standard input ends: then it also ends with a parent that
-/// was killed. (If it is stopped then, the system wakes it: it has become an orphan.)
+/// Stops a node by closing its standard input, which makes it drain. A node therefore also stops
+/// when its parent is killed. If the node is paused then, the system resumes it as an orphan.
 async fn end(Running { mut child, stdin }: Running, how: End) {
     if how == End::Killed {
         // It may have ended just now.
@@ -161,7 +160,7 @@ async fn end(Running { mut child, stdin }: Running, how: End) {
         return;
     }
     drop(stdin);
-    // A process that stands still drains nothing.
+    // A paused process cannot drain.
     if let Some(pid) = child.id() {
         let _ = send(pid, Signal::CONT);
     }
@@ -186,7 +185,7 @@ fn spawn(node: &NodeLayout) -> Outcome<Running> {
         .arg(&config)
         .arg("--until-stdin-ends")
         .arg("--network-from-stdin")
-        // A local cluster is not to write into the database of another.
+        // A local cluster must not write to another cluster's database.
         .env_remove("POSTGRES_URL")
         .env_remove("QUORATE_STORAGE_POSTGRES_URL")
         .env_remove("QUORATE_STORAGE_POSTGRES_URL_PATH")

@@ -1,4 +1,4 @@
-//! The ready file: what a program that drives a local cluster needs to know.
+//! The ready file, which tells scripts and tests how to reach the nodes of a local cluster.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! A server that a local cluster needs, started here and ended with it.
+//! Runs a helper server, such as etcd or anvil, that starts and stops with a local cluster.
 
 use std::fs::OpenOptions;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::failure::{Failure, Outcome};
 
-/// How long it may take to answer; the slowest machines are meant.
+/// How long the server may take to accept connections, even on a slow machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// How often to look whether it does.
@@ -23,22 +23,23 @@ const LOOK: Duration = Duration::from_millis(20);
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u32 = 12_000;
 
-/// Ends the server when its own standard input does: so the server does not outlive this
-/// process, however that ends.
+/// A shell wrapper that stops the server when the wrapper's standard input closes. The server
+/// therefore never outlives this process, even if this process is killed.
 const KEEPER: &str = r#"exec 3<&0; end=$1; shift
 "$@" </dev/null & pid=$!; cat <&3 >/dev/null; kill "$end" "$pid"; wait"#;
 
 /// A server's program and where it is to run.
 pub(super) struct Tool<'a> {
-    /// For people.
+    /// The name used in messages.
     pub(super) name: &'a str,
     pub(super) binary: PathBuf,
     pub(super) args: Vec<String>,
-    /// Has its log.
+    /// The directory for its log output.
     pub(super) dir: &'a Path,
     /// The signal that ends it, such as `-9` for one that has all on its disk.
     pub(super) end: &'a str,
-    /// What a shell has exported for another server is not meant for this one.
+    /// Environment variables with this prefix are removed, because they were meant for another
+    /// server.
     pub(super) not_for_it: &'a str,
 }
 
@@ -71,7 +72,7 @@ impl Tool<'_> {
         }
         let again = log.try_clone().map_err(|e| cannot(&e))?;
         command.stdin(Stdio::piped()).stdout(log).stderr(again);
-        // Ctrl-C is for the nodes first: they drain with what they need at hand.
+        // Keep Ctrl-C from reaching the server, because the nodes need it while they drain.
         command.process_group(0);
         let mut keeper = command.spawn().map_err(|e| cannot(&e))?;
         let started = Running {
@@ -86,8 +87,12 @@ impl Tool<'_> {
             if begun.elapsed() > PATIENCE {
                 started.stop().await;
                 let words = std::fs::read_to_string(&path).unwrap_or_default();
-                let last = words.lines().last().unwrap_or("it says nothing").to_owned();
-                return Err(cannot(&last).hint(format!("{} has all it said", path.display())));
+                let last = words
+                    .lines()
+                    .last()
+                    .unwrap_or("it printed no error")
+                    .to_owned();
+                return Err(cannot(&last).hint(format!("see its log output in {}", path.display())));
             }
             sleep(LOOK).await;
         }
@@ -97,7 +102,7 @@ impl Tool<'_> {
     /// The failure to start it.
     pub(super) fn cannot(&self, what: &dyn std::fmt::Display) -> Failure {
         let dir = self.dir.display();
-        Failure::failed(format!("{} does not start in {dir}: {what}", self.name))
+        Failure::failed(format!("cannot start {} in {dir}: {what}", self.name))
     }
 }
 
@@ -110,8 +115,7 @@ impl Running {
     }
 }
 
-/// A file that `tools/setup` puts in place: its place below the folder of tools, or for a
-/// program also in PATH.
+/// Finds a file that `tools/setup` installs. Programs are also looked up in PATH.
 pub(super) fn find(file: &str) -> Option<PathBuf> {
     let named = std::env::var_os("QUORATE_TOOLS_DIR").map(PathBuf::from);
     // A checkout's tools lie beside what was built in it.
@@ -125,9 +129,8 @@ pub(super) fn find(file: &str) -> Option<PathBuf> {
     places.find(|place| place.is_file())
 }
 
-/// A port that nobody else takes before the server does: it lies below those that systems
-/// give to outgoing connections, and whoever looks for one in this way first needs the UDP
-/// socket with the same number.
+/// Reserves a free port for a server. The port is below the ephemeral range, and every caller must
+/// first bind the UDP port with the same number, so two callers never get the same port.
 pub(super) fn claim_port() -> std::io::Result<(u16, UdpSocket)> {
     let from = getrandom::u32().map_err(std::io::Error::other)? % PORTS;
     for step in 0..PORTS {

@@ -1,5 +1,5 @@
-//! `quorate pbft bench`: an open loop. Notes leave at their planned moments whatever the answers,
-//! and latency counts from those moments.
+//! `quorate pbft bench` is an open-loop benchmark. It sends notes at their scheduled times without
+//! waiting for answers, and measures latency from those times.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::signals;
 
-/// The notes of so long go in one call, to each node in turn; but no more than [`MOST_IN_A_CALL`].
+/// Each call carries the notes of one tick, up to [`MOST_IN_A_CALL`]. Calls go to each node in
+/// turn.
 const TICK: Duration = Duration::from_millis(10);
 const MOST_IN_A_CALL: usize = 400;
 
@@ -26,15 +27,15 @@ const UNANSWERED: usize = 2_000;
 
 #[derive(Debug, Args)]
 pub(super) struct BenchArgs {
-    /// Notes a second
+    /// Notes to send per second
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=2_000_000))]
     rate: u32,
 
-    /// Bytes in each, 8 to 65535
+    /// Size of each note in bytes, from 8 to 65535
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(8..))]
     size: u16,
 
-    /// For how long; each node writes all notes to a temporary directory
+    /// Duration in seconds. Each node writes all notes to a temporary directory
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=600))]
     seconds: u32,
 
@@ -42,7 +43,7 @@ pub(super) struct BenchArgs {
     #[arg(long)]
     hybrid: bool,
 
-    /// What goes wrong
+    /// Inject this fault
     #[arg(long, value_enum)]
     fault: Option<Fault>,
 }
@@ -83,7 +84,9 @@ pub(super) async fn run(args: BenchArgs, out: Out) -> Outcome {
     );
     done.sort_by_key(|it| it.at);
     let (Some(began), Some(last)) = (done.iter().map(|it| it.planned).min(), done.last()) else {
-        return Err(Failure::failed("no note has reached the log"));
+        return Err(Failure::failed(
+            "no note was committed to the replicated log",
+        ));
     };
     let per_second =
         (notes as f64 / (last.at - began).as_secs_f64().max(args.seconds.into())).round();

@@ -1,4 +1,5 @@
-//! The directory of a network. Whichever node comes first makes the keys, certificates and rules of all.
+//! The directory of a local PBFT network. The first node to start creates the keys, TLS
+//! certificates and rules for all nodes.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -24,11 +25,11 @@ const RULES: &str = "genesis.rules";
 /// Which network.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct HomeArgs {
-    /// How many nodes there are, up to 10 [default: 4]
+    /// Number of nodes, up to 10 [default: 4]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
     pub(super) nodes: Option<u8>,
 
-    /// What all keys follow from: 64 hexadecimal digits [default: zeros]
+    /// Seed from which the signing keys are derived, as 64 hexadecimal digits [default: zeros]
     #[arg(short, long, value_name = "HEX", value_parser = parse_seed)]
     pub(super) seed: Option<[u8; 32]>,
 
@@ -36,7 +37,7 @@ pub(super) struct HomeArgs {
     #[arg(long)]
     pub(super) hybrid: bool,
 
-    /// The network's files go into quorate-pbft there [default: ~/.cache]
+    /// Keep the network's files in DIR/quorate-pbft [default: ~/.cache]
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,
 }
@@ -70,16 +71,19 @@ impl HomeArgs {
             .clone()
             .or_else(|| Some(std::env::home_dir()?.join(".cache")));
         Ok(dir
-            .ok_or_else(|| Failure::usage("there is no home directory: give --dir"))?
+            .ok_or_else(|| {
+                Failure::usage("cannot find your home directory; choose a directory with --dir")
+            })?
             .join("quorate-pbft"))
     }
 
-    /// The network that is there.
+    /// Opens the existing network.
     pub(super) fn open(&self) -> Outcome<Home> {
         let dir = self.path()?;
         let rules = read_genesis(&dir.join(RULES));
         let rules = rules.map_err(|error| {
-            Failure::failed(format!("there is no network: {error}")).hint("quorate pbft network")
+            Failure::failed(format!("cannot find a PBFT network: {error}"))
+                .hint("quorate pbft network")
         })?;
         let fits = rules.members().next().is_some_and(|first| {
             self.nodes
@@ -94,12 +98,14 @@ impl HomeArgs {
         });
         if !fits {
             let why = format!(
-                "{} holds a network of {} nodes, made with other --nodes, --seed or --hybrid",
+                "{} holds a network of {} nodes that was created with different values \
+                 of --nodes, --seed or --hybrid",
                 dir.display(),
                 rules.total()
             );
-            return Err(Failure::usage(why)
-                .hint("give another --dir, or delete it with `quorate pbft network wipe`"));
+            return Err(Failure::usage(why).hint(
+                "use another --dir, or delete the network with `quorate pbft network wipe`",
+            ));
         }
         let ids = rules.members().map(|it| it.node_id.clone()).collect();
         Ok(Home {
@@ -109,7 +115,7 @@ impl HomeArgs {
         })
     }
 
-    /// The same, made if need be.
+    /// Opens the network, and creates it first if it does not exist.
     pub(super) fn make(&self) -> Outcome<Home> {
         let dir = self.path()?;
         let made = || -> anyhow::Result<()> {
@@ -187,7 +193,7 @@ impl Home {
     pub(super) fn id(&self, index: usize) -> Outcome<&NodeId> {
         self.ids.get(index).ok_or_else(|| {
             Failure::usage(format!(
-                "there is no node {index}: they are 0 to {}",
+                "there is no node {index}; the nodes are numbered 0 to {}",
                 self.ids.len() - 1
             ))
         })
@@ -214,7 +220,7 @@ impl Home {
         TlsMaterial::load(paths).map_err(Failure::failed)
     }
 
-    /// Where a node listens, while it runs: so long it holds that file's lock.
+    /// The address of a running node. A node holds the lock on its address file while it runs.
     pub(super) fn address(&self, id: &NodeId) -> Option<String> {
         let file = File::open(self.path(id, "addr")).ok()?;
         file.try_lock_shared()
@@ -224,7 +230,7 @@ impl Home {
 
     pub(super) fn client(&self, id: &NodeId) -> Outcome<NoteServiceClient<Channel>> {
         let address = self.address(id).ok_or_else(|| {
-            Failure::failed(format!("{id} does not run")).hint("quorate pbft network")
+            Failure::failed(format!("{id} is not running")).hint("quorate pbft network")
         })?;
         let channel = connect(
             &self.tls(id)?.client(),

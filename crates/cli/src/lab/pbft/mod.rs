@@ -1,5 +1,5 @@
-//! `quorate pbft`: PBFT by itself. The replica, its files and its streams are a trustee's; there
-//! are no ballots, only notes.
+//! `quorate pbft` runs PBFT on its own. It uses the same replica, files and streams as a trustee's
+//! node, but it orders plain notes instead of votes.
 
 mod bench;
 mod home;
@@ -15,17 +15,17 @@ use crate::output::Out;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate pbft network                                     four nodes on this machine
-  quorate pbft network node 2                              a prompt at one of them
-  quorate pbft start -p 8000 -i 0 -n 4                     or each by hand, in four terminals
+  quorate pbft network                                     start four nodes on this machine
+  quorate pbft network node 2                              open a prompt at node 2
+  quorate pbft start -p 8000 -i 0 -n 4                     or start each in its own terminal
   quorate pbft start -p 8001 -i 1 -n 4 -b 127.0.0.1:8000
-  quorate pbft keygen                                      another seed
+  quorate pbft keygen                                      generate another seed
   quorate pbft bench --rate 10000
 
-All keys follow from one seed, so these nodes listen on loopback only. A real cluster runs
-`quorate run` with storage.coordinator = \"pbft\".";
+All signing keys are derived from one seed, so these nodes listen only on the loopback interface.
+For a real cluster, use `quorate run` with storage.coordinator = \"pbft\".";
 
-/// Try PBFT on this machine: nodes that agree on the order of notes
+/// Try PBFT on this machine, with nodes that agree on the order of text notes
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct PbftArgs {
@@ -38,13 +38,13 @@ enum Command {
     /// Run one node, with a prompt
     #[command(after_help = EXAMPLES)]
     Start(node::StartArgs),
-    /// Start, look at or stop nodes in the background
+    /// Start, inspect or stop nodes that run in the background
     #[command(after_help = EXAMPLES)]
     Network(network::NetworkArgs),
-    /// Make a seed for --seed, and show the public keys of its first four nodes
+    /// Generate a seed for --seed, and show the public keys of its first four nodes
     #[command(after_help = EXAMPLES)]
     Keygen,
-    /// Send notes to four new nodes at a fixed rate, and measure until they are in the log
+    /// Send notes to four new nodes at a fixed rate, and measure throughput and commit latency
     #[command(after_help = EXAMPLES)]
     Bench(bench::BenchArgs),
 }

@@ -1,4 +1,4 @@
-//! `quorate pbft network`: nodes in the background.
+//! `quorate pbft network` manages PBFT nodes that run in the background.
 
 use std::fs::{self, File};
 use std::process::Stdio;
@@ -20,7 +20,7 @@ pub(super) struct NetworkArgs {
     #[arg(value_enum, default_value_t = Action::Start)]
     action: Action,
 
-    /// Only with this node, from 0
+    /// Act only on the node with this number, counted from 0
     #[arg(required_if_eq("action", "node"))]
     index: Option<usize>,
 
@@ -30,17 +30,17 @@ pub(super) struct NetworkArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Action {
-    /// Start the nodes that do not run
+    /// Start the nodes that are not running
     Start,
-    /// Show how they are
+    /// Show the state of each node
     Status,
-    /// Show the last lines that they have logged
+    /// Show the last lines of each node's log output
     Logs,
-    /// Open a prompt at one
+    /// Open a prompt at one node
     Node,
-    /// End them; their log stays
+    /// Stop the nodes and keep their data
     Stop,
-    /// End them, and delete what they have stored
+    /// Stop the nodes and delete their data
     Wipe,
 }
 
@@ -63,7 +63,8 @@ pub(super) async fn run(args: NetworkArgs, out: Out) -> Outcome {
             meet(&home).await?;
             status(&home, out).await;
             out.line(
-                "for a prompt: quorate pbft network node 0; to end: quorate pbft network stop",
+                "open a prompt with `quorate pbft network node 0`, and stop the nodes \
+                 with `quorate pbft network stop`",
             );
         }
         Action::Status => status(&home, out).await,
@@ -88,8 +89,11 @@ pub(super) async fn run(args: NetworkArgs, out: Out) -> Outcome {
                 pid.map(|pid| kill_process(pid, Signal::TERM))
                     .transpose()
                     .map_err(Failure::failed)?;
-                until(&format!("{id} to end"), async || home.address(id).is_none()).await?;
-                out.line(format!("{id} has ended"));
+                until(&format!("{id} to stop"), async || {
+                    home.address(id).is_none()
+                })
+                .await?;
+                out.line(format!("{id} has stopped"));
             }
             let stored = args
                 .index
@@ -162,7 +166,7 @@ pub(super) async fn start(home: &Home, index: usize, tied: bool) -> Outcome<Chil
     })
 }
 
-/// Waits until those that run hear each other.
+/// Waits until all running nodes are connected to each other.
 pub(super) async fn meet(home: &Home) -> Outcome {
     let running: Vec<_> = home
         .ids
@@ -177,7 +181,7 @@ pub(super) async fn meet(home: &Home) -> Outcome {
                 .and_then(|it| it.status)
                 .is_some_and(|it| it.reached as usize >= running.len())
         };
-        until(&format!("{id} to hear the others"), hears_all).await?;
+        until(&format!("{id} to connect to the other nodes"), hears_all).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `quorate pbft start`: one node.
+//! `quorate pbft start` runs one PBFT node in the foreground.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
@@ -31,25 +31,25 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::signals;
 
-/// So many full batches of a node may wait for their segment. One that is not full counts for most
-/// of them: it gains by staying while another is under way.
+/// The number of full batches that a node may have in flight. A partial batch takes more than half
+/// of these permits, so that it keeps filling while another partial batch is in flight.
 const UNDER_WAY: u32 = 8;
 
 #[derive(Debug, Args)]
 pub(super) struct StartArgs {
-    /// Where to listen; 0 takes a free port
+    /// Port to listen on; 0 picks a free port
     #[arg(short, long, default_value_t = 8000)]
     port: u16,
 
-    /// Which node this is, from 0
+    /// Number of this node, counted from 0
     #[arg(short, long, default_value_t = 0)]
     index: usize,
 
-    /// Another node; it tells where the rest are
+    /// Address of another node, from which this node learns the remaining addresses
     #[arg(short, long, value_name = "HOST:PORT", value_delimiter = ',')]
     bootstrap: Vec<PeerAddress>,
 
-    /// End when standard input does: for a parent that may be killed
+    /// Stop when standard input closes, so that the node does not outlive its parent
     #[arg(long, hide = true)]
     until_stdin_ends: bool,
 
@@ -84,7 +84,7 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
     let socket = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
     let socket = socket.map_err(|error| {
         Failure::failed(format!("cannot listen on port {}: {error}", args.port))
-            .hint("give another --port")
+            .hint("choose another --port")
     })?;
     let address = socket.local_addr().map_err(Failure::failed)?.to_string();
     let mut runs = File::create(home.path(own, "addr")).map_err(Failure::failed)?;
@@ -119,7 +119,7 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
     tokio::spawn(server.serve_with_incoming(
         Listener::over(socket, tls, registry, ListenerOptions::default()).incoming(ending),
     ));
-    out.note(format!("{own} listens at {address}"));
+    out.note(format!("{own} is listening on {address}"));
     let typed = async {
         if !prompt::run(&home, own, out).await.quit && !args.until_stdin_ends {
             std::future::pending().await
@@ -194,7 +194,7 @@ impl NoteService for Notes {
         let (notes, (answer, answered)) = (request.into_inner().notes, oneshot::channel());
         if !fit(notes.iter(), &mut (0, 0)) {
             return Err(Status::invalid_argument(
-                "a batch takes 4,096 notes and 256 KiB at most",
+                "a batch can hold at most 4,096 notes and 256 KiB",
             ));
         }
         let _ = self.queue.send((notes, answer)).await;

@@ -1,4 +1,4 @@
-//! The prompt at a node.
+//! The interactive prompt of a PBFT node, which submits notes and shows the node's status.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -14,9 +14,9 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, message_json};
 
 const HELP: &str = "\
-submit TEXT  (s)   put a note into the log, and wait until it is there
-status       (st)  how this node is
-peers        (p)   how the others are
+submit TEXT  (s)   add a note to the replicated log, and wait until it is committed
+status       (st)  show the state of this node
+peers        (p)   show the state of the other nodes
 help         (h)
 quit         (q)";
 
@@ -71,15 +71,16 @@ async fn obey(home: &Home, id: &NodeId, word: &str, rest: &str, out: Out) -> Out
         "help" | "h" => out.line(HELP),
         "submit" | "s" if rest.is_empty() => {
             return Err(Failure::usage(
-                "submit what? For example: submit hello world",
+                "submit needs a text, for example: submit hello world",
             ));
         }
         "submit" | "s" => {
             let late = |_| {
-                Err(
-                    Failure::failed("not in the log after 30 s; it may still get there")
-                        .hint("status"),
+                Err(Failure::failed(
+                    "the note was not committed within 30 s, but it may still be \
+                     committed later",
                 )
+                .hint("status"))
             };
             tokio::time::timeout(PATIENCE, submit(home, id, rest, out))
                 .await
@@ -105,7 +106,7 @@ async fn submit(home: &Home, id: &NodeId, text: &str, out: Out) -> Outcome {
     let (mut client, failed) = (home.client(id)?, |status: tonic::Status| {
         Failure::failed(status.message())
     });
-    // Connects, which is no part of the time.
+    // Connect first, so that the handshake is not measured.
     let status = client
         .get_replica(GetReplicaRequest {})
         .await
@@ -139,7 +140,7 @@ fn peer_text(peer: &PbftPeer) -> String {
         address,
     } = peer;
     match heard_ms {
-        None => format!("{node_id}  not heard yet"),
+        None => format!("{node_id}  no message received yet"),
         Some(ms) => format!(
             "{node_id}  {address}  segment {number}  view {view}  heard {:.1} s ago",
             *ms as f64 / 1e3

@@ -1,5 +1,4 @@
-//! What can be done to the nodes of a playground, and what is told about it: one line
-//! of JSON either way.
+//! The requests and responses of the playground's control socket. Each is one line of JSON.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::{Exit, Failure};
 
-/// The longest delay: a greeting of four frames must still fit into its 10 s.
+/// The longest delay. The four frames of a handshake must still fit into its 10 s timeout.
 pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(2);
 
-/// One act.
+/// A request to inspect the cluster or to inject a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Act {
@@ -23,13 +22,13 @@ pub(crate) enum Act {
     Stop { node: String },
     /// Start a node that is down, or an honest one in a liar's place.
     Start { node: String },
-    /// Let a node stand still: it keeps its connections and does nothing.
+    /// Freeze a node. It keeps its connections open but does nothing.
     Pause { node: String },
     /// Let it go on.
     Resume { node: String },
     /// End a node as a crash does, and keep it down.
     Kill { node: String },
-    /// Cut the network into parts. Who is in none is in one with all such.
+    /// Partition the network. All nodes that are not named form one more part.
     Partition { parts: Vec<Vec<String>> },
     /// Slow down what a node says and hears.
     Delay { node: String, delay_ms: u64 },
@@ -39,7 +38,7 @@ pub(crate) enum Act {
     Lie { node: String, liar: String },
 }
 
-/// How the playground stands.
+/// The state of the playground after a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
     /// What was done.
@@ -54,7 +53,7 @@ pub(crate) struct Report {
     pub(crate) nodes: Vec<NodeReport>,
 }
 
-/// How one node stands.
+/// The state of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeReport {
     /// The trustee.
@@ -130,8 +129,8 @@ impl From<Answer> for Result<Report, Failure> {
     }
 }
 
-/// The parts of the network that these names mean, largest first is not needed: the
-/// log stays with the largest, and of those of one size with the one named first.
+/// Resolves node names into the parts of a partition. Also returns the index of the part that can
+/// reach the replicated log: the largest part, or the first one named if several are equally large.
 ///
 /// # Errors
 /// When a name is unknown or named twice.
@@ -147,7 +146,8 @@ pub(crate) fn parts(
             let node_id = known(name, all)?;
             if !rest.remove(&node_id) {
                 return Err(Failure::usage(format!("{node_id} is named twice")).hint(
-                    "each node is in one part: dev partition node1,node2 node3,node4,node5",
+                    "name each node only once: quorate dev partition node1,node2 \
+                     node3,node4,node5",
                 ));
             }
             part.insert(node_id);
@@ -176,10 +176,10 @@ pub(crate) fn known(name: &str, all: &[NodeId]) -> Result<NodeId, Failure> {
     })
 }
 
-/// "200ms", "1.5s" or "0".
+/// Parses a delay such as "200ms", "1.5s" or "0".
 ///
 /// # Errors
-/// For people.
+/// When the text is not a valid delay. The message is human-readable.
 pub(crate) fn parse_delay(text: &str) -> Result<Duration, String> {
     let wrong = || format!("must be a time from 0 to 2s, such as 200ms or 1.5s, not {text:?}");
     let (number, unit) = match text.strip_suffix("ms") {
@@ -220,7 +220,7 @@ mod tests {
             (parts.iter().map(BTreeSet::len).collect::<Vec<_>>(), board)
         };
         assert_eq!(of(&[]), (vec![5], 0));
-        // Who is not named is with all others who are not.
+        // The nodes that are not named form one part.
         assert_eq!(of(&[&["node1"]]), (vec![1, 4], 1));
         assert_eq!(of(&[&["node1", "node2"], &["node3"]]), (vec![2, 1, 2], 0));
         assert_eq!(

@@ -1,5 +1,6 @@
-//! The control of a running `quorate dev`: a Unix socket in the cluster's directory,
-//! for its owner only. One line of JSON asks ([`Act`]), one answers ([`Answer`]).
+//! The control socket of a running `quorate dev`. It is a Unix socket in the cluster's directory
+//! that only its owner can open. A request ([`Act`]) and its response ([`Answer`]) are each one
+//! line of JSON.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -27,15 +28,17 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Listens. The caller holds the lock of the directory, so that what is there was
-    /// left by somebody who is gone.
+    /// Listens on the socket. The caller holds the directory's lock, so an existing socket file is
+    /// stale and can be removed.
     ///
     /// # Errors
     /// When the socket cannot be made.
     pub(crate) fn listen(path: PathBuf) -> Outcome<Self> {
         let cannot = |e: std::io::Error| {
-            Failure::failed(format!("cannot listen at {}: {e}", path.display()))
-                .hint("a socket's path has at most 107 bytes: choose a shorter --data-dir")
+            Failure::failed(format!("cannot listen at {}: {e}", path.display())).hint(
+                "the path of a socket is limited to 107 bytes; if it is longer, choose a \
+                 shorter --data-dir",
+            )
         };
         match fs::remove_file(&path) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(cannot(e)),
@@ -79,7 +82,7 @@ async fn accept(listener: UnixListener, ask: mpsc::Sender<Asked>) {
         };
         let ask = ask.clone();
         tokio::spawn(async move {
-            // Whoever asked and went away needs no answer.
+            // A caller that has disconnected needs no answer.
             let _ = converse(stream, &ask).await;
         });
     }
@@ -103,7 +106,7 @@ async fn converse(stream: UnixStream, ask: &mpsc::Sender<Asked>) -> std::io::Res
                     Err(_) => Err(gone()).into(),
                 }
             }
-            Err(e) => Err(Failure::usage(format!("this is no act: {e}"))).into(),
+            Err(e) => Err(Failure::usage(format!("this is not a valid request: {e}"))).into(),
         };
         let mut text = serde_json::to_vec(&answer)?;
         text.push(b'\n');
@@ -111,7 +114,7 @@ async fn converse(stream: UnixStream, ask: &mpsc::Sender<Asked>) -> std::io::Res
     }
 }
 
-/// Asks the cluster that runs in this directory for an act.
+/// Sends a request to the cluster that owns this socket.
 ///
 /// # Errors
 /// When none runs there, or the act fails.
@@ -120,7 +123,7 @@ pub(crate) async fn ask(path: &Path, act: &Act) -> Outcome<Report> {
     let cannot = |e: std::io::Error| {
         Failure::new(
             Exit::Unavailable,
-            format!("no local cluster runs on {dir}: {e}"),
+            format!("no local cluster is running in {dir}: {e}"),
         )
         .hint("start one with `quorate dev`, or name its directory with --data-dir")
     };
@@ -137,7 +140,7 @@ pub(crate) async fn ask(path: &Path, act: &Act) -> Outcome<Report> {
         .map_err(cannot)?;
     let answer: Answer = serde_json::from_slice(&answer).map_err(|_| {
         Failure::new(Exit::Unavailable, "the cluster stopped before it answered")
-            .hint("look at the terminal of `quorate dev`")
+            .hint("see the output of `quorate dev` for the reason")
     })?;
     answer.into()
 }

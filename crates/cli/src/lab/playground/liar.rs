@@ -1,6 +1,7 @@
-//! A liar in a node's place, for as long as it is left there. The lies are the
-//! simulator's; here are its streams to the others, and its client, which wants what
-//! the others' clients want.
+//! Runs a liar in place of a node until the node is started again.
+//!
+//! The behaviours come from the simulator. This module keeps the liar's streams to the other nodes
+//! open, and acts as the liar's client, which asks for the same votes as the other clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::lab::byzantine::Liar;
 use crate::output::clock_ms;
 
-/// Each liar tells its plainest lie, so that one run is like the next.
+/// With this value each liar picks its simplest lie, so that every run is the same.
 const DICE: u64 = 0;
 
 /// How long a node that is not reached is left alone.
@@ -29,7 +30,7 @@ const WAITING: usize = 256;
 /// How many transactions the liar remembers having been asked about.
 const REMEMBERED: usize = 10_000;
 
-/// Who refused the liar so often goes on refusing it.
+/// After this many failed connections, a node is assumed to refuse the liar.
 const TRIES: usize = 4;
 
 /// A liar at work. It stops when this is dropped.
@@ -146,14 +147,14 @@ struct Mind {
     lies: Box<dyn liars::Liar>,
     lines: BTreeMap<NodeId, mpsc::Sender<Words>>,
     asked: BTreeSet<TxId>,
-    /// When it took its node's place: what was voted before is none of its business.
+    /// When the liar replaced its node. It ignores earlier votes.
     since_ms: u64,
     wake: Option<Instant>,
 }
 
 impl Mind {
-    /// A vote on a transaction is the first that the liar hears of it: its own client
-    /// wants the same.
+    /// Handles a frame. The first vote that the liar sees on a transaction is also treated as a
+    /// request from its own client to vote the same way.
     fn hear(&mut self, peer: &NodeId, body: &frame::Body) {
         self.cue(Cue::Heard { peer, body });
         for (tx_id, choice) in votes_in(body, self.since_ms) {
@@ -191,7 +192,7 @@ impl Mind {
                 Lie::Propose { .. } | Lie::Transact { .. } => continue,
             };
             if let Some(line) = self.lines.get(&to) {
-                // Who is not reached, or has hung up, misses nothing worth having.
+                // It does not matter if a disconnected node misses a lie.
                 let _ = line.try_send(words);
             }
         }
@@ -224,7 +225,7 @@ async fn keep_a_stream(
     loop {
         if let Ok(mut session) = liar.session(&addr).await {
             refused = 0;
-            // What was said before was said to nobody.
+            // Discard what was queued while there was no stream.
             while says.try_recv().is_ok() {}
             if tell.send(News::Met(peer.clone())).await.is_err() {
                 return;

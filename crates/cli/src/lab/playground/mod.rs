@@ -1,6 +1,6 @@
-//! A local cluster that one can hurt while it runs: nodes are stopped, killed, paused,
-//! cut off, slowed down and replaced by liars. `quorate dev` owns it, `quorate dev ACT`
-//! asks it through its control.
+//! A local cluster with fault injection. While it runs, nodes can be stopped, killed, paused,
+//! partitioned, delayed or replaced by liars. `quorate dev` owns the cluster, and its subcommands
+//! send requests through the control socket.
 
 mod act;
 mod control;
@@ -54,8 +54,8 @@ struct Toy {
     state: State,
     faults: Faults,
     delay: Duration,
-    /// A liar was in its place: the others may have banned it, and a node that nobody
-    /// talks to does not come into service.
+    /// Whether a liar has replaced this node before. If so, the trustee may be banned, and a node
+    /// that all peers refuse does not come into service.
     lied: bool,
 }
 
@@ -116,10 +116,10 @@ impl Playground {
         self.cluster.stop().await;
     }
 
-    /// Does it.
+    /// Carries out a request.
     ///
     /// # Errors
-    /// When it cannot be done; what is told then is what to try.
+    /// When the request cannot be carried out. The error suggests what to try.
     pub(crate) async fn act(&mut self, act: Act) -> Outcome<Report> {
         let done = match act {
             Act::Status {} => "nothing was changed".to_owned(),
@@ -160,7 +160,7 @@ impl Playground {
             false => self.cluster.stop_node(&node_id).await,
         }
         Ok(match killed {
-            true => format!("{node_id} was killed, as kill -9 does"),
+            true => format!("{node_id} was killed, as if by kill -9"),
             false => format!("{node_id} has drained and stopped"),
         })
     }
@@ -178,19 +178,20 @@ impl Playground {
         if let Some(toy) = self.toys.get_mut(&node_id) {
             toy.state = State::Running;
         }
-        // A node that is cut off from the log is in service when that is mended.
+        // A node that is cut off from the replicated log cannot come into service yet.
         if self.reaches_log(&node_id) {
             let in_service = self.cluster.until_one_in_service(&node_id);
             match lied {
                 false => in_service.await?,
-                // What it says when it is may be seen at once; that it comes to that is
-                // not promised.
+                // The trustee may be banned, so wait briefly and do not require success.
                 true => drop(tokio::time::timeout(ASKED, in_service).await),
             }
         }
         Ok(match lied {
-            true => format!("{node_id} runs, honest now; if it was banned, it stays so"),
-            false => format!("{node_id} runs"),
+            true => {
+                format!("{node_id} is running honestly again; if it was banned, the ban remains")
+            }
+            false => format!("{node_id} is running"),
         })
     }
 
@@ -205,7 +206,7 @@ impl Playground {
             }
             (state, false) => {
                 return Err(Failure::failed(format!("{node_id} is {}", state.name()))
-                    .hint("only a node that is paused goes on"));
+                    .hint("only a paused node can be resumed"));
             }
         }
         toy.state = match frozen {
@@ -215,8 +216,8 @@ impl Playground {
         let faults = toy.faults.clone();
         self.cluster.freeze_node(&node_id, &faults, frozen)?;
         Ok(match frozen {
-            true => format!("{node_id} stands still"),
-            false => format!("{node_id} goes on"),
+            true => format!("{node_id} is paused"),
+            false => format!("{node_id} has resumed"),
         })
     }
 
@@ -224,15 +225,20 @@ impl Playground {
         let all: Vec<_> = self.toys.keys().cloned().collect();
         let (cut, board) = parts(named, &all)?;
         if cut.len() < 2 {
-            return Err(Failure::usage("that is the whole network in one part")
-                .hint("name one part: dev partition node1,node2; `dev heal` joins all"));
+            return Err(
+                Failure::usage("this partition puts all nodes into one part").hint(
+                    "name only some of the nodes, as in `quorate dev partition node1,node2`; \
+                     `quorate dev heal` removes a partition",
+                ),
+            );
         }
         (self.parts, self.board) = (cut, board);
         self.apply();
         let with_log = names(&self.parts[self.board]);
         let parts: Vec<_> = self.parts.iter().map(names).collect();
         Ok(format!(
-            "the network is cut: {}; {with_log} keep the log",
+            "the network is partitioned into {}; only {with_log} can reach the \
+             replicated log",
             parts.join(" | ")
         ))
     }
@@ -240,14 +246,18 @@ impl Playground {
     fn delay(&mut self, name: &str, delay_ms: u64) -> Outcome<String> {
         let delay = Duration::from_millis(delay_ms);
         if delay > act::LONGEST_DELAY {
-            return Err(Failure::usage(format!("{delay_ms} ms is too long"))
-                .hint("delays go from 0 to 2s: beyond that, `dev pause` is what you want"));
+            return Err(
+                Failure::usage(format!("a delay of {delay_ms} ms is too long")).hint(
+                    "choose a delay from 0 to 2s, or freeze the node with `quorate dev pause`",
+                ),
+            );
         }
         let (node_id, toy) = self.toy(name)?;
         toy.delay = delay;
         self.apply();
         Ok(format!(
-            "each frame and each request to the log waits {delay_ms} ms at {node_id}"
+            "{node_id} now delays each frame and each request to the replicated log by \
+             {delay_ms} ms"
         ))
     }
 
@@ -258,7 +268,7 @@ impl Playground {
             toy.delay = Duration::ZERO;
         }
         self.apply();
-        "one network again, without delays; who is down stays down".to_owned()
+        "all partitions and delays are removed; stopped nodes stay stopped".to_owned()
     }
 
     async fn lie(&mut self, name: &str, liar: &str) -> Outcome<String> {
@@ -288,7 +298,7 @@ impl Playground {
             toy.lied = true;
         }
         Ok(format!(
-            "{node_id} lies from now on ({}), whenever the others vote",
+            "{node_id} now lies ({}) whenever the other trustees vote",
             lie.name()
         ))
     }
@@ -308,8 +318,8 @@ impl Playground {
         part.is_some_and(|part| part.contains(node_id))
     }
 
-    /// Puts every node's network into the state that it should have. What is between
-    /// two nodes is in both their hands, so a liar, which has none, is cut off too.
+    /// Applies the current partition and delays to every node. Both ends of a link enforce a
+    /// partition, so a liar is cut off too, although it enforces nothing itself.
     fn apply(&self) {
         for (node_id, toy) in &self.toys {
             let own = self.parts.iter().find(|part| part.contains(node_id));
@@ -362,7 +372,7 @@ impl Playground {
     }
 }
 
-/// A node that stands still drains nothing.
+/// Resumes a paused node, because a paused node cannot drain.
 fn thaw(toy: &Toy) {
     if let Some(freezer) = &toy.faults.freezer {
         quorate_node::Loop::ALL
@@ -372,7 +382,7 @@ fn thaw(toy: &Toy) {
 }
 
 fn is_already(node_id: &NodeId, state: &State, other: &str) -> Failure {
-    Failure::failed(format!("{node_id} is {} already", state.name()))
+    Failure::failed(format!("{node_id} is already {}", state.name()))
         .hint(format!("did you mean `quorate dev {other} {node_id}`?"))
 }
 

@@ -1,5 +1,5 @@
-//! What is told of a schedule that failed: what broke, the command that replays it, and
-//! a smaller schedule that fails alike.
+//! Reports a failed schedule: the violated invariant, the command that replays the failure, and a
+//! smaller schedule that violates the same invariant.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::failure::Failure;
 use crate::files;
 use crate::output::{Out, Tone};
 
-/// So often a plan is run at most, to make it smaller.
+/// The maximum number of runs while shrinking a plan.
 const MOST_RUNS: usize = 5_000;
 
-/// So long a smaller plan is looked for.
+/// The maximum time spent shrinking a plan.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Where the schedules of failures go.
@@ -58,7 +58,7 @@ impl Failed {
         }
     }
 
-    /// Looks for a smaller schedule that fails alike, and writes it down.
+    /// Searches for a smaller schedule that violates the same invariant, and saves it.
     pub(super) fn shrunk(
         plan: &Arc<Plan>,
         broke: &Broke,
@@ -78,8 +78,8 @@ impl Failed {
                 after: size_text(&smaller),
             }),
             Err(failure) => {
-                // What broke is worth more than where it could not be written.
-                out.note(format!("the shrunk schedule is lost: {failure}"));
+                // Still report the violation, which matters more than the file.
+                out.note(format!("cannot save the smaller schedule: {failure}"));
                 None
             }
         };
@@ -90,7 +90,7 @@ impl Failed {
         }
     }
 
-    /// For machines.
+    /// The failure as JSON.
     pub(super) fn json(&self) -> Value {
         json!({
             "invariant": self.broke.invariant,
@@ -102,17 +102,17 @@ impl Failed {
         })
     }
 
-    /// For people.
+    /// The failure as rows of a table.
     pub(super) fn rows(&self) -> Vec<(&'static str, Tone, String)> {
         let mut rows = vec![
-            ("broken", Tone::Bad, broken(&self.broke)),
-            ("it says", Tone::Plain, self.broke.detail.clone()),
+            ("violated", Tone::Bad, broken(&self.broke)),
+            ("detail", Tone::Plain, self.broke.detail.clone()),
             ("replay", Tone::Plain, self.replay.clone()),
         ];
         if let Some(shrunk) = &self.shrunk {
             let sizes = format!("from {} to {}", shrunk.before, shrunk.after);
             rows.push(("shrunk", Tone::Plain, sizes));
-            rows.push(("replay that", Tone::Plain, shrunk.replay()));
+            rows.push(("replay shrunk", Tone::Plain, shrunk.replay()));
         }
         rows
     }
@@ -136,13 +136,12 @@ pub(super) fn broken(broke: &Broke) -> String {
     }
 }
 
-/// The smallest plan that breaks the same invariant, as far as it was looked for, and
-/// what it breaks.
+/// The smallest plan found that violates the same invariant, and its failure.
 fn shrunk(plan: &Arc<Plan>, broke: &Broke, runner: &mut Runner) -> (Plan, Broke) {
     let began = Instant::now();
     let mut smallest = broke.clone();
     let fails = |plan: &Arc<Plan>| {
-        // Late is late: then no smaller one is found any more, at no cost.
+        // After the time limit, reject every candidate without running it.
         if began.elapsed() > PATIENCE {
             return false;
         }
@@ -158,11 +157,11 @@ fn shrunk(plan: &Arc<Plan>, broke: &Broke, runner: &mut Runner) -> (Plan, Broke)
     (shrunk.plan, smallest)
 }
 
-/// Writes a schedule as the corpus of those that failed has them.
+/// Writes a schedule in the format of `crates/sim/corpus`.
 fn write(file: &Path, seed: u64, plan: &Plan, broke: &Broke, replay: &str) -> Result<(), Failure> {
-    // A reason may have several lines; those of a comment all begin alike.
+    // The detail may have several lines, and each must be a comment.
     let says = broke.detail.replace('\n', "\n#   ");
-    // The corpus asks for the last two: whoever mends it knows what to say.
+    // The corpus test requires the last two lines. The person who fixes the bug fills them in.
     let text = format!(
         "# seed: {seed} ({replay})\n# invariant: {} ({says})\n# wrong:\n# mended:\n{plan}",
         broke.invariant
@@ -182,7 +181,8 @@ fn size_text(plan: &Plan) -> String {
 }
 
 fn shrinking(seed: u64, out: Out) -> ProgressBar {
-    let text = format!("looking for a smaller schedule that fails as seed {seed} does");
+    let text =
+        format!("searching for a smaller schedule that fails in the same way as seed {seed}");
     match out.is_live() {
         true => spinner().with_message(text),
         false => {

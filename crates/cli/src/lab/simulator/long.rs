@@ -1,4 +1,4 @@
-//! A hunt through many schedules: how it goes, and what it came to.
+//! Runs many schedules, and prints their statistics and failures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use super::{counted, grouped};
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 
-/// So many failures are told at length; each of them breaks something else.
+/// The maximum number of failures reported in detail. Each violates a different invariant.
 const MOST_TOLD: usize = 5;
 
-/// So many others are told in a line.
+/// The maximum number of further failures, which get one line each.
 const MOST_NAMED: usize = 20;
 
-/// A hunt.
+/// The settings of a run of many schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Long {
     /// The first seed.
@@ -30,7 +30,7 @@ pub(crate) struct Long {
     pub(crate) schedules: Option<u64>,
     /// How long at most.
     pub(crate) time: Option<Duration>,
-    /// Only this kind of bad day.
+    /// Run only this family of faults.
     pub(crate) family: Option<Family>,
     /// Only schedules with so many members.
     pub(crate) nodes: Option<usize>,
@@ -45,7 +45,8 @@ impl Long {
         out.line(self.title());
         if cfg!(debug_assertions) {
             out.note(
-                "this binary is not optimised: `make soak` builds one that is 7 times as fast",
+                "this binary is not optimised; `make soak` builds one that is 7 times as \
+                 fast",
             );
         }
         let hunt = Hunt {
@@ -97,7 +98,7 @@ impl Long {
         let nodes = self.nodes.map(|nodes| nodes as u64);
         let nodes = nodes.map(|nodes| format!(" with {}", counted(nodes, "node", "nodes")));
         format!(
-            "Hunting from seed {}: {many}{}{}, {}",
+            "Simulating from seed {}: {many}{}{}, {}",
             self.base,
             family.unwrap_or_default(),
             nodes.unwrap_or_default(),
@@ -139,7 +140,7 @@ impl Long {
     }
 }
 
-/// Looks closer at the first failure of each kind.
+/// Shrinks the first failure of each invariant.
 fn tell(tally: &Tally, folder: &Folder, out: Out) -> BTreeMap<u64, Failed> {
     let mut firsts: BTreeMap<&str, &Found> = BTreeMap::new();
     for found in &tally.failures {
@@ -214,7 +215,7 @@ fn print(tally: &Tally, took: Duration, out: Out) {
         span(took)
     );
     let in_all = format!(
-        "{}, {}; {} of the engines in {} of simulated time",
+        "{}, {}; the engines handled {} in {} of simulated time",
         counted(tally.total.faults, "fault", "faults"),
         counted(tally.total.restarts, "restart", "restarts"),
         counted(tally.events, "event", "events"),
@@ -229,10 +230,10 @@ fn print(tally: &Tally, took: Duration, out: Out) {
     );
     out.line(out.pairs([
         ("speed", Tone::Plain, speed),
-        ("in all", Tone::Plain, in_all),
-        ("in each", Tone::Plain, in_each),
+        ("total", Tone::Plain, in_all),
+        ("each schedule", Tone::Plain, in_each),
         ("schedules with", Tone::Plain, names(&tally.faults)),
-        ("liars in", Tone::Plain, names(&tally.liars)),
+        ("liars", Tone::Plain, names(&tally.liars)),
     ]));
 }
 
@@ -272,7 +273,7 @@ fn print_failures(tally: &Tally, told: &BTreeMap<u64, Failed>, out: Out) {
     }
     if others.len() > MOST_NAMED {
         let more = counted((others.len() - MOST_NAMED) as u64, "other", "others");
-        out.line(format!("and {more}: --json names them all"));
+        out.line(format!("and {more}; --json lists them all"));
     }
 }
 

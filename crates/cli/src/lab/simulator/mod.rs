@@ -1,5 +1,5 @@
-//! The simulator as people use it: one schedule with its story, or a hunt through many
-//! with its progress, and what is told of a failure.
+//! The command-line front end of the simulator. It runs one schedule and prints its trace, or runs
+//! many schedules and shows progress, and it reports failures.
 
 mod failed;
 mod long;
@@ -21,17 +21,19 @@ pub(crate) use long::Long;
 pub(crate) use one::Wanted;
 pub(crate) use scenario::{Scenario, list};
 
-/// Fresh seeds have so many bits: easy to type, exact in every JSON reader, and seldom
-/// met twice.
+/// The size of a random seed. Such a seed is easy to type, is exact in every JSON parser, and
+/// rarely repeats.
 const SEED_BITS: u32 = 40;
 
-/// A seed that nobody has chosen: of a schedule with so many members, if that is asked.
+/// A random seed. If `nodes` is given, the seed's schedule has that many members.
 ///
 /// # Errors
 /// When the operating system has no randomness.
 pub(crate) fn fresh_seed(nodes: Option<usize>) -> Outcome<u64> {
     loop {
-        let drawn = getrandom::u64().map_err(|e| Failure::failed(format!("no randomness: {e}")))?;
+        let drawn = getrandom::u64().map_err(|e| {
+            Failure::failed(format!("cannot get random numbers from the system: {e}"))
+        })?;
         let seed = drawn >> (u64::BITS - SEED_BITS);
         if nodes.is_none_or(|nodes| draw::nodes(seed) == nodes) {
             return Ok(seed);
@@ -44,11 +46,11 @@ pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Runs what is wanted. Ctrl-C ends a hunt, which then tells what it came to; the
-/// second one ends everything.
+/// Runs the requested schedules. The first Ctrl-C stops the run and prints the results so far. A
+/// second Ctrl-C exits at once.
 ///
 /// # Errors
-/// When something that must hold did not.
+/// When an invariant is violated.
 pub(crate) async fn run(wanted: Wanted, folder: Folder, out: Out) -> Outcome {
     let stop = Arc::new(AtomicBool::new(false));
     let told = stop.clone();
@@ -59,12 +61,12 @@ pub(crate) async fn run(wanted: Wanted, folder: Folder, out: Out) -> Outcome {
     }
     tokio::select! {
         done = work => ended(done),
-        name = until_told_to_stop() => Err(Failure::failed(format!("ended by {name}"))),
+        name = until_told_to_stop() => Err(Failure::failed(format!("interrupted by {name}"))),
     }
 }
 
 fn ended(done: Result<Outcome, tokio::task::JoinError>) -> Outcome {
-    done.unwrap_or_else(|e| Err(Failure::failed(format!("the simulator broke: {e}"))))
+    done.unwrap_or_else(|e| Err(Failure::failed(format!("the simulator crashed: {e}"))))
 }
 
 /// A number with a comma after each thousand.

@@ -1,4 +1,5 @@
-//! One schedule: what is in it, its story, and whether all held.
+//! Runs one schedule, and prints its contents, its trace if requested, and whether all invariants
+//! held.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -65,7 +66,10 @@ impl Wanted {
             return Err(Failure::usage(format!(
                 "the schedule of seed {seed} has {has}, not {nodes}"
             ))
-            .hint("leave --nodes out, or --seed; with --schedules other seeds are passed over"));
+            .hint(
+                "remove --nodes or --seed, or add --schedules to skip seeds with another \
+                 number of nodes",
+            ));
         }
         let family = family.unwrap_or_else(|| draw::family(seed));
         let plan = draw::of_family(seed, family);
@@ -75,7 +79,7 @@ impl Wanted {
     /// A script that comes with the program.
     ///
     /// # Errors
-    /// When its text is no plan.
+    /// When its text is not a valid plan.
     pub(crate) fn script(script: Script, trace: bool) -> Outcome<Self> {
         let plan = script.plan().map_err(|e| no_plan(script.name, &e))?;
         Ok(Self::one(plan, Source::Script(script), trace))
@@ -84,13 +88,13 @@ impl Wanted {
     /// A script in a file.
     ///
     /// # Errors
-    /// When it cannot be read, or is no plan.
+    /// When it cannot be read, or is not a valid plan.
     pub(crate) fn file(path: &Path, trace: bool) -> Outcome<Self> {
         let name = path.display().to_string();
         let text = files::read_text(path)?;
         let plan = golden::plan_of(&text).map_err(|e| no_plan(&name, &e))?;
         Runner::check(&plan)
-            .map_err(|e| Failure::usage(format!("{name} has rules that are none: {e}")))?;
+            .map_err(|e| Failure::usage(format!("the rules in {name} are not valid: {e}")))?;
         Ok(Self::one(plan, Source::File(name), trace))
     }
 
@@ -120,8 +124,9 @@ impl Wanted {
 }
 
 fn no_plan(name: &str, error: &PlanTextError) -> Failure {
-    Failure::usage(format!("{name} is no schedule: {error}")).hint(
-        "docs/simulator.md shows how a script is written; `quorate sim --scenario list` names some",
+    Failure::usage(format!("{name} is not a valid schedule: {error}")).hint(
+        "see docs/simulator.md for the script format; `quorate sim --scenario list` \
+         lists the built-in scripts",
     )
 }
 
@@ -129,7 +134,7 @@ impl One {
     fn run(self, folder: &Folder, out: Out) -> Outcome {
         let mut rows = self.rows();
         if self.trace {
-            // Whoever reads a story wants to know first who is in it.
+            // Print the participants before the trace.
             out.line(out.pairs(rows));
             rows = Vec::new();
         }
@@ -143,7 +148,7 @@ impl One {
         for line in &story.lines {
             out.line(line);
         }
-        // Who reads a story has the schedule in hand already.
+        // Shrink only seeds, and only without --trace, which asks about this exact schedule.
         let seeded = matches!(self.source, Source::Seed(_));
         let failed = came.failure.as_ref().map(|failure| {
             let replay = self.replay();
@@ -155,7 +160,7 @@ impl One {
         self.print_json(&came, failed.as_ref(), took, &story.lines, out);
         rows.push(("took", Tone::Plain, took_text(&came, took)));
         match &failed {
-            None => rows.push(("outcome", Tone::Good, "all that must hold held".to_owned())),
+            None => rows.push(("outcome", Tone::Good, "all invariants held".to_owned())),
             Some(failed) => rows.extend(failed.rows()),
         }
         out.line(out.pairs(rows));
@@ -163,14 +168,14 @@ impl One {
             Some(failed) => Err(failed.error("the schedule failed", !self.trace)),
             None => {
                 if !self.trace {
-                    out.line(format!("Its story: {}", self.replay()));
+                    out.line(format!("To see its events: {}", self.replay()));
                 }
                 Ok(())
             }
         }
     }
 
-    /// Who is in it, and what.
+    /// The table rows that describe the schedule.
     fn rows(&self) -> Vec<(&'static str, Tone, String)> {
         let (size, shape) = (Size::of(&self.plan), &self.plan.shape);
         let liars = self.liars().map(|(node, kind)| format!("{node} {kind}"));
@@ -189,7 +194,7 @@ impl One {
             ("schedule", Tone::Plain, self.scenario_text()),
             ("trustees", Tone::Plain, shape_text(shape)),
             ("liars", Tone::Plain, liars),
-            ("in it", Tone::Plain, in_it),
+            ("contains", Tone::Plain, in_it),
         ]
     }
 
@@ -267,7 +272,7 @@ impl One {
 
 fn took_text(came: &Came, took: Duration) -> String {
     format!(
-        "{} of the engines in {:.1} simulated seconds; {:.2} s here",
+        "the engines handled {} in {:.1} s of simulated time ({:.2} s of real time)",
         counted(came.events, "event", "events"),
         came.took_ms as f64 / 1e3,
         took.as_secs_f64()

@@ -1,4 +1,5 @@
-//! How a hunt goes: one line that changes on a terminal, a line now and then elsewhere.
+//! Shows the progress of a long simulation run. A terminal gets one line that is updated in place,
+//! and other outputs get a new line at intervals.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -14,10 +15,10 @@ use crate::output::Out;
 /// How often a line is printed where there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
-/// So many failures are told at once.
+/// The maximum number of failures reported while the run is in progress.
 const MOST_TOLD: usize = 20;
 
-/// Shows how a hunt goes, on standard error.
+/// Shows the progress of a run on standard error.
 pub(super) struct Progress {
     out: Out,
     /// Only on a terminal.

@@ -1,4 +1,4 @@
-//! Scenarios by name: kinds of bad days, and scripts.
+//! Resolves and lists the names that `--scenario` accepts: families of faults and built-in scripts.
 
 use quorate_sim::golden::{self, Script};
 use quorate_sim::plan::draw::Family;
@@ -10,7 +10,7 @@ use crate::output::{Out, Tone, wrap};
 /// What `--scenario` names.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scenario {
-    /// A kind of bad day: a seed makes a schedule of it.
+    /// A family of faults, from which each seed generates a schedule.
     Family(Family),
     /// One schedule.
     Script(Script),
