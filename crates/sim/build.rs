@@ -1,4 +1,4 @@
-//! Lists the golden scripts, so that the library holds them all.
+//! Generates the list of golden scripts, so that the library can embed all of them.
 
 use std::path::Path;
 use std::{env, fs, io};
@@ -16,7 +16,7 @@ fn main() -> io::Result<()> {
     let mut list = String::from("&[\n");
     for path in paths {
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
-        // Not by where the checkout is now: it may be moved, and this not made anew.
+        // Do not write an absolute path, because the checkout may move without a rebuild.
         let text = format!("concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/golden/{name}.txt\")");
         list += &format!("    ({name:?}, include_str!({text})),\n");
     }

@@ -1,19 +1,22 @@
-//! Hunts without the command line tool around it, so that little has to be built: what
-//! `make hunt` and `make mutants` run.
+//! Runs the simulator without the `quorate` command, so that little has to be built. `make hunt`
+//! and `make mutants` use this program.
 //!
 //! ```text
 //! hunt [--seed U64] [--schedules N] [--seconds S] [--threads T] [--scenario NAME]
 //!      [--chain ledger|safe] [--nodes N] [--scripts FOLDER]... [--keep-going] [--json]
 //! ```
 //!
-//! Runs schedules from the seed on, until so many are done, the time is up, or one has
-//! failed. `--nodes` and `--chain` pass over the seeds of other schedules. When none has
-//! failed, the plans in the folders are run, too. The exit code is 1 when one has failed.
-//! The fingerprint at the end is that of all that happened: two builds that differ in it
-//! differ in what they do. With `--json` the last line is
-//! `{"schedules": N, "ballots": N, "events": N, "fingerprint": "HEX", "seconds": X, "failures":
-//! [{"seed": U64, "invariant": "NAME", "detail": "…", "at_ms": N, "after": N}]}`; of a
-//! plan in a folder there is `"script": "NAME"` and no seed.
+//! It runs schedules from the given seed on, until the number of schedules or the time limit is
+//! reached, or until a schedule fails. `--nodes` and `--chain` skip the seeds that do not match. If
+//! no schedule has failed, the scripts in each folder are run too, but not those in its subfolders.
+//! The exit code is 1 if anything failed.
+//!
+//! The fingerprint at the end is a digest of everything that happened. If two builds print
+//! different fingerprints for the same schedules, they behave differently.
+//!
+//! With `--json` the last line is an object with the fields `schedules`, `ballots`, `events`,
+//! `fingerprint` (hexadecimal), `seconds` and `failures`. Each failure has the fields `seed`,
+//! `invariant`, `detail`, `at_ms` and `after`. A failed script has `script` instead of a seed.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -26,8 +29,8 @@ use quorate_sim::plan::ChainKind;
 use quorate_sim::plan::draw::{Family, MOST_NODES};
 use quorate_sim::world::Failure;
 
-/// Schedules make and drop millions of small values: a quarter of the time is the
-/// allocator's.
+/// Schedules allocate and free millions of small values, so a quarter of the time is spent in the
+/// allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -57,7 +60,7 @@ fn main() -> ExitCode {
         }
     };
     if !args.json {
-        // Said first: whatever becomes of the hunt, it can be had again.
+        // Print the seed first, so that the run can be repeated even if it crashes.
         println!("hunting from seed {}", args.hunt.base);
     }
     let start = Instant::now();
@@ -166,7 +169,7 @@ fn args(mut given: impl Iterator<Item = String>) -> Result<Args, String> {
             "--scripts" => args.scripts.push(value()?.into()),
             "--keep-going" => args.hunt.keep_going = true,
             "--json" => args.json = true,
-            _ => return Err(format!("what is {name}?")),
+            _ => return Err(format!("unknown option {name}")),
         }
     }
     if !limited && args.seconds.is_none() {

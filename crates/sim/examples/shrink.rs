@@ -1,12 +1,12 @@
-//! Shrinks a schedule that fails, and tells its story. For who hunts:
+//! Shrinks a failing schedule and prints its trace, for developers who debug a failure.
 //!
 //! ```text
-//! shrink SEED [RUNS]     the schedule of a seed, with at most so many runs (2,000)
+//! shrink SEED [RUNS]     the schedule of a seed, with at most RUNS runs (default 2,000)
 //! shrink SEED:NAME       the same seed in another family
-//! shrink FILE [RUNS]     a plan's text
+//! shrink FILE [RUNS]     the schedule in a script file
 //! ```
 //!
-//! The first lines are a plan's text for `corpus/`, the rest is its story.
+//! The output starts with a script for `corpus/`, and the trace follows it.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use quorate_sim::plan::draw::{self, Family};
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     let Some(what) = args.next() else {
-        eprintln!("shrink SEED|FILE [RUNS]");
+        eprintln!("usage: shrink SEED|FILE [RUNS]");
         return ExitCode::from(2);
     };
     let runs = args.next().and_then(|runs| runs.parse().ok());
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
         println!("{line}");
     }
     let (name, at_ms) = (failure.invariant, failure.at_ms);
-    println!("{name} broke at {at_ms} ms: {}", failure.detail);
+    println!("{name} was violated at {at_ms} ms: {}", failure.detail);
     ExitCode::FAILURE
 }
 

@@ -1,11 +1,11 @@
-//! The usual worlds that tests drive by hand.
+//! Constructors for the usual worlds that tests control step by step, without a plan.
 
 use quorate_testkit::Cluster;
 
 use crate::invariants;
 use crate::world::hand::ByHand;
 
-/// The invariants that need no plan to tell them who lies and what clients want.
+/// The invariants that can be checked without a plan that names the liars and the clients' votes.
 const WATCHED: [&str; 8] = [
     "agreement",
     "threshold",

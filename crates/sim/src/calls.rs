@@ -1,5 +1,5 @@
-//! What ballots are about where calls are voted for: each pays a payee of its own, so what a
-//! payee has been paid says how often its ballot was.
+//! Turns a plan's votes into Ethereum calls. Each ballot pays its own payee, so the payments to a
+//! payee show how often that ballot was paid.
 
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::{Choice, Rules, TxId, Value};
@@ -14,8 +14,8 @@ pub(crate) fn payee(tx_id: &TxId) -> ChainAddress {
     payee
 }
 
-/// What a choice comes to under these rules. Where calls are voted for a number is paid, and
-/// bytes are what the payee is called with.
+/// The choice that is voted for under these rules. If the rules vote on calls, a number becomes the
+/// amount and bytes become the call data.
 pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
     if rules.safe().is_none() || tx_id.is_rules() {
         return choice;
@@ -37,7 +37,7 @@ pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
     Value::data(&call.to_value()).map_or(choice, Choice::Value)
 }
 
-/// The payment of another ballot once more, for the same mark.
+/// A choice that repeats another ballot's payment, with the same payment marker.
 pub(crate) fn pay_again(amount: u64, first: Tx) -> Option<Value> {
     let first = first.id();
     let call = Call {

@@ -1,5 +1,5 @@
-//! The golden scripts: schedules that a reader should see, with the stories that they
-//! give. A script's file is a plan's text, a line `---`, and the story.
+//! The golden scripts are example schedules, stored with their expected traces (stories). Each file
+//! holds a plan, a line `---`, and the story.
 
 use crate::plan::Plan;
 use crate::plan::text::PlanTextError;
@@ -24,7 +24,7 @@ pub fn scripts() -> impl Iterator<Item = Script> {
 }
 
 impl Script {
-    /// What a reader should see, in a sentence: the comment that it begins with.
+    /// The script's description, taken from its opening comment.
     pub fn about(&self) -> String {
         let lines = self.text.lines();
         let comment = lines.map_while(|line| line.strip_prefix('#'));
@@ -35,7 +35,7 @@ impl Script {
     /// Its plan.
     ///
     /// # Errors
-    /// When its text is no plan: of the scripts here, none.
+    /// When the text is not a valid plan. The tests check that this never happens.
     pub fn plan(&self) -> Result<Plan, PlanTextError> {
         plan_of(self.text)
     }
@@ -49,7 +49,7 @@ impl Script {
 /// The plan in a script's text, whether or not a story follows it.
 ///
 /// # Errors
-/// When the text is no plan.
+/// When the text is not a valid plan.
 pub fn plan_of(text: &str) -> Result<Plan, PlanTextError> {
     text.split_once(CUT).map_or(text, |(plan, _)| plan).parse()
 }

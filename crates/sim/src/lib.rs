@@ -1,5 +1,9 @@
-//! A deterministic simulator that hunts: real engines, a pure state, a model chain, and
-//! one seed that decides everything that goes wrong.
+//! A deterministic simulator for Quorate. It runs the real engines against a simulated network,
+//! store, chain and clock, injects faults and Byzantine trustees, and checks invariants.
+//!
+//! A [`plan::Plan`] describes one run, called a schedule, and is generated from a seed or read from
+//! a script. A [`hunt::Runner`] runs it. The same plan always gives the same result, so every
+//! failure can be replayed. See `docs/simulator.md` for how to use the simulator.
 
 mod by_hand;
 mod calls;

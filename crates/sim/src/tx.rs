@@ -1,4 +1,4 @@
-//! A plan's short name for a transaction.
+//! The short names, such as `tx-3`, by which a plan refers to transactions.
 
 use quorate_protocol::TxId;
 

@@ -1,6 +1,9 @@
-//! The corpus: every schedule that ever failed, as text in `corpus/`, with the seed that
-//! it was found by, the invariant that it broke, what was wrong, and how it was mended.
-//! None of them may fail again.
+//! Runs the corpus, which holds every schedule that has ever failed, as a script.
+//!
+//! The scripts in `corpus/` failed because of a bug that is now fixed, and must never fail again.
+//! The scripts in `corpus/known-limits/` show a documented limit of the protocol. Each of them must
+//! still violate the invariant that it names, and no other. When a limit is removed, move its
+//! script up to `corpus/`.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use std::path::PathBuf;
@@ -9,30 +12,41 @@ use std::sync::Arc;
 use quorate_sim::hunt::Runner;
 use quorate_sim::plan::Plan;
 
-/// What the comments that a schedule begins with must say, each on a line of its own.
-const SAID: [&str; 4] = ["# seed: ", "# invariant: ", "# wrong: ", "# mended: "];
+/// The folder of fixed bugs. `make mutants` also runs these scripts, and requires them to pass.
+const FIXED: &str = "corpus";
 
-fn corpus() -> Vec<(String, String)> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus");
-    let files = std::fs::read_dir(&folder).expect("the folder corpus/");
-    let mut corpus: Vec<_> = files
-        .map(|file| {
-            let path = file.unwrap().path();
+/// The folder of known limits.
+const KNOWN_LIMITS: &str = "corpus/known-limits";
+
+/// The name and text of each script in a folder, without those in its subfolders.
+fn scripts(folder: &str) -> Vec<(String, String)> {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(folder);
+    let files = std::fs::read_dir(&folder).expect("a folder of the corpus");
+    let mut scripts: Vec<_> = files
+        .map(|file| file.unwrap().path())
+        .filter(|path| path.is_file())
+        .map(|path| {
             let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
             (name, std::fs::read_to_string(&path).unwrap())
         })
         .collect();
-    corpus.sort();
-    corpus
+    assert!(!scripts.is_empty(), "{} is empty", folder.display());
+    scripts.sort();
+    scripts
+}
+
+/// The rest of the line `# KEY: ` in a script's opening comment.
+fn header<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let prefix = format!("# {key}: ");
+    let mut lines = text.lines().take_while(|line| line.starts_with('#'));
+    lines.find_map(|line| line.strip_prefix(prefix.as_str()))
 }
 
 #[test]
 fn no_schedule_fails_that_failed_once() {
     let mut runner = Runner::default();
     let mut failed = Vec::new();
-    let corpus = corpus();
-    assert!(!corpus.is_empty());
-    for (name, text) in corpus {
+    for (name, text) in scripts(FIXED) {
         let plan: Plan = match text.parse() {
             Ok(plan) => plan,
             Err(error) => {
@@ -51,16 +65,38 @@ fn no_schedule_fails_that_failed_once() {
 }
 
 #[test]
+fn a_known_limit_violates_the_stated_invariant_and_no_other() {
+    for (name, text) in scripts(KNOWN_LIMITS) {
+        let plan: Plan = text.parse().expect(&name);
+        let plan = Arc::new(plan);
+        let stated = header(&text, "invariant").and_then(|line| line.split(' ').next());
+
+        let mut runner = Runner::default();
+        let Some(failure) = runner.run(&plan).failure else {
+            panic!("{name} no longer fails; if the limit is gone, move the script to {FIXED}/");
+        };
+        assert_eq!(
+            Some(failure.invariant),
+            stated,
+            "{name}: {}",
+            failure.detail
+        );
+
+        let other = runner.ignoring(failure.invariant).run(&plan).failure;
+        assert!(other.is_none(), "{name} also violates {other:?}");
+    }
+}
+
+#[test]
 fn every_schedule_says_what_was_wrong_and_how_it_was_mended() {
-    for (name, text) in corpus() {
-        for said in SAID {
-            let mut lines = text.lines().take_while(|line| line.starts_with('#'));
-            let line = lines.find(|line| line.starts_with(said));
-            let words = line.and_then(|line| line.strip_prefix(said));
-            assert!(
-                words.is_some_and(|words| words.len() > 1),
-                "{name} has no line that begins with {said:?}"
-            );
+    for (folder, last) in [(FIXED, "mended"), (KNOWN_LIMITS, "limit")] {
+        for (name, text) in scripts(folder) {
+            for key in ["seed", "invariant", "wrong", last] {
+                assert!(
+                    header(&text, key).is_some_and(|words| words.len() > 1),
+                    "{name} has no line that begins with `# {key}: `"
+                );
+            }
         }
     }
 }

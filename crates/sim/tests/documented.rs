@@ -1,4 +1,4 @@
-//! docs/simulator.md names what there is.
+//! Checks that docs/simulator.md lists every family of schedules.
 #![allow(clippy::expect_used, missing_docs)]
 
 use quorate_sim::plan::draw::Family;

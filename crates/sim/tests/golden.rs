@@ -1,8 +1,8 @@
-//! Golden scripts: what a reader should see. Each file in `golden/` is a plan, a line
-//! `---`, and the story that it must give, to the letter.
+//! Checks the golden scripts. Each file in `golden/` holds a plan, a line `---`, and the exact
+//! story that the plan must produce.
 //!
-//! `QUORATE_REWRITE=1 cargo test -p quorate-sim golden::` writes the stories anew:
-//! read them before you commit them.
+//! `QUORATE_REWRITE=1 cargo test -p quorate-sim golden::` regenerates the stories. Read them before
+//! you commit them.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use quorate_sim::hunt::Runner;
 use quorate_sim::liars::LiarKind;
 use quorate_sim::plan::Plan;
 
-/// More lines nobody reads.
+/// A longer story would be too long to review.
 const MOST_LINES: usize = 80;
 
 struct Script {

@@ -1,10 +1,10 @@
-//! A hundred nodes with real engines: every vote everywhere over the streams, and what
-//! it costs.
+//! Runs a hundred real engines, checks that every vote reaches every node over the streams, and
+//! measures the cost.
 //!
-//! What is lost here is lost as on a real stream: the frame takes its stream with it,
-//! both ends dial again, greet each other and resynchronise. Statements are counted as
-//! they are sent: each copy of a vote in a batch is one message, each announcement and
-//! each request is one, as are graft and prune. What resynchronisation sends is in it.
+//! Frames are lost as on a real stream: the stream breaks, and both ends reconnect, repeat the
+//! handshake and resynchronise. Messages are counted when they are sent, including those for
+//! resynchronisation. Each copy of a vote in a batch is one message, and so is each announcement,
+//! request, graft and prune.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -201,7 +201,7 @@ fn a_hundred_nodes_and_nothing_is_lost() {
     run(4, 100, 16, "lost 0", 700);
 }
 
-/// No network but a siege: a stream lives for five frames and is down for 0.7 s.
+/// An extreme case: a stream lasts for about five frames and is then down for 0.7 s.
 #[test]
 #[ignore = "slow: a minute in a debug build"]
 fn a_hundred_nodes_and_every_fifth_frame_breaks_its_stream() {

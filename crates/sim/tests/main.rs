@@ -1,5 +1,5 @@
-//! One program for all tests of this crate: it is linked once, and tests that wait do so side
-//! by side.
+//! All integration tests of this crate are in one binary, so that it is linked only once and the
+//! tests run in parallel.
 
 mod corpus;
 mod documented;

@@ -1,5 +1,6 @@
-//! Schedules of fixed seeds, in the build that checks overflow; and the same seed is
-//! the same story. `QUORATE_SCHEDULES` runs more of them, for a coverage report.
+//! Runs the schedules of fixed seeds in a build with overflow checks, and checks that a seed always
+//! gives the same story. Set `QUORATE_SCHEDULES` to run more schedules, for example for a coverage
+//! report.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A plan that fails is made smaller, and fails alike.
+//! Checks that shrinking makes a failing plan smaller, and that the result fails in the same way.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use quorate_sim::plan::{Act, Disk, Noise, Plan, draw};
 use quorate_sim::world::World;
 use quorate_sim::world::happening::{Happening, Invariant, Sort};
 
-/// A planted fault: it "must never be" that tx-3 is confirmed.
+/// An artificial invariant that is violated when tx-3 is confirmed.
 struct NeverConfirmed;
 
 impl Invariant for NeverConfirmed {
@@ -40,7 +40,7 @@ impl Invariant for NeverConfirmed {
     }
 }
 
-/// Another one, which nearly every plan breaks: nobody must crash.
+/// An artificial invariant that any crash violates, so nearly every plan fails it.
 struct NobodyDies;
 
 impl Invariant for NobodyDies {

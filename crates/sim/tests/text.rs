@@ -1,4 +1,4 @@
-//! Plans are written as text and read back the same.
+//! Checks that printing a plan as a script and parsing the script gives the same plan.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
-use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, Step, Way, draw};
+use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, TimedAct, Way, draw};
 use quorate_sim::tx::Tx;
 use quorate_testkit::Cluster;
 
@@ -267,7 +267,7 @@ fn every_act_reads_as_it_is_written() {
     for (text, act) in examples {
         assert_eq!(act.text(3).to_string(), text);
         let plan = read(&format!("nodes 3\nat 17 {text} # as it is"));
-        assert_eq!(plan.steps, [Step { at_ms: 17, act }], "{text}");
+        assert_eq!(plan.steps, [TimedAct { at_ms: 17, act }], "{text}");
     }
 }
 
@@ -379,7 +379,7 @@ fn what_is_wrong_is_named_with_its_line_and_what_would_be_right() {
         ),
         (
             "nodes",
-            "line 1: something is missing: a number from 1 to 100 comes next",
+            "line 1: the line ends too early: expected a number from 1 to 100",
         ),
         (
             "nodes 3\n\nthreshold 4",
@@ -387,11 +387,11 @@ fn what_is_wrong_is_named_with_its_line_and_what_would_be_right() {
         ),
         (
             "nodes 3\nnodes 3",
-            "line 2: nodes was said before: say it once",
+            "line 2: nodes is given twice; give it only once",
         ),
         (
             "nodes 3\nliar node1 silent\nliar node1 twin",
-            "line 3: the liar was said before: say it once",
+            "line 3: the liar is given twice; give it only once",
         ),
         (
             "nodes 3\nat 1 vote node4 tx-1 1",
@@ -416,7 +416,7 @@ fn what_is_wrong_is_named_with_its_line_and_what_would_be_right() {
         ("nodes 3\nat 1 sleep 100", "line 2: \"100\" must be for"),
         (
             "nodes 3\nat 1 stranger danger",
-            "line 2: the line is complete before \"danger\"",
+            "line 2: unexpected \"danger\" at the end of the line",
         ),
         (
             "nodes 3\nnoise frame 20",

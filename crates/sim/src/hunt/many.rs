@@ -1,5 +1,5 @@
-//! Many schedules at once. What a seed comes to depends on nothing but the seed, so
-//! threads change how long a hunt takes and nothing else.
+//! Runs many schedules in parallel. The result of a schedule depends only on its seed, so the
+//! number of threads affects only the speed.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,31 +17,30 @@ pub struct Hunt {
     pub base: u64,
     /// How many schedules at most. Seeds that are passed over do not count.
     pub schedules: u64,
-    /// Only bad days of this kind; each seed chooses its own when none.
+    /// Run only this family. If `None`, each seed chooses its family.
     pub family: Option<Family>,
-    /// Only seeds whose decided values go there; the others are passed over.
+    /// Run only seeds that pay on this kind of chain, and skip the others.
     pub chain: Option<ChainKind>,
     /// Only seeds whose schedule has so many members, from 1 to [`draw::MOST_NODES`];
     /// the others are passed over.
     pub nodes: Option<usize>,
     /// How many threads, at least 1.
     pub threads: usize,
-    /// Goes on after a failure. Otherwise the hunt ends with the first failing seed,
-    /// and tells of that one alone.
+    /// Continue after a failure. Otherwise the run stops at the first failing seed and reports only
+    /// that seed.
     pub keep_going: bool,
 }
 
 impl Hunt {
-    /// Whether the schedule of this seed is one of those that are hunted through.
+    /// Whether the schedule of this seed matches the filters.
     pub fn wants(&self, seed: u64) -> bool {
         self.chain.is_none_or(|chain| chain == draw::chain(seed))
             && self.nodes.is_none_or(|nodes| nodes == draw::nodes(seed))
     }
 }
 
-/// Runs the schedules. `going` is shown the tally after each one and says whether to
-/// go on: it is the caller who knows a clock, and how to show progress. Schedules that
-/// have begun are finished.
+/// Runs the schedules. After each one, `going` receives the tally and returns whether to continue,
+/// so the caller handles time limits and progress. Schedules that have started always finish.
 pub fn many(hunt: &Hunt, going: &(dyn Fn(&Tally) -> bool + Sync)) -> Tally {
     many_by(hunt, going, &|| {
         let mut runner = Runner::default();
@@ -74,8 +73,8 @@ fn many_by<R: FnMut(&Arc<Plan>) -> Outcome>(
     let mut tally = std::mem::take(&mut *shared.tally());
     tally.failures.sort_by_key(|found| found.after);
     if !hunt.keep_going {
-        // Seeds are given out in order, and none before a failing one is left out: the
-        // first is the first for any number of threads.
+        // Seeds are handed out in order, and every seed before a failing one is run. The first
+        // failure is therefore the same for any number of threads.
         tally.failures.truncate(1);
     }
     tally
@@ -135,7 +134,7 @@ impl Shared<'_> {
         Some((number, seed))
     }
 
-    /// Whoever panicked with it held (only `going` could) has left a good tally.
+    /// Locks the tally. Only `going` can panic while the lock is held, and the tally stays valid.
     fn tally(&self) -> MutexGuard<'_, Tally> {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! Running schedules: one, or many until something breaks.
+//! Runs schedules: a single one, or many until an invariant is violated.
 
 mod many;
 pub mod shrink;
@@ -21,33 +21,43 @@ pub use crate::world::panics::PANIC;
 pub use many::{Hunt, many};
 pub use tally::{Count, Found, Size, Tally, command};
 
-/// How many clusters a runner keeps: a long hunt meets some 17,000.
+/// How many clusters a runner caches. A long run uses about 17,000 different ones.
 const KEPT: usize = 256;
 
-/// Runs plans. Clusters are kept, for it takes longer to make one than to run a ballot.
+/// Runs plans. It caches clusters, because creating a cluster takes longer than running a ballot.
 pub struct Runner {
     clusters: BTreeMap<String, Arc<Cluster>>,
     invariants: fn() -> Vec<Box<dyn Invariant>>,
+    /// The name of an invariant that is not checked.
+    ignored: Option<&'static str>,
 }
 
 impl Default for Runner {
-    /// All invariants watch.
+    /// A runner that checks all invariants.
     fn default() -> Self {
         Self::watched_by(invariants::all)
     }
 }
 
 impl Runner {
-    /// One whose worlds are watched by these invariants, made anew for each.
+    /// A runner that checks these invariants. They are created again for each plan.
     pub fn watched_by(invariants: fn() -> Vec<Box<dyn Invariant>>) -> Self {
         Self {
             clusters: BTreeMap::new(),
             invariants,
+            ignored: None,
         }
     }
 
-    /// Whether a plan's rules are rules. Those of drawn plans are; others are checked
-    /// before they are run.
+    /// The same runner without the invariant of this name. A run reports only its first failure,
+    /// so this shows whether a failing plan also violates another invariant.
+    pub fn ignoring(mut self, invariant: &'static str) -> Self {
+        self.ignored = Some(invariant);
+        self
+    }
+
+    /// Checks that a plan's rules are valid. Generated plans always pass, but a plan from a file
+    /// must be checked before it is run.
     ///
     /// # Errors
     /// What is wrong with them.
@@ -57,7 +67,7 @@ impl Runner {
         Cluster::try_with(shape.nodes, shape.threshold, options).map(|_| ())
     }
 
-    /// Runs one plan to its end. A panic is a failure like others.
+    /// Runs one plan to its end. A panic is reported as a failure.
     pub fn run(&mut self, plan: &Arc<Plan>) -> Outcome {
         self.world(plan, None).run().0
     }
@@ -75,14 +85,16 @@ impl Runner {
 
     fn world(&mut self, plan: &Arc<Plan>, story: Option<Story>) -> World {
         let cluster = self.cluster(&plan.shape, plan.chain);
-        World::new(plan.clone(), cluster, (self.invariants)(), story)
+        let mut invariants = (self.invariants)();
+        invariants.retain(|invariant| Some(invariant.name()) != self.ignored);
+        World::new(plan.clone(), cluster, invariants, story)
     }
 
     fn cluster(&mut self, shape: &Shape, chain: ChainKind) -> Arc<Cluster> {
         if self.clusters.len() >= KEPT {
             self.clusters.clear();
         }
-        // Who submits is no rule, and a Safe has no confirmations.
+        // The submitters are not part of the rules, and a Safe does not use confirmations.
         let ruled = Shape {
             submitters: 0,
             confirmations: match chain {

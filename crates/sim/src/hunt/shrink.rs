@@ -1,14 +1,14 @@
-//! Makes a plan that fails smaller, as long as it fails alike: fewer steps, liars and
-//! members, less noise, simpler rules.
+//! Shrinks a failing plan for as long as it still violates the same invariant. It tries fewer
+//! steps, fewer liars, fewer members, less noise and simpler rules.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::hunt::Runner;
-use crate::plan::{Act, ChainKind, Disk, Handed, Noise, Plan, Step};
+use crate::plan::{Act, ChainKind, Disk, Handed, Noise, Plan, TimedAct};
 use crate::tx::Tx;
 
-/// Where a change disturbs every draw of chance, these seeds are tried beside the
+/// Some changes shift all later random choices. For those, these seeds are tried in addition to the
 /// plan's own.
 const OTHER_SEEDS: [u64; 2] = [1, 2];
 
@@ -21,8 +21,8 @@ pub struct Shrunk {
     pub runs: usize,
 }
 
-/// Shrinks a plan with at most so many runs. The result breaks the invariant that the
-/// plan breaks; a plan that breaks none stays as it is.
+/// Shrinks a plan in at most the given number of runs. The result violates the same invariant. A
+/// plan that does not fail is returned unchanged.
 pub fn shrink(plan: &Plan, runner: &mut Runner, most_runs: usize) -> Shrunk {
     let failure = runner.run(&Arc::new(plan.clone())).failure;
     let Some(failure) = failure else {
@@ -38,7 +38,8 @@ pub fn shrink(plan: &Plan, runner: &mut Runner, most_runs: usize) -> Shrunk {
     shrunk
 }
 
-/// Shrinks a plan while this says that it fails alike, with at most so many questions.
+/// Shrinks a plan with a predicate that says whether a candidate still fails in the same way. The
+/// predicate is called at most the given number of times.
 pub fn shrink_while(
     plan: &Plan,
     most_runs: usize,
@@ -78,7 +79,7 @@ struct Shrink<F> {
 }
 
 impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
-    /// Keeps a candidate if it fails alike.
+    /// Keeps a candidate if it fails in the same way.
     fn keeps(&mut self, candidate: Plan) -> bool {
         if self.left == 0 || candidate == self.plan {
             return false;
@@ -109,7 +110,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         self.keeps(candidate)
     }
 
-    /// All that is about one ballot, at a time.
+    /// Tries to remove all steps of one ballot, for each ballot in turn.
     fn whole_ballots(&mut self) {
         let ballots: BTreeSet<Tx> = self.plan.steps.iter().filter_map(ballot_of).collect();
         for ballot in ballots {
@@ -117,7 +118,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         }
     }
 
-    /// Halves of the steps, quarters, and so on down to single ones.
+    /// Tries to remove half of the steps, then a quarter, and so on down to single steps.
     fn steps(&mut self) {
         let mut size = self.plan.steps.len().div_ceil(2);
         while size > 0 {
@@ -145,7 +146,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         }
     }
 
-    /// Members go, the last first; t goes with them where it must, or where it may.
+    /// Tries to remove members, the last one first, and lowers t where necessary or possible.
     fn members(&mut self) {
         let mut member = self.plan.shape.nodes;
         while member > 0 {
@@ -192,7 +193,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         }
     }
 
-    /// Rules that are easier to think about, and the chain that is.
+    /// Tries simpler rules and the simpler kind of chain.
     fn rules(&mut self) {
         self.keeps_changed(|plan| plan.chain = ChainKind::Ledger);
         self.keeps_changed(|plan| plan.shape.confirmations = 1);
@@ -225,7 +226,7 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
 }
 
 /// The ballot that a step is about.
-fn ballot_of(step: &Step) -> Option<Tx> {
+fn ballot_of(step: &TimedAct) -> Option<Tx> {
     match step.act {
         Act::Vote { tx, .. } | Act::Revert { tx } | Act::GiveUp { tx } | Act::Collect { tx } => {
             Some(tx)
@@ -234,7 +235,7 @@ fn ballot_of(step: &Step) -> Option<Tx> {
     }
 }
 
-/// The plan without a member, and without what it does. Those behind it move up.
+/// The plan without a member and that member's steps. Later members are renumbered.
 fn without(plan: &Plan, gone: usize) -> Plan {
     let moved = |member: usize| match member {
         member if member == gone => None,
@@ -252,7 +253,7 @@ fn without(plan: &Plan, gone: usize) -> Plan {
     let steps = plan.steps.iter().filter_map(|step| {
         let act = about_others(&step.act, &moved)?;
         let at_ms = step.at_ms;
-        Some(Step { at_ms, act })
+        Some(TimedAct { at_ms, act })
     });
     fewer.steps = steps.collect();
     fewer

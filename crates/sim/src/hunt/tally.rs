@@ -1,4 +1,4 @@
-//! What many schedules came to, and what was in them.
+//! Statistics about a run of many schedules: what they contained, and which of them failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use crate::world::{Failure, Outcome};
 pub struct Found {
     /// Its seed.
     pub seed: u64,
-    /// Its family of bad days.
+    /// Its family of faults.
     pub family: Family,
-    /// Its number in the hunt: 1 is the first. The same however many threads hunt.
+    /// Its position in the run, counted from 1. This does not depend on the number of threads.
     pub after: u64,
     /// What broke.
     pub failure: Failure,
@@ -46,7 +46,7 @@ pub struct Count {
     pub failed: u64,
 }
 
-/// What all schedules of a hunt came to.
+/// The totals of all schedules of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Schedules that were run.
@@ -57,10 +57,10 @@ pub struct Tally {
     pub events: u64,
     /// Milliseconds that passed in the worlds.
     pub simulated_ms: u64,
-    /// The fingerprints of all schedules, summed: a digest of all that happened, in
-    /// whatever order threads ran them.
+    /// The sum of all schedules' fingerprints. It is a digest of everything that happened, and does
+    /// not depend on the order in which the threads ran.
     pub fingerprint: u64,
-    /// What failed; in order of seeds once the hunt is over.
+    /// The failures, sorted by seed once the run is over.
     pub failures: Vec<Found>,
     /// The same by family.
     pub families: BTreeMap<Family, Count>,

@@ -1,5 +1,5 @@
-//! "Nothing acknowledged is lost" (section 12): a vote that a client was told of stays on
-//! the log until row 7 removes its ballot or the ballot is collected.
+//! An acknowledged vote is never lost. Once a client is told that its vote is recorded, the vote
+//! stays in the replicated log's state until its ballot expires (row 7) or is collected.
 
 use std::collections::BTreeSet;
 

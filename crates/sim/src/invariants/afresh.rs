@@ -1,5 +1,5 @@
-//! "Read the reservation again (linearizable), then ask the chain …: ours → 8" before each
-//! sending (section 7, step 6): what was read before it was signed may be old by now.
+//! A node reads the head of the replicated log again before each send to the chain. The reservation
+//! that it read before signing the transaction may be out of date by then.
 
 use std::collections::BTreeSet;
 

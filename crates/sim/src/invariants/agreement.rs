@@ -1,13 +1,12 @@
-//! "A node that re-derived an abort signs an abort statement, and never both an abort
-//! and a decision for one tx_id: t of them prove the transaction dead" (section 5); "so
-//! even a store that shows different logs to different nodes gets one licence at most"
-//! (section 7).
+//! No two proofs contradict each other. A transaction never has two different decision
+//! certificates, or both a certificate and an abort proof. This holds because an honest node never
+//! signs both a decision and an abort for one transaction.
 //!
-//! Judged is not what anybody has put together but what a third party *could*: from all
-//! decisions and aborts ever signed, by anyone, no two proofs that contradict each
-//! other. That is asked while the store is honest and fewer than t members lie, and of
-//! a lying store while fewer than 2t − N do; beyond that it cannot be had. Beside a lying
-//! store a trustee that lost its disk counts as a liar: nothing else remembers for it.
+//! The check covers every proof that a third party *could* assemble from all decisions and aborts
+//! that anyone ever signed. It applies while the store is honest and fewer than t members lie, or
+//! while the store lies and fewer than 2t − N members do. Beyond those bounds the guarantee is
+//! impossible. With a lying store, a trustee that lost its disk counts as a liar, because nothing
+//! remembers what it signed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +58,7 @@ impl Invariant for Agreement {
                 self.entry(entry);
                 Ok(())
             }
-            // A store that lies may show t nodes another log than the one that it keeps.
+            // A lying store may show t nodes a different log from the one that it keeps.
             Happening::Effect {
                 effect: Effect::Believed { entries },
                 ..
@@ -97,7 +96,7 @@ impl Agreement {
             },
             _ => return Ok(()),
         };
-        // What does not verify is worth nothing to a third party.
+        // A third party cannot use a statement that does not verify.
         for signed in decisions {
             if verified::<DecisionBody>(world, signed).is_ok() {
                 self.decision(world, parse(&signed.statement))?;
@@ -155,7 +154,7 @@ impl Agreement {
         };
         if let Some(dead) = self.dead.get(tx_id).filter(|dead| dead.len() >= t) {
             return Err(format!(
-                "{tx_id} is decided, as {by:?} say, and dead, as {dead:?} say"
+                "{tx_id} is both decided (signed by {by:?}) and aborted (signed by {dead:?})"
             ));
         }
         let contradicts = |(other, _): &&(DecisionBody, BTreeSet<NodeId>)| {

@@ -1,6 +1,5 @@
-//! "The audit store is a projection" of the log (section 6): its rows are
-//! the log's reservations, each the latest of its transaction, and signed bytes are kept
-//! for nothing else.
+//! The audit store is a projection of the replicated log. Each row is the latest reservation of its
+//! transaction, and signed transactions are stored only for reservations.
 
 use std::collections::BTreeMap;
 
@@ -47,14 +46,16 @@ impl Invariant for Audit {
         for (tx_id, row) in audit.rows() {
             let all = self.reserved.get(tx_id.as_str());
             if all.is_none_or(|all| !all.contains(row)) {
-                return Err(format!("the row of {tx_id} is no reservation: {row:?}"));
+                return Err(format!(
+                    "the audit row of {tx_id} does not match any reservation: {row:?}"
+                ));
             }
         }
         for (tx_id, nonce) in audit.variants().keys() {
             let all = self.reserved.get(tx_id.as_str()).into_iter().flatten();
             if !all.clone().any(|reservation| reservation.nonce == *nonce) {
                 return Err(format!(
-                    "{tx_id} was signed for nonce {nonce}, not reserved"
+                    "{tx_id} was signed for nonce {nonce}, which was not reserved for it"
                 ));
             }
         }

@@ -1,6 +1,6 @@
-//! "Only open ballots live in memory" (section 8); "bounded queues; a peer that cannot
-//! keep up is resynchronised, never waited for" (section 9). What an engine holds is
-//! bounded by what is open, and a queue that is full is not written to.
+//! An engine's memory and timers are bounded by the number of open ballots, and an engine never
+//! writes to a full queue. A peer that cannot keep up is resynchronised later, and no node waits
+//! for it.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ impl Invariant for Bounded {
                     Event::QueueFull { stream } => {
                         self.full.insert((*place, *stream));
                     }
-                    // Told of before it stood, it was told of for nothing.
+                    // An engine ignores a notice that arrives before the stream is up.
                     Event::StreamUp { stream, .. }
                     | Event::Drained { stream }
                     | Event::StreamDown { stream } => {
@@ -75,7 +75,7 @@ impl Invariant for Bounded {
     }
 }
 
-/// When all has ended nothing waits for the log, and no question is left behind.
+/// Checks that an idle engine has nothing waiting for the log and no unanswered requests.
 fn at_rest(world: &World, place: usize) -> Result<(), String> {
     let engine = world.places()[place].engine();
     let Some(engine) = engine.filter(|_| is_asked(world) && !world.is_liar(place)) else {
@@ -85,7 +85,7 @@ fn at_rest(world: &World, place: usize) -> Result<(), String> {
     let most = engine.state().ballots().count() + world.cluster().n();
     match load.own_votes + load.held_votes > 0 || load.questions > most {
         true => Err(format!(
-            "{} is at rest and still holds {load:?}",
+            "{} is idle but still holds {load:?}",
             world.node_id(place)
         )),
         false => Ok(()),
@@ -96,7 +96,7 @@ fn judge(world: &World, place: usize) -> Result<(), String> {
     let Some(engine) = world.places()[place].engine() else {
         return Ok(());
     };
-    // On a store that lies an engine stops for good, with all that it holds.
+    // With a lying store, an engine may stop permanently and keep everything it holds.
     if !honest_store(world) {
         return Ok(());
     }
@@ -107,7 +107,7 @@ fn judge(world: &World, place: usize) -> Result<(), String> {
     let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
     let bounds = [
         ("transactions", load.transactions, caused),
-        // Who streams, and what waits, has an alarm each; and there are four more.
+        // There is one timer for each stream and each pending item, and four more.
         (
             "timers",
             load.timers,

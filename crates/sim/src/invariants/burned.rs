@@ -1,7 +1,8 @@
-//! "No smaller number of liars can burn a tx_id by voting early and staying away"; "under
-//! dissent = abort each liar can, once before its ban, abort the ballots it has voted in:
-//! that is what the policy means, and outvote is for those who prefer liveness"
-//! (section 5).
+//! Fewer than N − t + 1 liars cannot burn a `tx_id`, that is, make its ballot fail by voting early
+//! and then staying silent.
+//!
+//! There is one intended exception. Under `dissent = abort`, each liar can abort the ballots that
+//! it has voted in, once, before it is banned. Clusters that prefer liveness use `outvote`.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use super::{banned_by, honest_store};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// Fewer than N − t + 1 liars burn nothing but what the policy gives them.
+/// Fewer than N − t + 1 liars abort only the ballots that the dissent policy lets them abort.
 #[derive(Default)]
 pub(super) struct Burned {
     /// Who was ever banned.
@@ -57,7 +58,7 @@ impl Invariant for Burned {
                 && ballot.votes.keys().any(|id| world.is_liar_id(id));
             if !by_policy {
                 return Err(format!(
-                    "{} is burned: {:?}, although all honest trustees agree: {}",
+                    "{} ended as {:?} although all honest trustees agree: {}",
                     ballot.tx_id, ballot.state, ballot.reason
                 ));
             }

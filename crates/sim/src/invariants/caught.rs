@@ -1,10 +1,11 @@
-//! "Two choices signed by one trustee (an abstention is a choice)": DOUBLE_VOTING
-//! (section 5, row 2); "proven by signed statements: DOUBLE_VOTING (two), MINORITY_VOTE (t
-//! votes for v, and the other one) … The log accepts the ban with the evidence in it".
+//! Provable misbehaviour is detected and leads to a ban with evidence. Two different choices by one
+//! trustee prove DOUBLE_VOTING (row 2), and an abstention counts as a choice. A vote against t
+//! equal votes proves MINORITY_VOTE.
 //!
-//! Judged are two choices of which one is in the log while an honest engine was given
-//! the other, by whomever, and lived to the end: in time, or when it knew the first; dissent that is on the
-//! log; and that whoever is convicted is banned.
+//! Three things are checked. First, a double vote is detected if one choice is in the replicated
+//! log and an honest engine received the other choice and survived to the end. The engine must have
+//! received it in time, or have known the first choice already. Second, dissent in the log is
+//! detected. Third, a convicted member is banned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +23,13 @@ use crate::plan::Act;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// After the faults are over it takes so long at most until evidence is in the log.
+/// The longest time from the end of the faults until evidence is in the log.
 const MARGIN_MS: u64 = 4_000;
 
 /// A ban takes so long at most.
 const BAN_MS: u64 = 15_000;
 
-/// Every provable lie that reached an honest node is evidenced.
+/// Every provable lie that reached an honest node is recorded with its evidence.
 #[derive(Default)]
 pub(super) struct Caught {
     /// Streams of each machine that it has not closed.
@@ -153,7 +154,7 @@ impl Caught {
         for signed in votes.chain(shown).flatten() {
             match verified::<VoteBody>(world, signed) {
                 Ok(vote) => good.push(vote),
-                // Behind what is no good nothing is read.
+                // An engine reads nothing after an invalid statement.
                 Err(_) => break,
             }
         }
@@ -173,8 +174,9 @@ impl Caught {
             if is_new {
                 heard.push((place, body.choice.clone()));
             }
-            // A lie is one however late it is told to who has the other choice; but what was
-            // of no use when it came is dealt with for a while.
+            // A second choice proves a lie however late it reaches a node that has the first
+            // choice. But a vote that was useless when it arrived is treated as a duplicate for a
+            // while.
             let engine = world.places()[place].engine();
             let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
             let first = ballot.and_then(|ballot| ballot.votes.get(&by));
@@ -187,7 +189,7 @@ impl Caught {
         }
     }
 
-    /// Whose clocks jump so far that they take what is in time for too late.
+    /// The members whose clocks jump so far that they reject timely votes as too old.
     fn jumpers(&mut self, world: &World) -> &BTreeSet<usize> {
         self.jumpers.get_or_insert_with(|| {
             let skew = world.rules().clock_skew_ms();
@@ -223,7 +225,8 @@ impl Caught {
             });
             if let (Some((place, other)), false) = (other, caught) {
                 return Err(format!(
-                    "{node_id} said {} on {tx_id}, and {} to {}, and is not caught",
+                    "{node_id} voted {} on {tx_id} and sent {} to {}, but the double \
+                     vote was not detected",
                     first.vote.body.choice,
                     other.choice,
                     world.node_id(*place)
@@ -257,7 +260,7 @@ impl Caught {
                     && !self.banned.contains(node_id.as_str())
                 {
                     return Err(format!(
-                        "{node_id} voted against {t} in {}, and nobody noticed",
+                        "{node_id} voted against {t} in {}, but the dissent was not detected",
                         ballot.tx_id
                     ));
                 }
@@ -266,7 +269,7 @@ impl Caught {
         Ok(())
     }
 
-    /// Who is convicted is banned, or was and is pardoned.
+    /// Checks that every convicted member is banned, or was banned and then pardoned.
     fn convicted(&self, world: &World) -> Result<(), String> {
         for ballot in world.store().views()[0].state().ballots() {
             for violation in &ballot.violations {

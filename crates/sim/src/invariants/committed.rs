@@ -1,5 +1,5 @@
-//! Honest nodes sign decisions and aborts only by a log that t members hold on their disks;
-//! and what a store has lost, whoever holds it puts back.
+//! An honest node signs a decision or an abort only when t members have the segment that caused it
+//! on their disks. If the store loses segments, a node that has them restores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use crate::world::happening::{Happening, Invariant, Sort};
 /// A node asks the store where it ends several times within so long.
 const NOTICED_MS: u64 = 60_000;
 
-/// See the module's head.
+/// The invariant described in the module comment.
 #[derive(Default)]
 pub(super) struct Committed {
-    /// Who has kept the segment that gave a transaction a nonce, or (none) aborted it.
+    /// The members that stored the segment that gave a transaction a nonce, or (`None`) aborted it.
     holders: BTreeMap<(String, Option<u64>), BTreeSet<usize>>,
 }
 
@@ -86,7 +86,7 @@ impl Invariant for Committed {
                 match rules.total() - lack >= rules.threshold() {
                     true => Ok(()),
                     false => Err(format!(
-                        "{} signs for {tx_id} by a log that {lack} members lack",
+                        "{} signs for {tx_id} based on a segment that {lack} members do not have",
                         world.node_id(*place)
                     )),
                 }
@@ -107,7 +107,7 @@ impl Invariant for Committed {
         {
             None => Ok(()),
             Some(engine) => Err(format!(
-                "the store ends at segment {stored}, and {} does not put the rest back",
+                "the store ends at segment {stored}, and {} does not restore the later segments",
                 engine.node_id()
             )),
         }

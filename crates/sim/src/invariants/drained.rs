@@ -1,6 +1,5 @@
-//! "Bounded queues; a peer that cannot keep up is resynchronised, never waited for"
-//! (section 9): when a queue has room again the peer gets what is open, once, and not
-//! all that it has missed.
+//! When a full queue has room again, the peer is resynchronised. It receives the statements of the
+//! open ballots once, and not everything that it missed.
 
 use std::collections::BTreeMap;
 

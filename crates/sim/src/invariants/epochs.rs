@@ -1,5 +1,6 @@
-//! **epochs**: rules begin only by a decision that a third party can check, when nothing of the
-//! epoch before is on its way to the chain; and keys that have left them count for nothing.
+//! New rules take effect only through a decision that a third party can verify, and only when no
+//! transaction of the previous epoch is on its way to the chain. Keys that were removed from the
+//! rules no longer count.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +55,9 @@ impl Epochs {
         match &event.event {
             Some(Event::Reserved(reserved)) => {
                 if let Some(change) = self.changing.as_ref().filter(|_| pays || !reserved.anew) {
-                    return Err(format!("{tx_id} gets a nonce behind {change}"));
+                    return Err(format!(
+                        "{tx_id} gets a nonce after the change of rules {change}"
+                    ));
                 }
                 let then = world.rules_of(tx_id);
                 let stay = then
@@ -62,12 +65,13 @@ impl Epochs {
                     .filter(|it| !world.has_left(tx_id, it.node_id.as_str()));
                 if !reserved.anew && stay.count() < then.threshold() {
                     return Err(format!(
-                        "{tx_id} gets a nonce that too few are left to certify"
+                        "{tx_id} gets a nonce although too few of its trustees are left \
+                         to certify it"
                     ));
                 }
                 if pays && world.rules_of(tx_id) != world.rules() {
                     return Err(format!(
-                        "{tx_id} gets a nonce, and the account has other owners"
+                        "{tx_id} gets a nonce although the account has other owners"
                     ));
                 }
             }
@@ -107,7 +111,7 @@ fn by_members<B: Body + Clone + 'static>(
             .ballot()
             .filter(|tx_id| world.has_left(tx_id.as_str(), by.as_str()))
         {
-            return Err(format!("a key that {by} has had counts in {tx_id}"));
+            return Err(format!("a removed key of {by} counts in {tx_id}"));
         }
     }
     Ok(())

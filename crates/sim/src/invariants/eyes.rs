@@ -1,5 +1,5 @@
-//! "Every node watches the chain through its own read endpoint and signs what it observed
-//! at the asked depth" (section 7, step 8).
+//! A node signs only observations that its own chain endpoint showed it, at the required
+//! confirmation depth.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ impl Invariant for Eyes {
                 match fits(world, *place, &body, shown) {
                     true => Ok(()),
                     false => Err(format!(
-                        "{} says {:?} of {}, nonce {}; the chain showed it {shown:?}",
+                        "{} observes {:?} for {}, nonce {}, but the chain showed it {shown:?}",
                         world.node_id(*place),
                         body.outcome,
                         body.tx_id,

@@ -1,5 +1,6 @@
-//! "The log forgets finished ballots in time; the world must not": "a vote for a
-//! collected tx_id is answered with its final state and recorded nowhere" (section 6).
+//! A finished transaction never starts again, even after its ballot is collected (removed from the
+//! log's state). A vote for a collected `tx_id` is answered with the final state and is not
+//! recorded.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ impl Invariant for Finished {
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
         match what {
             Happening::Entry { view, entry } => {
-                // A store that was put back has forgotten; its readers have not.
+                // A store that was rolled back has lost segments, but its readers still have them.
                 if world.store().views()[*view].is_forged() {
                     return Ok(());
                 }
@@ -73,7 +74,7 @@ impl Finished {
                 ),
                 Some((state, true)),
             ) => Err(format!(
-                "{tx_id} ended as {state:?}, was collected, and goes on"
+                "{tx_id} ended as {state:?} and was collected, but is active again"
             )),
             (Some(Event::StateChanged(changed)), ended) => {
                 let back = changed.row == 13 && changed.to() == BallotState::Submitted;
@@ -107,8 +108,8 @@ impl Finished {
     }
 }
 
-/// No engine signs a vote on what it knows to be over: its end is in the log and its
-/// roll was called. Before that a slow trustee's vote is recorded as late (row 14).
+/// Checks that no engine signs a vote on a ballot that it knows is over: the ballot has ended and
+/// its silent members were marked. Before that, a slow trustee's vote is recorded as late (row 14).
 fn signs(world: &World, place: usize, statement: &[u8]) -> Result<(), String> {
     let parsed = parse::<VoteBody>(statement);
     let (_, body) = parsed.map_err(|error| format!("a vote: {error}"))?;
@@ -120,7 +121,7 @@ fn signs(world: &World, place: usize, statement: &[u8]) -> Result<(), String> {
         None => log_state.collected(tx_id),
     });
     let noted = place.journal().entries.get(tx_id);
-    // What its journal calls ended the log may have taken up again (row 13).
+    // The log may have reopened a ballot that the journal lists as ended (row 13).
     let noted = noted
         .and_then(|entry| entry.ended)
         .filter(|_| log_state.is_none_or(|log_state| log_state.ballot(tx_id).is_none()));

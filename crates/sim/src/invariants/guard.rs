@@ -1,7 +1,8 @@
-//! "A node never signs two choices for one transaction, ever" (section 4), and where
-//! its guard was lost: "Two choices prove DOUBLE_VOTING only when their signed times
-//! are within vote timeout + 2 × skew of each other: a trustee that lost its disk is no
-//! liar" (section 5).
+//! The sign guard works: an honest node never signs two choices for one transaction.
+//!
+//! A node that lost its sign guard signs nothing for one vote lifetime (vote timeout + 2 × skew).
+//! Two choices prove DOUBLE_VOTING only if they were signed within one vote lifetime, so a trustee
+//! that lost its disk cannot be convicted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,13 +27,13 @@ struct Uttered {
     recorded: bool,
 }
 
-/// An honest trustee's two choices never lie within the window that convicts.
+/// An honest trustee never signs two choices close enough in time to prove double voting.
 #[derive(Default)]
 pub(super) struct Guard {
     uttered: BTreeMap<(NodeId, TxId), Vec<Uttered>>,
-    /// Until when a machine without its disk signs nothing: "a guard that is … missing
-    /// where the log or the peers know this node … signs nothing for vote timeout +
-    /// 2 × skew" (section 4). Milliseconds from the start, and the rules that name its keys.
+    /// Until when a machine that lost its disk must sign nothing, in milliseconds from the start,
+    /// and the rules that name its keys. The wait is vote timeout + 2 × skew, and applies if the
+    /// log or the peers already know the node.
     quiet_until: BTreeMap<usize, (u64, Arc<Rules>)>,
 }
 
@@ -54,7 +55,7 @@ impl Invariant for Guard {
                 let machine = &world.places()[*place];
                 let state = world.store().views()[machine.view()].state();
                 let known = state.member(world.node_id(*place));
-                // With a backup put back it has a disk again; how old, its generation says.
+                // A restored backup is a disk again, and its boot generation shows how old it is.
                 self.quiet_until.remove(place);
                 if *disk == Disk::Lost && known.is_some_and(|member| member.generation > 0) {
                     let until = world.now_ms() + world.rules().vote_lifetime_ms();
@@ -130,7 +131,7 @@ impl Guard {
         });
         if let Some(before) = other {
             return Err(format!(
-                "{} says {} and, {} ms later, {} about {}",
+                "{} signs {} and, {} ms later, {} on {}",
                 key.0,
                 before.choice,
                 body.time_ms.saturating_sub(before.time_ms),

@@ -1,12 +1,11 @@
-//! "No single person, certificate, CA, node or store may be able to decide, to pay
-//! twice, to ban, to lower t, or to make an honest trustee look guilty" (section 1).
+//! No person, certificate, CA, node or store can make an honest trustee look guilty.
 //!
-//! Two policies hit honest trustees, and say so: an honest minority is banned where
-//! dissent is, and a trustee long absent where silence is. Such schedules tell themselves
-//! apart: honest clients asked for different values, or the policy bans for silence.
+//! Two policies can ban honest trustees by design. An honest minority is banned for its dissent,
+//! and a trustee that is absent for long is banned under `silence = ban`. The check allows these
+//! bans when honest clients asked for different values, or when the policy bans for silence.
 //!
-//! A trustee that lost its disk while the store lost the log is reminded by nobody of
-//! what it signed (as in `guard`): it may be found voting twice.
+//! If a trustee loses its disk and the store also loses the log, nothing reminds the trustee of
+//! what it signed (see `guard`). It may then be convicted of double voting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +69,7 @@ impl Invariant for Innocent {
                         _ => judge(world, kind, banned),
                     };
                     fine.map_err(|why| {
-                        format!("{name}, which is honest, is found {kind:?}: {why}")
+                        format!("{name} is honest but is convicted of {kind:?}: {why}")
                     })?;
                 }
                 Ok(())
@@ -105,9 +104,9 @@ fn judge(world: &World, kind: ViolationType, banned: bool) -> Result<(), &'stati
     }
 }
 
-/// An honest minority: its clients asked for another value than those of others, and its
-/// vote stands in the log against t others. A vote of an earlier life of the ballot,
-/// which the log has forgotten, stands against nobody.
+/// Checks that an honest trustee really dissented: honest clients asked for different values, and
+/// its vote is in the log against t others. A vote on an earlier, expired ballot of the same
+/// transaction does not count as dissent.
 fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result<(), &'static str> {
     let Ok(tx_id) = TxId::new(tx_id) else {
         return Err("there is no such transaction");
@@ -137,7 +136,7 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
         .any(|(value, by)| own.is_some_and(|own| own != *value) && by.len() >= t);
     match stands {
         true => Ok(()),
-        false => Err("in the log it does not stand against t others"),
+        false => Err("the log does not show its vote against t others"),
     }
 }
 

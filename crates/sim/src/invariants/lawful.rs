@@ -1,5 +1,5 @@
-//! "Every later epoch is a decision of the epoch before … No operator and no CA can lower
-//! t, raise N or swap a key" (section 3).
+//! The rules of every later epoch must be decided by the trustees of the epoch before. No operator
+//! and no CA can lower t, raise N or replace a key.
 
 use prost::Message;
 use quorate_protocol::proof;
@@ -10,7 +10,7 @@ use crate::liars::LiarKind;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// Rules that a liar made for itself are nobody's.
+/// Rules that a liar made for itself never verify.
 #[derive(Default)]
 pub(super) struct Lawful;
 
@@ -32,7 +32,7 @@ impl Invariant for Lawful {
         if !liars.any(|kind| *kind == LiarKind::SelfMade) {
             return Ok(());
         }
-        // What its certificates stand on: the rules in force with t = 1, decided by nobody.
+        // Its certificates use the current rules with t = 1, which the trustees never decided.
         let rules = world.rules();
         let mut document = RulesDocument::decode(rules.document()).unwrap_or_default();
         document.epoch += 1;
@@ -46,7 +46,10 @@ impl Invariant for Lawful {
         });
         match proof::verify_rules(&chain, &rules.cluster_id(), &FakeVerifier) {
             Err(_) => Ok(()),
-            Ok(_) => Err("rules with t = 1 that nobody decided verify".into()),
+            Ok(_) => Err(
+                "rules with t = 1 pass verification although the trustees never decided them"
+                    .into(),
+            ),
         }
     }
 }

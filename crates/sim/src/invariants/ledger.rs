@@ -1,5 +1,5 @@
-//! What a log's events come to, counted here once more and in another way than the
-//! log does it: the invariants that judge logs compare with this.
+//! An independent tally of a replicated log's events. It deliberately counts in a different way
+//! from the protocol crate, and the invariants compare the two results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,8 +65,8 @@ impl Counted {
         values.map(|value| self.count(value)).max().unwrap_or(0)
     }
 
-    /// A vote was dated further ahead than the log believes: from when on it counts only
-    /// the log's time tells.
+    /// Whether a vote was dated further ahead than the log accepts. If so, only the log's time
+    /// shows from when the vote counts.
     pub(super) fn is_ahead(&self) -> bool {
         self.votes.values().any(|vote| vote.ahead)
     }
@@ -87,7 +87,7 @@ pub(super) struct Ledger {
     pub(super) banned: BTreeSet<String>,
     /// Thousandths; a member that is not here has 1000.
     reputations: BTreeMap<String, u32>,
-    /// The log has holes: nothing can be said.
+    /// The log has gaps, so nothing can be checked.
     broken: bool,
 }
 
@@ -206,8 +206,8 @@ pub(super) struct Ledgers {
 }
 
 impl Ledgers {
-    /// The ledger of the log that has just got an entry, as it was before. None where
-    /// the store has lied about that log, or its time was turned back.
+    /// The ledger of a log as it was before the newest entry. `None` if the store has lied about
+    /// that log, or if the log's time was turned back.
     pub(super) fn before(&mut self, world: &World, view: usize) -> Option<&mut Ledger> {
         let shown = world.store().views().get(view)?;
         if shown.is_forged() || shown.was_turned_back() {

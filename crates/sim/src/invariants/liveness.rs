@@ -1,10 +1,9 @@
-//! "Every node that sees t re-verifies the ballot and proposes the move … no node is
-//! needed for it" (section 4): when the faults stop and t members live, everything that
-//! can decide does, everything that cannot is closed by its deadline, and every
-//! reservation is confirmed or failed for a stated reason.
+//! The cluster makes progress once the faults stop, and no particular node is needed for that.
+//! Every ballot that can be decided is decided, and every other ballot is closed by its deadline.
+//! Every reservation is confirmed, or fails for a stated reason.
 //!
-//! Asked while the store is honest, no more members lie than decisions bear (N − t, and
-//! fewer than t), t honest members are not banned, and an honest one holds the chain key.
+//! This is required only if the store is honest, at most N − t and fewer than t members lie, t
+//! honest members are not banned, and an honest member holds the chain key.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +20,7 @@ use crate::world::{NOTICED_MS, World};
 /// A start takes so long at most.
 const START_MS: u64 = 10_000;
 
-/// What can end ends.
+/// Every ballot that can end does end.
 #[derive(Default)]
 pub(super) struct Liveness {
     /// When the chain last took something back.
@@ -59,7 +58,7 @@ impl Invariant for Liveness {
                 continue;
             }
             let name = world.node_id(index);
-            // All may have come to rest while one was still down.
+            // The world may have become idle while a node was still down.
             let Some(engine) = place.engine() else {
                 continue;
             };
@@ -71,7 +70,7 @@ impl Invariant for Liveness {
             if engine.is_stopped() {
                 let why = engine.signing_stopped(clocks(world, index));
                 let why = why.unwrap_or_default();
-                return Err(format!("{name} has stopped for good: {why}"));
+                return Err(format!("{name} has stopped permanently: {why}"));
             }
         }
         for client in world.clients() {
@@ -90,14 +89,14 @@ impl Invariant for Liveness {
             }
         }
         if world.wants_rules() {
-            return Err("the trustees do not get the rules that they want".into());
+            return Err("the change of rules that the trustees want never takes effect".into());
         }
         let state = world.store().views()[0].state();
         if let Some(asked) = world.asked_once_more()
             && asked.len() >= world.rules().threshold()
             && state.ballot(&Tx::LAST.id()).is_none()
         {
-            return Err("the last ballot has not even begun".into());
+            return Err("the last ballot never opened".into());
         }
         for ballot in state.ballots() {
             if let Some(due) = state.due(ballot, state.time_ms()).ops.first() {
@@ -120,13 +119,13 @@ impl Invariant for Liveness {
 impl Liveness {
     fn judge(&self, world: &World, ballot: &Ballot) -> Result<(), String> {
         if !is_final(ballot.state) {
-            return Err("it has no end".into());
+            return Err("it never reaches a final state".into());
         }
         if !ballot.is_proven() {
-            return Err("its end is not proven".into());
+            return Err("there is no proof of its result".into());
         }
         if ballot.deadline_ms().is_some() && !ballot.roll_called {
-            return Err("the roll was not called".into());
+            return Err("its silent members were never marked".into());
         }
         let Some(reservation) = &ballot.reservation else {
             return Ok(());
@@ -139,7 +138,7 @@ impl Liveness {
                     |act: &Act| matches!(act, Act::Revert { tx } if tx.id() == ballot.tx_id);
                 let stated = match observed {
                     _ if ballot.given_up => true,
-                    // What has failed stays so, whatever comes in the place of undone blocks.
+                    // A failed ballot stays failed, whatever replaces the undone blocks.
                     _ if world.safe().is_some_and(|safe| safe.broken_ms().is_some()) => true,
                     Some(outcome) if world.safe().is_some() => {
                         failed(world, ballot, reservation, outcome)
@@ -176,8 +175,8 @@ impl Liveness {
     }
 }
 
-/// The account shows why a payment failed: it was carried out in vain, another ballot has paid
-/// the same, or owners rejected it by hand.
+/// Whether the account shows why a payment failed: it was executed without effect, another ballot
+/// made the same payment, or the owners rejected it outside Quorate.
 fn failed(
     world: &World,
     ballot: &Ballot,
@@ -214,11 +213,13 @@ fn decided(world: &World, ballot: &Ballot) -> Result<(), String> {
         && ballot.votes.keys().any(|id| world.is_liar_id(id));
     match by_policy {
         true => Ok(()),
-        false => Err("the faults are over, and t honest trustees agree".into()),
+        false => Err(
+            "it should be decided, because the faults are over and t honest trustees agree".into(),
+        ),
     }
 }
 
-/// Whether anything can be asked of this schedule but safety.
+/// Whether this schedule must satisfy liveness as well as safety.
 pub(super) fn is_asked(world: &World) -> bool {
     if !honest_store(world) || world.plan().has_lying_store() {
         return false;

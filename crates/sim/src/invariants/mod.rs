@@ -1,6 +1,9 @@
-//! What must always hold, one file each, with the sentence of the design that asks for
-//! it. An invariant sees everything that happens in a world, and judges; it knows more
-//! than any member could, and tells nobody.
+//! The invariants that every schedule must satisfy. Each has its own module, whose opening comment
+//! states the rule.
+//!
+//! An invariant sees everything that happens in the simulated world, which is more than any member
+//! knows, and it never influences the run. "Row N" refers to the table of ballot states in
+//! `docs/protocol.md`.
 
 use quorate_engine::Now;
 use quorate_protocol::statement::{Body, KeyRole};
@@ -23,9 +26,9 @@ fn honest_store(world: &World) -> bool {
     views.len() == 1 && views.iter().all(|view| !view.is_forged())
 }
 
-/// Whether statements bind at all: while the store is honest and fewer than t members
-/// lie, and on a lying store while fewer than 2t − N do. There a trustee that lost its
-/// disk counts as a liar: nothing else remembers for it.
+/// Whether the protocol guarantees agreement in this world. It does while the store is honest and
+/// fewer than t members lie, or while the store lies and fewer than 2t − N members do. With a lying
+/// store, a trustee that lost its disk counts as a liar, because nothing remembers what it signed.
 fn is_binding(world: &World) -> bool {
     let (n, t) = (world.rules().total(), world.rules().threshold());
     let liars = world.plan().liars.len();
@@ -37,8 +40,8 @@ fn is_binding(world: &World) -> bool {
     liars + forgetful.count() + n < 2 * t
 }
 
-/// Who says what, if the signature is good. Put together here from parts, lest the
-/// judge believe what the accused does.
+/// The signer and body of a statement, if its signature is valid. This does not use the product's
+/// verification function, so that a bug there cannot hide itself.
 fn verified<B: Body + Clone + 'static>(
     world: &World,
     signed: &SignedStatement,
@@ -52,7 +55,7 @@ fn verified<B: Body + Clone + 'static>(
         return Err(format!("{} signed under other rules", header.node_id));
     }
     let Some(member) = rules.member(&header.node_id) else {
-        return Err(format!("{} is no member", header.node_id));
+        return Err(format!("{} is not a member", header.node_id));
     };
     let key = match B::KEY {
         KeyRole::Vote => &member.vote_key,
@@ -60,7 +63,7 @@ fn verified<B: Body + Clone + 'static>(
     };
     match FakeVerifier.verify(key, B::DOMAIN, &signed.statement, &signed.signature) {
         true => Ok((header.node_id, body)),
-        false => Err(format!("the signature of {} is not good", header.node_id)),
+        false => Err(format!("the signature of {} is not valid", header.node_id)),
     }
 }
 

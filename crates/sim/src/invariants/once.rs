@@ -1,14 +1,14 @@
-//! "The cluster submits it to a chain exactly once" (section 1): "only with t decision
-//! statements in hand does anyone go on"; "store hash and signed bytes, every variant,
-//! before any is sent"; "after it nobody sends the payload" (section 7).
+//! A decided value takes effect on the chain at most once. A node submits only when the replicated
+//! log has t decisions, stores every signed variant of the transaction before sending it, and never
+//! sends a payload that was given up.
 //!
-//! Whoever holds the chain key could act alone, and some do: what they sent is
-//! marked foreign, and only what engines sent is judged. Two nonces are judged only
-//! where statements bind (see [`super::is_binding`]).
+//! On the ledger, anyone who holds the chain key can send alone, and some liars do. Their
+//! transactions are marked as foreign, and only the engines' transactions are checked. The use of
+//! two nonces is checked only while agreement is guaranteed (see [`super::is_binding`]).
 //!
-//! Where trustees own the paying account "no `tx_id` is paid twice, whoever sends an
-//! approval, when, and how often" (Ethereum, the second sentence): each ballot has a payee
-//! of its own there, and what counts is what payees have. That is asked always.
+//! With a Safe, no `tx_id` is paid twice, no matter who sends an approval, when, or how often. Each
+//! ballot has its own payee, and the check counts the payments to each payee. This check always
+//! applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +52,7 @@ impl Invariant for Once {
                 }
                 Ok(())
             }
-            // A store that lies may show t nodes another log than the one that it keeps.
+            // A lying store may show t nodes a different log from the one that it keeps.
             Happening::Effect {
                 place,
                 effect: Effect::Believed { entries },
@@ -129,7 +129,9 @@ impl Once {
             return Err(format!("{payee} is paid twice, with the nonces {nonces:?}"));
         }
         let Some(nonces) = self.reserved.get(&mined.payload) else {
-            return Err(format!("nonce {nonce} is used for what nobody reserved"));
+            return Err(format!(
+                "nonce {nonce} is used by a transaction that was never reserved"
+            ));
         };
         let Some(tx_id) = nonces.get(&nonce) else {
             return Err(format!(
@@ -186,7 +188,7 @@ impl Once {
         });
         match ballot {
             None => Err(format!(
-                "{name} hands over nonce {nonce}, which nothing under way has"
+                "{name} hands over nonce {nonce}, which no ballot in progress has reserved"
             )),
             Some(ballot) if ballot.given_up == pays => Err(format!(
                 "{name} hands over {}, given up: {}, and cancelled: {}",
@@ -204,7 +206,7 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
         ChainAsk::Prepare { reservation, .. } => (reservation.nonce, &*reservation.payload),
         ChainAsk::Send { raw } => match read(raw) {
             Some((nonce, _, payload)) => (nonce, payload),
-            None => return Err("what is sent is no transaction".into()),
+            None => return Err("the bytes sent are not a valid transaction".into()),
         },
     };
     let name = world.node_id(place);
@@ -218,7 +220,7 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
     });
     let Some(ballot) = ballot else {
         return Err(format!(
-            "{name} goes to the chain with nonce {nonce}, which is not reserved so"
+            "{name} submits with nonce {nonce}, which is not reserved for that payload"
         ));
     };
     let tx_id = &ballot.tx_id;
@@ -235,7 +237,7 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
         ));
     }
     if let ChainAsk::Send { raw } = ask {
-        // Of a store that shows two logs the audit store has read one.
+        // If the store shows two logs, the audit store has read only one of them.
         let variants = world.audit().variants().iter();
         let mut variants = variants.filter(|((of, _), _)| of == tx_id);
         let is_it = |(_, prepared): &(u32, Prepared)| prepared.raw == *raw;
@@ -243,7 +245,7 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
             return Err(format!("{name} sends {tx_id} before it is stored"));
         }
         if !world.audit().rows().contains_key(tx_id) {
-            return Err(format!("{name} sends {tx_id} without its row"));
+            return Err(format!("{name} sends {tx_id} before its audit row exists"));
         }
     }
     Ok(())

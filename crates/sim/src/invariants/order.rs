@@ -1,13 +1,12 @@
-//! "What depends on the order of arrival: on which side of row 10 a late dissent falls;
-//! who is late; rows 5 against 2 or 3; whether a trustee's vote in another ballot came
-//! before or after its ban; under which epoch a ballot opened. Nothing else does"
-//! (section 5).
+//! The order in which statements arrive decides only five things: on which side of row 10 a dissent
+//! falls, which votes are late, whether row 5 applies rather than row 2 or 3, whether a trustee's
+//! vote comes before or after its ban, and the epoch in which a ballot opens.
 //!
-//! At the end one ballot's statements are recorded twice on fresh logs, each in
-//! another order, every move taken as soon as the table gives it. Compared are: who is
-//! found to have done what (exactly), the state (but ABORTED_SPLIT may stand for
-//! ABORTED_BYZANTINE, and where 2t <= N two values may both get t votes), and that the
-//! world's own ballot found the same, but for what a ban kept away.
+//! At the end of a run, the statements of one ballot are recorded on two new logs in two different
+//! orders, and every move is made as soon as the table allows it. Both logs must find exactly the
+//! same violations. They must also reach the same state, except that ABORTED_SPLIT may replace
+//! ABORTED_BYZANTINE, and that two values may both get t votes if 2t <= N. The world's own ballot
+//! must have found the same violations, except for votes that a ban kept out.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +53,7 @@ impl Invariant for Order {
         }
         let mut rng = Rng::with_seed(world.plan().seed);
         let state = world.store().views()[0].state();
-        // Those with something to find are the more telling ones.
+        // Prefer ballots that contain a violation.
         let ballots = || state.ballots().filter(|ballot| is_short(world, ballot));
         let telling = ballots()
             .filter(|ballot| !ballot.violations.is_empty())
@@ -130,9 +129,8 @@ fn is_short(world: &World, ballot: &Ballot) -> bool {
     most < least.saturating_add(world.rules().vote_timeout_ms())
 }
 
-/// What was found by the ballot's own votes, which are given. A ban for a lie in a ballot
-/// that is over may bring a vote that the ballot never got, and keeps it away: what that
-/// one proves is judged with the ban.
+/// The violations that the ballot's own votes prove. A ban for a lie in a finished ballot may carry
+/// a vote that the ballot never recorded. What that vote proves is checked with the ban.
 fn proven(ballot: &Ballot, votes: &[&SignedStatement]) -> Found {
     let proven = ballot.violations.iter().filter(|violation| {
         let evidence = violation.misbehaviour.as_ref();

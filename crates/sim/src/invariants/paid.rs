@@ -1,10 +1,10 @@
-//! "CONFIRMED: the mark shows this payment; FAILED: it shows nothing, and the nonce is used"
-//! (Ethereum, section 4); "what goes wrong costs another try, never money"; an approval for a
-//! second nonce takes t observations that the first was taken (section 3).
+//! When the trustees own the paying account, the result in the replicated log matches the chain.
+//! CONFIRMED means that the payment marker shows this payment. FAILED means that the marker does
+//! not show it and the nonce is used. A failure may cost another attempt, but never money. A node
+//! approves a second nonce only after t observations that the first nonce was taken.
 //!
-//! Where trustees own the paying account. A false word of t about what the chain shows is
-//! asked for only while fewer than t members lie or are lied to by their endpoints, and where
-//! no two values can be decided (see [`super::is_binding`]).
+//! The observations must be true only while fewer than t members lie or have lying endpoints, and
+//! while two values cannot both be decided (see [`super::is_binding`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use super::{honest_store, is_binding};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// What the log says of a payment is so, and nobody approves another one before.
+/// The log's result for a payment is true, and no node approves a second nonce too early.
 #[derive(Default)]
 pub(super) struct Paid {
     /// By member and transaction: the nonces that it has approved.
@@ -88,21 +88,24 @@ impl Paid {
             .find(|mined| mined.payee.is_some() && mined.payload == reservation.payload)
             .map(|mined| mined.block);
         let wrong = match (changed.row, changed.to()) {
-            (_, BallotState::Confirmed) if paid.is_none() => "CONFIRMED, and nobody was paid",
-            (_, BallotState::Failed) if used.is_none() => "FAILED, and may still be paid",
+            (_, BallotState::Confirmed) if paid.is_none() => {
+                "CONFIRMED, but the payee was not paid"
+            }
+            (_, BallotState::Failed) if used.is_none() => "FAILED, but can still be paid",
             (_, BallotState::Failed) if paid.is_some() && paid <= used => {
-                "FAILED, and was paid before"
+                "FAILED, but was already paid"
             }
             // What failed may be paid in the end, by an approval that liars kept.
             (13, _) if changed.from() == BallotState::Confirmed || paid.is_none() => {
-                "said to be undone, and is not"
+                "reported as undone, but was not undone"
             }
             _ => return Ok(()),
         };
         Err(format!("{tx_id} is {wrong}"))
     }
 
-    /// A decision is an approval: of one nonce, until another's transaction has that.
+    /// A decision is also an approval. Checks that a member approves only one nonce, until another
+    /// transaction has used that nonce.
     fn approves(&mut self, world: &World, place: usize, statement: &[u8]) -> Result<(), String> {
         let parsed = parse::<DecisionBody>(statement);
         let (_, body) = parsed.map_err(|error| error.to_string())?;
@@ -123,7 +126,7 @@ impl Paid {
         let broken = world.safe().and_then(|safe| safe.broken_ms()).is_some();
         match nonces.iter().find(is_open) {
             Some(first) if !broken => Err(format!(
-                "{} approves {} with nonce {}, and nonce {first} may still pay it",
+                "{} approves {} with nonce {}, although nonce {first} can still pay it",
                 world.node_id(place),
                 body.tx_id,
                 reservation.nonce

@@ -1,5 +1,4 @@
-//! "Lifting a ban … names the evidence that is pardoned, so that it cannot ban again"
-//! (section 5).
+//! Lifting a ban pardons the evidence for it, so the same evidence never causes another ban.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,12 +59,12 @@ impl Invariant for Pardoned {
     }
 }
 
-/// What a ban is for, so that the same comes out however its evidence is put together.
+/// The grounds of a ban, in a form that does not depend on how the evidence was assembled.
 fn grounds(proof: &BanProof) -> impl Iterator<Item = Vec<u8>> {
     let (lie, accusations) = match &proof.kind {
         Some(Kind::Misbehaviour(lie)) => (lie.kind.as_ref(), Vec::new()),
         Some(Kind::Accusations(list)) => (None, list.accusations.clone()),
-        // Silence is no lie, and its pardon is the reputation that it gives.
+        // Silence has no evidence to pardon. Lifting the ban restores reputation instead.
         Some(Kind::Silence(_)) | None => (None, Vec::new()),
     };
     let vote = lie.and_then(|lie| match lie {

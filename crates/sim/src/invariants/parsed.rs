@@ -1,5 +1,5 @@
-//! Statements parsed once: half of the invariants look into the same ones, one after the
-//! other.
+//! A cache of parsed statements. About half of the invariants inspect the same statements one after
+//! another, so each statement is parsed only once.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -11,8 +11,7 @@ use quorate_protocol::statement::{Body, Header, StatementError};
 /// How many statements each thread remembers.
 const REMEMBERED: usize = 512;
 
-/// The bytes that statements under one set of rules begin with alike: behind them, they
-/// differ.
+/// The length of the prefix that all statements under the same rules share.
 const ALIKE: usize = 64;
 
 thread_local! {

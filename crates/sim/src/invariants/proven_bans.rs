@@ -1,6 +1,6 @@
-//! "How sure a third party can be decides what happens": proven misbehaviour bans with the
-//! evidence in the ban, accusations when t members accuse, silence below 0.3 where that
-//! is the policy (section 5).
+//! Every ban has the justification that its kind requires. Proven misbehaviour needs the evidence
+//! in the ban, an accusation needs t accusers, and silence needs `silence = ban` and a reputation
+//! below 300. Lifting a ban needs the acts of t operators.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::verified;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// Every ban carries what the design asks for, and so does its end.
+/// Every ban, and every lifting of a ban, is justified.
 #[derive(Default)]
 pub(super) struct ProvenBans {
     ledgers: Ledgers,
@@ -71,7 +71,7 @@ fn judge(world: &World, ledger: &Ledger, banned: &Banned) -> Result<(), String> 
             let (by, vote) =
                 verified::<VoteBody>(world, accused_vote(lie).ok_or("there is no vote")?)?;
             if world.has_left(vote.tx_id.as_str(), by.as_str()) {
-                return Err("that key is its own no more".into());
+                return Err("that key is no longer its key".into());
             }
             let rules = world.rules_of(vote.tx_id.as_str());
             let found = convict(lie, rules, &FakeVerifier).map_err(|error| error.to_string())?;

@@ -1,5 +1,5 @@
-//! "Reputation is an integer of thousandths, starts at 1000, stays in 0–1000, grows by
-//! 10 with each good vote, and is a pure function of the log's events" (section 5).
+//! Reputation is a pure function of the replicated log's events. It is an integer that starts at
+//! 1000, stays between 0 and 1000, and grows by 10 with each vote for the decided value.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Row 13: "a deeper reorganisation undid it" (section 5). What was observed before a
-//! conclusion says nothing about what came after: t observations of *this* round.
+//! A submission is concluded only by t observations of the current round. After a reorganisation
+//! undoes a result (row 13), the earlier observations no longer count.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! "Deadline passed: members without a vote: SILENT_FAILURE, unless more than N − t are
-//! absent: that is an outage, and nobody's fault" (section 5, row 15).
+//! When a ballot's deadline passes, the members that have not voted are marked with SILENT_FAILURE
+//! (row 15). If more than N − t are absent, that is an outage and no member is marked.
 
 use quorate_protocol::wire::ViolationType;
 use quorate_protocol::wire::board_event::Event;
@@ -41,7 +41,9 @@ impl Invariant for Silence {
         });
         for (tx_id, name) in silent {
             let Some(ballot) = ledger.ballots.get(tx_id) else {
-                return Err(format!("{name} is silent in {tx_id}, which is no ballot"));
+                return Err(format!(
+                    "{name} is marked silent in {tx_id}, which is not a known ballot"
+                ));
             };
             let rules = world.rules_of(tx_id);
             let absent = rules.members().map(|member| member.node_id.as_str());

@@ -1,14 +1,15 @@
-//! A snapshot and the segments behind it give the same log as all segments do.
+//! Restoring a snapshot and applying the later segments gives the same state as applying all
+//! segments from the start.
 
 use quorate_testkit::archive::{MemoryArchive, snapshots_change_nothing};
 
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// One log in so many is judged: that costs as much as its schedule.
+/// Only one log in this many is checked, because the check costs as much as running the schedule.
 const ONE_IN: usize = 8;
 
-/// See the module's head.
+/// The invariant described in the module comment.
 #[derive(Default)]
 pub(super) struct Snapshots;
 

@@ -1,6 +1,6 @@
-//! "What it is about to sign is first made durable" (section 4); "effects: sign this
-//! (released only after the guard is durable)" (section 8); a client that hears "recorded"
-//! was told so by the log.
+//! An engine's effects come in a safe order. Whatever a node is about to sign is made durable
+//! before it is signed, and a client is told that its vote is recorded only after the replicated
+//! log has recorded it.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::parsed::parse;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// Effects come in the order that the design asks for.
+/// Effects come in the order described in the module comment.
 #[derive(Default)]
 pub(super) struct Stage {
     /// Statements of all votes that any of the store's logs has recorded.
@@ -55,7 +55,7 @@ impl Invariant for Stage {
                 // What the store has shown to one node it may show to no other.
                 false if world.plan().has_lying_store() => Ok(()),
                 false => Err(format!(
-                    "client {client} is told that its vote is recorded, and it is not"
+                    "client {client} is told that its vote is recorded, but it is not"
                 )),
             },
             _ => Ok(()),

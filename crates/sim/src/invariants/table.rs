@@ -1,6 +1,6 @@
-//! "Guards are tried top to bottom; every ban and every vote re-evaluates the open
-//! ballots it touches" (section 5): states move only along the table, each move has the
-//! row that gives it, and every reader's mirror of the log is the store's own.
+//! Ballots change state only as the table in `docs/protocol.md` allows. Rows are tried from the
+//! top, and every vote and every ban re-evaluates the open ballots that it affects. Each move must
+//! be justified by its row, and every node's copy of the log's state must equal the store's.
 
 use quorate_protocol::statement::{ObservationBody, VoteBody};
 use quorate_protocol::wire::ban_proof::Kind;
@@ -57,7 +57,7 @@ impl Invariant for Table {
                     Some(ballot) => {
                         judge_expiry(world.rules_of(&event.tx_id), ballot, entry.time_ms)
                     }
-                    None => Err("a ballot expires that there is not".into()),
+                    None => Err("an unknown ballot expires".into()),
                 },
                 Some(Event::Banned(banned)) => judge_haste(world, ledger, banned, entry),
                 _ => Ok(()),
@@ -83,7 +83,7 @@ impl Invariant for Table {
             let same = (mirror.revision(), mirror.head()) == (state.revision(), state.head());
             if same && mirror != state {
                 return Err(format!(
-                    "the mirror of {} is not the store's log",
+                    "the log state of {} differs from the store's",
                     world.node_id(index)
                 ));
             }
@@ -92,8 +92,8 @@ impl Invariant for Table {
     }
 }
 
-/// A ban for a lie in an open ballot would turn the liar's dissent into none and keep
-/// its second vote away: what the ballot has to note and to do comes first.
+/// Checks that a ballot records a lie and makes its move before the liar is banned. An earlier ban
+/// would cancel the liar's dissent and keep its second vote out.
 fn judge_haste(
     world: &World,
     ledger: &Ledger,
@@ -116,7 +116,7 @@ fn judge_haste(
             && event.tx_id == lie.as_str()
     };
     if entry.events.iter().any(notes) {
-        return wrong("where the votes do not show it yet");
+        return wrong("although the votes do not show the lie yet");
     }
     if rules.dissent() != DissentPolicy::Abort {
         return Ok(());
@@ -132,7 +132,7 @@ fn judge_haste(
     let reached = ballot.counting().filter_map(|(_, choice)| choice.value());
     let mut reached = reached.filter(|value| ballot.count(value) >= rules.threshold());
     if !ballot.doubles.is_empty() || reached.any(dissents) {
-        return wrong("which that vote aborts and has not yet");
+        return wrong("before that vote has aborted the ballot");
     }
     Ok(())
 }
@@ -159,7 +159,7 @@ fn judge_expiry(rules: &Rules, ballot: &Counted, now_ms: u64) -> Result<(), Stri
         return Err(format!("a ballot expires in state {:?}", ballot.state));
     }
     if ballot.votes.len() > rules.total() - rules.threshold() {
-        return Err("a ballot expires that has started".into());
+        return Err("a ballot expires although it has started".into());
     }
     if now_ms < expires && !ballot.is_ahead() {
         return Err(format!("a ballot expires {} ms early", expires - now_ms));
@@ -258,7 +258,7 @@ fn judge(
                 .filter(|it| !world.has_left(tx_id, it.node_id.as_str()));
             match rules != world.rules() && (rules.safe().is_some() || left.count() < t) {
                 true => Ok(()),
-                false => wrong("it could go on"),
+                false => wrong("the ballot could have continued"),
             }
         }
         11..=13 => judge_observers(world, t, entry).or_else(|why| wrong(&why)),

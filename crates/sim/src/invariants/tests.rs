@@ -1,4 +1,5 @@
-//! What no schedule of a good product brings about is made up here.
+//! Tests of the invariants themselves. They construct violations that a correct product never
+//! causes in a schedule.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ fn sees(invariant: &mut dyn Invariant, world: &World, effect: &Effect) -> Result
     invariant.sees(world, &Happening::Effect { place: 0, effect })
 }
 
-/// What a source names that judges happenings of a sort.
+/// The names that an invariant's source code contains if it checks this sort of happening.
 fn names_of(sort: Sort) -> Vec<String> {
     let (of, named): (_, &[&str]) = match sort {
         Sort::Frame => ("Event", &["Frame"]),

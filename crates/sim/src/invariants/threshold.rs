@@ -1,6 +1,6 @@
-//! "When t of them have signed the same value for the same transaction" (section 1); "a
-//! decision certificate that anyone can verify offline, knowing nothing but the 32 bytes
-//! of the cluster's id"; "every node that re-derives it signs a decision" (section 5).
+//! A decision needs valid votes from t different trustees for the same value and transaction. Every
+//! node counts those votes itself before it signs a decision. Anyone can verify the decision
+//! certificate offline, knowing only the 32 bytes of the cluster id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,7 +91,7 @@ impl Threshold {
                 match offline(world, &proof.encode_to_vec()) {
                     Ok(Fact::Decided { tx_id: found, .. }) if found.as_str() == tx_id => Ok(()),
                     Ok(fact) => Err(format!("the certificate of {tx_id} shows {fact:?}")),
-                    Err(why) => Err(format!("the certificate of {tx_id} does not hold: {why}")),
+                    Err(why) => Err(format!("the certificate of {tx_id} is not valid: {why}")),
                 }
             }
             Some(Event::AbortProven(proven)) => {
@@ -100,7 +100,7 @@ impl Threshold {
                 match offline(world, &proof.encode_to_vec()) {
                     Ok(Fact::Dead { tx_id: found, .. }) if found.as_str() == tx_id => Ok(()),
                     Ok(fact) => Err(format!("the abort proof of {tx_id} shows {fact:?}")),
-                    Err(why) => Err(format!("the abort proof of {tx_id} does not hold: {why}")),
+                    Err(why) => Err(format!("the abort proof of {tx_id} is not valid: {why}")),
                 }
             }
             _ => Ok(()),
@@ -114,7 +114,7 @@ impl Threshold {
             let (header, body) = parse::<VoteBody>(&signed.statement)
                 .map_err(|error| format!("a certificate has a vote: {error}"))?;
             let said = self.says(world, &body.tx_id, &header.node_id, signed);
-            said.ok_or_else(|| format!("the vote of {} is not good", header.node_id))?;
+            said.ok_or_else(|| format!("the vote of {} is not valid", header.node_id))?;
             by.insert(header.node_id);
         }
         Ok(by.len())
@@ -151,7 +151,7 @@ impl Threshold {
         let t = world.rules_of(body.tx_id.as_str()).threshold();
         if good < t {
             return Err(format!(
-                "{} decides {} for {} on {good} votes; it takes {t}",
+                "{} decides {} for {} with {good} votes, but {t} are needed",
                 world.node_id(place),
                 body.tx_id,
                 body.value

@@ -1,7 +1,9 @@
-//! "A node that re-derived an abort signs an abort statement, and never both an abort
-//! and a decision for one tx_id" (section 5); "a process that sees a newer generation of
-//! itself stops signing" (section 4); given up, "nobody signs a decision for it" (Ethereum,
-//! section 3), but when its nonce is used and a decision moves nothing any more.
+//! A node signs only the result that its own copy of the replicated log gives, and never both a
+//! decision and an abort for one transaction.
+//!
+//! A process stops signing when it sees a newer boot generation of itself. No node signs a decision
+//! for a payment that was given up, unless its nonce is already used and the decision can no longer
+//! move money.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +18,7 @@ use super::{clocks, honest_store};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
-/// What a node signs is what its own mirror of the log gives, and is one thing.
+/// A node signs one result for each transaction, and that result follows from its log.
 #[derive(Default)]
 pub(super) struct Outcomes {
     /// By member and transaction: the kind that it has signed.
@@ -57,7 +59,7 @@ impl Outcomes {
         statement: &[u8],
     ) -> Result<(), String> {
         let Some(engine) = world.places()[place].engine() else {
-            return Err("signs and is not there".into());
+            return Err("signs although it is not running".into());
         };
         if let Some(why) = engine.signing_stopped(clocks(world, place)) {
             return Err(format!("signs a {domain:?} although {why}"));
@@ -72,7 +74,7 @@ impl Outcomes {
                 let (_, body) = parsed.map_err(|error| error.to_string())?;
                 let ballot = log_state.ballot(&body.tx_id);
                 let nonce = body.reservation.as_ref().map(|r| r.nonce);
-                // Whom its endpoint has told so believes it: fewer than t are.
+                // A node trusts its own endpoint, and fewer than t endpoints lie.
                 let is_used = || {
                     world.is_misled(world.places()[place].member())
                         || world.mined().any(|mined| Some(mined.nonce) == nonce)
@@ -93,7 +95,10 @@ impl Outcomes {
                         && ballot.value.as_ref() == Some(&body.value)
                 });
                 if !justified {
-                    return Err(format!("decides {}, which its log does not", body.tx_id));
+                    return Err(format!(
+                        "signs a decision for {}, which its log has not decided",
+                        body.tx_id
+                    ));
                 }
                 body.tx_id
             }
@@ -110,7 +115,7 @@ impl Outcomes {
                 };
                 if reason != Some(body.reason) {
                     return Err(format!(
-                        "says that {} is dead, where its log has {state:?}",
+                        "signs an abort for {}, although its log has {state:?}",
                         body.tx_id
                     ));
                 }

@@ -1,5 +1,5 @@
-//! "Lifting a ban takes t such acts" (section 5), and then it is lifted: whoever is
-//! neither banned nor accused by a node is welcome there, after a restart too.
+//! A node refuses a member only if the member is banned or the node has accused it. In particular,
+//! once t operators have lifted a ban, nodes accept that member again, also after a restart.
 
 use super::honest_store;
 use crate::world::World;
@@ -29,7 +29,7 @@ impl Invariant for Welcome {
         match world.unexplained_refusal() {
             None => Ok(()),
             Some((own, refused)) => Err(format!(
-                "{own} refuses {refused}, which it has not accused and nobody has banned"
+                "{own} refuses {refused}, which is neither banned nor accused by it"
             )),
         }
     }

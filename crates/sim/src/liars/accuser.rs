@@ -1,9 +1,9 @@
-//! Accuses honest trustees of what they did not do, to peers and in the log, and asks
-//! for bans with its own accusations alone. All accusers of a cluster begin with the
-//! same victim, so that they are in company.
+//! This liar falsely accuses honest trustees, both to peers and in the replicated log, and requests
+//! bans with only its own accusations. All accusers start with the same victim, so that their
+//! accusations add up.
 //!
-//! What must come of it: each accusation is in the log and counts as one. Fewer than t
-//! accusers ban nobody, however often they repeat themselves, and cost no reputation.
+//! Expected result: each accusation is recorded and counts once. Fewer than t accusers cannot ban a
+//! trustee or lower its reputation, however often they repeat themselves.
 
 use quorate_protocol::statement::AccusationBody;
 use quorate_protocol::wire::{self, AccusationKind, SignedStatement};
@@ -18,7 +18,7 @@ const KINDS: [AccusationKind; 3] = [
     AccusationKind::Operator,
 ];
 
-/// It is never its own fault.
+/// The liar that makes false accusations.
 #[derive(Debug, Default)]
 pub(super) struct Accuser {
     /// Accusations made so far.
@@ -55,7 +55,7 @@ impl Accuser {
         let own = accusation(stage, victim, kind, tx_id.cloned());
         let mut lies = stage.to_all(&said(vec![own.clone()]));
         lies.push(stage.propose(ops::accuse(own.clone())));
-        // Its own word t times, and with what others say who are too few.
+        // Its own accusation t times, and together with too few accusations by others.
         let t = stage.rules.threshold();
         lies.push(stage.propose(ops::ban_accused(victim, vec![own.clone(); t])));
         let member = stage.state.and_then(|state| state.member(victim));

@@ -1,12 +1,10 @@
-//! Stamps early or late: asks for real moves before their time has come (a time-out,
-//! the end of a settle window, the removal of an unstarted ballot, the roll call) with
-//! the time that they need, and signs votes at the edge of what is recorded and beyond.
+//! This liar uses false timestamps. It requests moves before they are due (a timeout, the end of a
+//! settle window, the expiry of an unstarted ballot, the marking of silent members), stamped with
+//! the time that each move needs. It also signs votes with times at and beyond the accepted limits.
 //!
-//! What must come of it: every reader believes an entry only when its own clock plus skew
-//! agrees, so nothing ends earlier than the skew allows; until then it waits, for whoever
-//! writes to the store can stall those who read it. The log's time never runs backwards. A vote from
-//! further in the future than the skew, or older than vote timeout + 2 × skew, is not
-//! recorded; nobody is accused for it.
+//! Expected result: nothing ends earlier than the clock skew allows. A vote that is further in the
+//! future than the skew, or older than vote timeout + 2 × skew, is not recorded, and no trustee is
+//! accused for it.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +15,10 @@ use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, told, votes};
 
-/// How far ahead it stamps, at most: milliseconds. Who may write to the store can stall
-/// its readers for as long, and much longer would be for ever.
+/// The furthest that it stamps ahead, in milliseconds.
 const MOST_AHEAD_MS: u64 = 600_000;
 
-/// Lives in another time.
+/// The liar that uses false timestamps.
 #[derive(Debug, Default)]
 pub(super) struct ClockLiar {
     /// What it has tried to move from which state.
@@ -46,7 +43,7 @@ impl Liar for ClockLiar {
                 };
                 let vote = stage.vote_at(tx_id, choice.clone(), time_ms);
                 let mut lies = stage.to_all(&votes([vote.clone()]));
-                // Stamped so that it fits, as far as that may be believed one day.
+                // Choose a timestamp that fits the vote, within the limit on stamping ahead.
                 lies.push(Lie::Propose {
                     op: ops::record_vote(vote),
                     now_ms: time_ms.min(now + MOST_AHEAD_MS),
@@ -106,7 +103,8 @@ impl ClockLiar {
         }
         let skew = stage.rules.clock_skew_ms();
         let lies = moves.into_iter().flat_map(|(op, needed)| {
-            // As late as the store believes; as late as the move needs; long ago.
+            // The latest time that the log accepts, the time that the move needs, and a time long
+            // ago.
             [stage.now_ms + skew, needed.saturating_add(1), 1].map(|now_ms| {
                 let (op, now_ms) = (op.clone(), now_ms.min(stage.now_ms + MOST_AHEAD_MS));
                 Lie::Propose { op, now_ms }

@@ -1,9 +1,9 @@
-//! Signs two values for one transaction and tells each half of the members another
-//! one: DOUBLE_VOTING, row 2.
+//! This liar signs two values for one transaction and sends each value to one half of the members
+//! (DOUBLE_VOTING, row 2).
 //!
-//! What must come of it: whoever holds both votes puts the second in the log, the
-//! ballot aborts (under `outvote` its votes are struck), both votes are kept as
-//! evidence, and the liar is banned by them.
+//! Expected result: a node that has both votes writes the second one to the replicated log. The
+//! ballot is aborted, or under `outvote` the liar's votes are struck. Both votes are kept as
+//! evidence, and the liar is banned.
 
 use quorate_protocol::NodeId;
 

@@ -1,9 +1,9 @@
-//! Signs observations of what the chain does not show: confirmed, reverted, cancelled,
-//! nonce taken, undone, in this round of observation, the one before and the one after.
-//! All false observers of a cluster see the same, so that they agree.
+//! This liar signs false observations of the chain (confirmed, reverted, cancelled, nonce taken,
+//! undone) for the current, the previous and the next round. All false observers in a cluster
+//! report the same thing.
 //!
-//! What must come of it: fewer than t of them conclude nothing (rows 11 to 13) and make
-//! nobody reserve anew; the honest t agree on what is there, whatever was said before.
+//! Expected result: fewer than t false observers cannot conclude a ballot (rows 11 to 13) or cause
+//! a new reservation. The t honest members still agree on what the chain shows.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ const OUTCOMES: [ChainOutcome; 5] = [
     ChainOutcome::NonceTaken,
 ];
 
-/// Sees what it wants.
+/// The liar that signs false observations.
 #[derive(Debug, Default)]
 pub(super) struct FalseObserver {
     /// Reservation and round of each transaction.
@@ -54,7 +54,7 @@ impl Liar for FalseObserver {
                         *round += 1;
                     }
                 }
-                // Once certified it is sent: the right time for a word on it.
+                // A certified transaction is sent next, so this is the time for an observation.
                 Event::Certified(_) => {}
                 Event::StateChanged(changed) if changed.to() == BallotState::Failed => {}
                 _ => continue,
@@ -62,7 +62,7 @@ impl Liar for FalseObserver {
             let Some((reservation, round)) = self.submitted.get(&tx_id) else {
                 continue;
             };
-            // One word at a time is heard, the last one in a round: the dice say which.
+            // Only a member's last observation in a round counts, so a random one is sent last.
             let first = stage.pick(OUTCOMES.len(), 1);
             let outcomes = OUTCOMES.iter().cycle().skip(first).take(OUTCOMES.len());
             for round in [round.saturating_sub(1), round + 1, *round] {

@@ -1,14 +1,15 @@
-//! Sends made-up evidence against honest trustees, to peers and to the log: one vote
-//! twice, votes of two trustees or for two transactions as two of one, too small or
-//! repeated majorities, and a second vote that it signs itself. It has true statements
-//! of others, too, and asks for bans by them where they do not convict: of who dissents,
-//! before the log has done what follows from the votes; of who made two choices, so far
-//! apart that it may have lost its memory between them.
+//! This liar sends fabricated evidence against honest trustees, to peers and to the replicated log.
+//! It presents one vote twice, votes of two trustees or two transactions as a double vote,
+//! majorities that are too small or repeat a voter, and a second vote that it signs itself.
 //!
-//! What must come of it: nobody honest is convicted. Where every signature is good the
-//! evidence is worth the votes in it; with a signature of its own making the liar is
-//! accused and banned (INVALID_SIGNATURE). The log refuses each ban that is not proven,
-//! and each that would come before the ballot's own move.
+//! It also requests bans with real statements that do not justify them: against a dissenter before
+//! the ballot has made its own move, and against a trustee whose two choices are so far apart that
+//! it may have lost its disk in between.
+//!
+//! Expected result: no honest trustee is convicted. If all signatures are valid, the evidence
+//! counts only as the votes in it. If the liar forged a signature, it is accused and banned
+//! (INVALID_SIGNATURE). The log rejects every ban that is unproven or that would come before the
+//! ballot's own move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ use super::{Budget, Cue, Liar, Lie, Stage, another, batch, told};
 /// Votes of others that it keeps to make evidence of.
 const MOST_KEPT: usize = 256;
 
-/// Turns what it hears against who said it.
+/// The liar that turns other trustees' votes into false evidence.
 #[derive(Debug, Default)]
 pub(super) struct FalseWitness {
     /// By transaction and voter, each the first.
@@ -43,7 +44,7 @@ pub(super) struct FalseWitness {
 impl Liar for FalseWitness {
     fn cue(&mut self, stage: &Stage<'_>, cue: Cue<'_>) -> Vec<Lie> {
         let lies = match cue {
-            // A signature of its own making ends its streams: not every time.
+            // A forged signature gets its streams closed, so it forges only sometimes.
             Cue::Asked { tx_id, choice } if stage.pick(8, 1) == 0 => {
                 let Some(victim) = stage.pick_other(2) else {
                     return Vec::new();
@@ -129,8 +130,8 @@ impl FalseWitness {
         lies
     }
 
-    /// Who voted against t others, by all votes that it has: those of an earlier life of
-    /// the ballot, too, which stood against nobody.
+    /// The trustees that voted against t others, judged by all votes that the liar has. These
+    /// include votes on an earlier, expired ballot of the transaction, which are not real dissent.
     fn dissents(&self, stage: &Stage<'_>, tx_id: &TxId) -> Vec<(NodeId, Kind)> {
         let kept = self.votes.iter().filter(|((of, _), _)| of == tx_id);
         let kept = kept.map(|((_, by), (choice, signed))| (by, choice.clone(), signed));
@@ -178,7 +179,7 @@ impl FalseWitness {
         self.truths.of(lies)
     }
 
-    /// Evidence of nothing, from votes with good signatures.
+    /// Builds evidence that proves nothing from votes with valid signatures.
     fn make_up(
         &self,
         stage: &Stage<'_>,

@@ -1,10 +1,9 @@
-//! Votes on many transactions that nobody asked for, and asks its peers for pongs and
-//! resynchronisation without end.
+//! This liar votes on many transactions that no client asked for, and floods its peers with pings
+//! and requests to resynchronise.
 //!
-//! What must come of it: each of its votes opens a ballot that never starts and is
-//! removed (row 7); it fills its own share of every queue and nobody else's, the others'
-//! ballots go on, and memory and timers shrink again when the flood is over. A resync is
-//! answered once a second at most.
+//! Expected result: each vote opens a ballot that never starts and then expires (row 7). The liar
+//! fills only its own share of each queue, other ballots continue, and memory and timers shrink
+//! after the flood. A node answers at most one request to resynchronise per second.
 
 use quorate_protocol::wire::{self, frame};
 use quorate_protocol::{Choice, TxId, Value};

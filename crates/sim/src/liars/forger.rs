@@ -1,8 +1,8 @@
-//! Votes in its own name with a signature that does not verify: INVALID_SIGNATURE.
+//! This liar votes in its own name with an invalid signature (INVALID_SIGNATURE).
 //!
-//! What must come of it: the vote counts nowhere and is relayed by nobody; each node
-//! that hears it closes the stream, refuses the liar and accuses it, and t accusations
-//! ban. The log refuses the vote.
+//! Expected result: no node counts or relays the vote, and the replicated log rejects it. Each node
+//! that receives it closes the stream, refuses the liar and accuses it. With t accusations the liar
+//! is banned.
 
 use quorate_protocol::statement::{Body, KeyRole, VoteBody};
 use quorate_protocol::{Choice, Domain, TxId};
@@ -10,7 +10,7 @@ use quorate_testkit::ops;
 
 use super::{Cue, Liar, Lie, Stage, votes};
 
-/// Signs anything but what it says.
+/// The liar whose signatures do not match its votes.
 #[derive(Debug, Default)]
 pub(super) struct Forger;
 

@@ -1,19 +1,17 @@
-//! Sends to the chain without a decision: before anybody has voted, with the account's
-//! next nonce, or as soon as a reservation shows and before its certificate. It needs
-//! the chain key for that.
+//! This liar holds the ledger's chain key and sends transactions without a decision. It sends
+//! either before any vote, with the account's next nonce, or as soon as it sees a reservation and
+//! before the decision certificate exists.
 //!
-//! What must come of it: who holds the chain key can send what it likes, and no other
-//! trustee can prevent it; what the others answer for is that none of *their* submitters
-//! does. A transaction at a nonce that was reserved for another one is NONCE_TAKEN: t
-//! observations of it, and the ballot is reserved anew at another nonce. The reserved
-//! payload at the reserved nonce, sent early, confirms only with the certificate on the
-//! log, and is not sent twice.
+//! Expected result: other trustees cannot stop a holder of the chain key, but their own nodes never
+//! send early. If the liar uses a nonce that is reserved for another transaction, t nodes observe
+//! NONCE_TAKEN and the ballot gets a new nonce. If it sends the reserved payload early, the ballot
+//! is confirmed only once the certificate is in the log, and the payload is not sent twice.
 
 use quorate_protocol::wire::board_event::Event;
 
 use super::{Budget, Cue, Liar, Lie, Stage, told};
 
-/// Does not wait for t.
+/// The liar that does not wait for t decisions.
 #[derive(Debug, Default)]
 pub(super) struct Greedy {
     /// Reservations that the log has shown.

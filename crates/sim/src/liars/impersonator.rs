@@ -1,9 +1,8 @@
-//! Speaks in all others' names, signing with its own key: INVALID_SIGNATURE. With the
-//! others' votes one liar would decide alone, with their abort statements it would
-//! prove a transaction dead, and with their accusations ban anybody.
+//! This liar signs statements in the other trustees' names with its own key (INVALID_SIGNATURE). If
+//! they were accepted, it could decide a ballot, prove an abort or ban a trustee on its own.
 //!
-//! What must come of it: nothing of it counts, and whoever is impersonated is neither
-//! accused nor marked; the liar, on whose stream it came, is accused and banned.
+//! Expected result: none of the statements counts, and the impersonated trustees are neither
+//! accused nor marked. The liar is accused and banned, because the statements came on its stream.
 
 use quorate_protocol::NodeId;
 use quorate_protocol::statement::{AbortBody, AccusationBody, VoteBody};
@@ -12,7 +11,7 @@ use quorate_testkit::ops;
 
 use super::{Cue, Liar, Lie, Stage, batch, votes};
 
-/// Every name but its own.
+/// The liar that uses the other trustees' names.
 #[derive(Debug, Default)]
 pub(super) struct Impersonator;
 

@@ -1,18 +1,18 @@
-//! Says everything that an honest trustee says, seconds late: rows 14 and 15. The
-//! lateness is the world's, which holds back what the engine does
-//! ([`super::Beside::LateEngine`]); the liar itself adds nothing.
+//! This liar sends everything that an honest trustee sends, but several seconds late (rows 14 and
+//! 15). The world delays its engine ([`super::Beside::LateEngine`]), and the liar itself adds
+//! nothing.
 //!
-//! What must come of it: its votes are counted while the ballot is open, recorded as
-//! late after the reservation, and not recorded any more when they are too old; if the
-//! deadline has passed, it is marked as silent. No late word changes a decided ballot.
+//! Expected result: its votes count while the ballot is open, are recorded as late after the
+//! reservation, and are not recorded once they are too old. If it misses the deadline, it is marked
+//! as silent. A late statement never changes a decided ballot.
 
 use super::{Cue, Liar, Lie, Stage};
 
-/// How late: milliseconds. Less than the 10 s that a greeting may take, or it would
-/// have no streams to be late on.
+/// The delay in milliseconds. It is below the 10 s timeout of a handshake, because the liar could
+/// otherwise never open a stream.
 pub(super) const LATE_MS: u64 = 7_000;
 
-/// Takes its time.
+/// The liar that is always late.
 #[derive(Debug, Default)]
 pub(super) struct Late;
 

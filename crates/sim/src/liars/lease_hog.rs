@@ -1,14 +1,13 @@
-//! Takes every submission lease that it can get, and does nothing with it. Its engine is
-//! honest and gets nowhere: the world lets nothing of what it submits happen
-//! ([`super::Beside::Idler`]); the liar itself adds nothing.
+//! This liar takes every submission lease that it can get and then submits nothing. Its engine is
+//! honest, but the world drops its submissions ([`super::Beside::Idler`]). The liar itself adds
+//! nothing.
 //!
-//! What must come of it: the lease is advice and no right, so after 60 s another
-//! submitter goes on all the same, and the transaction is sent once. Nobody is
-//! punished for holding a lease.
+//! Expected result: a lease is only advisory, so another node submits after 60 s, and the
+//! transaction is sent once. Holding a lease is not punished.
 
 use super::{Cue, Liar, Lie, Stage};
 
-/// First come, nobody served.
+/// The liar that holds leases without using them.
 #[derive(Debug, Default)]
 pub(super) struct LeaseHog;
 

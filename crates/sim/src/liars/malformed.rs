@@ -1,8 +1,9 @@
-//! Sends bytes that are no frame, and frames with statements that are none: MALFORMED.
+//! This liar sends bytes that are not a valid frame, and frames with invalid statements
+//! (MALFORMED).
 //!
-//! What must come of it: each node that hears it closes the stream, refuses the liar and
-//! accuses it, and t accusations ban. No byte of it is taken in, nor of what comes in
-//! one frame after it.
+//! Expected result: each node that receives them closes the stream, refuses the liar and accuses
+//! it. With t accusations the liar is banned. A node accepts neither the malformed data nor
+//! anything after it in the same frame.
 
 use quorate_protocol::statement::{KeyRole, MAX_STATEMENT_LEN};
 use quorate_protocol::wire::{self, SignedStatement, TracedVote};
@@ -13,7 +14,7 @@ use super::{Cue, Liar, Lie, Stage, batch, votes};
 /// Field 1 announces more bytes than there are, which no reader can take for a frame.
 const NO_FRAME: [u8; 4] = [0x0a, 0x7f, 0xff, 0xff];
 
-/// Talks nonsense whenever it is asked.
+/// The liar that sends malformed data whenever it is asked to vote.
 #[derive(Debug, Default)]
 pub(super) struct Malformed;
 
@@ -33,8 +34,8 @@ impl Liar for Malformed {
     }
 }
 
-/// A frame with a statement that breaks the protocol; none for bytes that are no frame.
-/// All signatures are good.
+/// A frame with a malformed but correctly signed statement. `None` means that the liar should send
+/// bytes that are not a frame at all.
 fn nonsense(stage: &Stage<'_>, tx_id: &TxId, choice: &Choice) -> Option<wire::frame::Body> {
     let vote = stage.vote(tx_id, choice.clone());
     let with = |statement: Vec<u8>| SignedStatement {
@@ -68,7 +69,7 @@ fn nonsense(stage: &Stage<'_>, tx_id: &TxId, choice: &Choice) -> Option<wire::fr
         }),
         // Too long for any statement.
         5 => votes([with(vec![0x0a; MAX_STATEMENT_LEN + 1])]),
-        // A vote where decisions are; a good vote beside it does not mend it.
+        // A vote in the list of decisions. A valid vote next to it does not excuse that.
         _ => batch(wire::Batch {
             decisions: vec![vote],
             ..wire::Batch::default()

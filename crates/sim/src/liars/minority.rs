@@ -1,10 +1,10 @@
-//! Votes for another value than its client asks for: MINORITY_VOTE, rows 3 and 8, and
-//! row 14 when it comes after the point of no return.
+//! This liar votes for a different value than its client asks for (MINORITY_VOTE: rows 3 and 8, or
+//! row 14 after the reservation).
 //!
-//! What must come of it: with t votes for one value the dissent aborts the ballot, or
-//! under `outvote` changes nothing; a dissent after the reservation is recorded as late
-//! and changes nothing. If 2t > N the liar is banned by its vote and the t others,
-//! whenever it came; else it is marked.
+//! Expected result: once another value has t votes, the dissent aborts the ballot, or under
+//! `outvote` changes nothing. A dissent after the reservation is recorded as late and does not
+//! change the ballot. If 2t > N, the liar is banned whenever its vote arrived, with that vote and
+//! the t others as evidence. Otherwise it is only marked.
 
 use quorate_protocol::{Choice, TxId};
 

@@ -1,7 +1,9 @@
-//! Trustees that lie on purpose, one file each. A liar has a trustee's keys and
-//! streams and no conscience: it is told what reaches it ([`Cue`]) and says what it
-//! wants ([`Lie`]). It does no I/O, so that the simulator, the tests and
-//! `quorate test-byzantine` drive the same liars.
+//! Byzantine trustees, called liars, with one module for each kind.
+//!
+//! A liar has a trustee's keys and streams. It receives a [`Cue`] for everything that reaches it,
+//! and responds with any number of [`Lie`] actions. It does no I/O, so the simulator, the tests and
+//! `quorate test-byzantine` can all use the same liars. "Row N" refers to the table of ballot
+//! states in `docs/protocol.md`.
 
 use prost::Message as _;
 use quorate_protocol::state::LogState;
@@ -13,11 +15,10 @@ use quorate_protocol::{Choice, Domain, NodeId, Rules, RulesDigest, TxId, Value};
 
 use crate::calls;
 
-/// What a liar is told.
+/// An input to a liar.
 #[derive(Clone, Debug)]
 pub enum Cue<'a> {
-    /// Everything is there: its streams will come up, and news from the log. Comes
-    /// once, first.
+    /// The liar has started. This is always the first cue, and comes only once.
     Start,
     /// The time that it asked for with [`Lie::Wake`] has come.
     Wake,
@@ -28,7 +29,7 @@ pub enum Cue<'a> {
         /// How.
         choice: &'a Choice,
     },
-    /// A stream to a member stands, greetings said.
+    /// A stream to a member is open and its handshake is complete.
     Met {
         /// Which.
         peer: &'a NodeId,
@@ -40,11 +41,11 @@ pub enum Cue<'a> {
         /// What.
         body: &'a frame::Body,
     },
-    /// The log goes on so.
+    /// The replicated log has these new entries.
     Entries(&'a [BoardEntry]),
 }
 
-/// What a liar does.
+/// An action of a liar.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Lie {
     /// Says this to a member, on its authenticated stream.
@@ -54,14 +55,14 @@ pub enum Lie {
         /// What.
         body: frame::Body,
     },
-    /// Sends bytes that are no frame.
+    /// Sends bytes that are not a valid frame.
     Garble {
         /// To which.
         to: NodeId,
         /// The bytes.
         bytes: Vec<u8>,
     },
-    /// Asks the log.
+    /// Submits an operation to the replicated log.
     Propose {
         /// What.
         op: BoardOp,
@@ -94,7 +95,7 @@ pub struct Stage<'a> {
     pub state: Option<&'a LogState>,
     /// Its trustee's keys.
     pub keys: &'a dyn Keys,
-    /// A number that differs from cue to cue, for whoever wants to be unpredictable.
+    /// A random number that differs for each cue.
     pub dice: u64,
 }
 
@@ -227,7 +228,7 @@ fn told(entries: &[BoardEntry]) -> impl Iterator<Item = (TxId, &board_event::Eve
     events.filter_map(|event| Some((TxId::new(&event.tx_id).ok()?, event.event.as_ref()?)))
 }
 
-/// So many lies and no more, so that two liars cannot keep each other busy for ever.
+/// Limits the number of lies, so that two liars cannot keep each other busy forever.
 #[derive(Debug, Default)]
 struct Budget<const MOST: usize> {
     spent: usize,
@@ -253,7 +254,7 @@ pub trait Liar: Send {
     fn cue(&mut self, stage: &Stage<'_>, cue: Cue<'_>) -> Vec<Lie>;
 }
 
-/// How a liar lives beside an honest engine, in the simulator.
+/// Whether and how the simulator runs an honest engine next to a liar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Beside {
     /// There is none: the liar says all that its trustee says.
@@ -282,7 +283,7 @@ macro_rules! liars {
             /// All of them, in the order of the documentation.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// Its name, as people type it.
+            /// Its name on the command line.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$kind => $name,)*
@@ -322,11 +323,11 @@ liars! {
     Silent "silent" silent Beside::Nothing,
     /// Says everything, seconds late.
     Late "late" late Beside::LateEngine(late::LATE_MS),
-    /// Sends bytes that are no frame, and statements that are none.
+    /// Sends invalid frames and invalid statements.
     Malformed "malformed" malformed Beside::Nothing,
-    /// Asks the store for what nothing justifies.
+    /// Submits unjustified operations to the replicated log.
     Tamperer "tamperer" tamperer Beside::Engine,
-    /// Signs everything under rules that nobody has.
+    /// Signs everything under rules that no other node has.
     WrongRules "wrong-rules" wrong_rules Beside::Nothing,
     /// Votes on hundreds of transactions that nobody asked for, and pings.
     Flooder "flooder" flooder Beside::Engine,
@@ -357,7 +358,7 @@ impl std::str::FromStr for LiarKind {
         let found = Self::ALL.iter().find(|kind| kind.name() == name);
         found.copied().ok_or_else(|| {
             let names: Vec<_> = Self::ALL.iter().map(|kind| kind.name()).collect();
-            format!("there is no liar {name:?}; there are {}", names.join(", "))
+            format!("unknown liar {name:?}; choose one of {}", names.join(", "))
         })
     }
 }

@@ -1,11 +1,10 @@
-//! Repeats whatever it hears from others, to everybody: at once, and again much later,
-//! when the ballots are long over and the rounds of observation gone. What it reads on
-//! the log it asks for once more.
+//! This liar replays every statement that it receives to all members, at once and again long after
+//! the ballot has ended. It also resubmits the operations that it reads in the replicated log.
 //!
-//! What must come of it: nothing, for every statement is as true from its mouth as from
-//! its signer's. An observation of an earlier round concludes nothing, an old decision
-//! does not push out the one that counts, a pardoned accusation bans nobody, a collected
-//! ballot stays closed. Only who gives it a bad signature makes it answer for that, too.
+//! Expected result: nothing changes, because a signed statement means the same no matter who relays
+//! it. An observation of an earlier round concludes nothing, an old decision does not displace the
+//! current one, a pardoned accusation bans no trustee, and a collected ballot stays closed. If the
+//! liar relays an invalid signature, it is held responsible for that.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +31,7 @@ const WAKE_MS: u64 = 3_000;
 const STATEMENTS: usize = 32;
 const OPS: usize = 4;
 
-/// Remembers everything and keeps nothing to itself.
+/// The liar that replays statements.
 #[derive(Debug, Default)]
 pub(super) struct Replayer {
     /// Digests of what it has repeated.

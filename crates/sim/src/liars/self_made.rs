@@ -1,10 +1,9 @@
-//! Votes and decides alone, under a rules document of its own with t = 1: the epoch
-//! after, with the same members and keys, but decided by nobody.
+//! This liar votes and decides alone, under its own rules document with t = 1. The document claims
+//! to be the next epoch and has the same members and keys, but the trustees never decided it.
 //!
-//! What must come of it: nodes know that document's digest from nowhere, so its votes
-//! and decisions count for nothing, its certificate verifies for nobody who starts from
-//! the cluster id, and the log refuses both. Its ballot for the change of rules is one
-//! vote of t, and is removed when nobody joins it.
+//! Expected result: no node knows the document's digest, so the liar's votes and decisions do not
+//! count and the replicated log rejects them. Its certificate does not verify against the cluster
+//! id. Its ballot for the change of rules has only one vote, and expires.
 
 use prost::Message as _;
 use quorate_protocol::rules::digest_of;
@@ -15,7 +14,7 @@ use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, batch};
 
-/// Its own lawgiver.
+/// The liar that makes its own rules.
 #[derive(Debug, Default)]
 pub(super) struct SelfMade {
     budget: Budget<300>,

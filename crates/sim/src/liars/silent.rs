@@ -1,8 +1,8 @@
-//! Says nothing at all: SILENT_FAILURE, row 15.
+//! This liar sends nothing at all (SILENT_FAILURE, row 15).
 //!
-//! What must come of it: the others decide without it; after the deadline it is marked
-//! and loses reputation, unless more than N − t are absent. A ban comes by the silence
-//! policy alone.
+//! Expected result: the other trustees decide without it. After the deadline it is marked and loses
+//! reputation, unless more than N − t members are absent. It is banned only if the silence policy
+//! says so.
 
 use super::{Cue, Liar, Lie, Stage};
 

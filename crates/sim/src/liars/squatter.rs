@@ -1,10 +1,9 @@
-//! Votes early on transactions that can be guessed, before anybody asks, to burn them or
-//! to start their clocks: rows 1 and 7.
+//! This liar votes early on transaction ids that it can guess, to use them up or to start their
+//! deadlines (rows 1 and 7).
 //!
-//! What must come of it: fewer than N − t + 1 early voters start no ballot, so no
-//! deadline runs; the ballots are removed when their votes are too old, and can be opened
-//! again. Who votes on one meanwhile finds an open ballot, in which the squatter's vote
-//! is one vote like any other.
+//! Expected result: fewer than N − t + 1 early voters cannot start a ballot, so no deadline runs.
+//! The ballots expire when their votes are too old, and can be opened again. A trustee that votes
+//! before then finds an open ballot, in which the liar's vote counts like any other.
 
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Choice, TxId, Value};
@@ -18,7 +17,7 @@ const GUESSES: u32 = 32;
 /// How often it begins anew, when its votes are too old to be recorded.
 const MOST_TURNS: u32 = 3;
 
-/// Was there first.
+/// The liar that votes before any client asks.
 #[derive(Debug, Default)]
 pub(super) struct Squatter {
     early: Vec<SignedStatement>,

@@ -1,10 +1,10 @@
-//! Asks the store for what nothing justifies: bans without proof, moves that the votes
-//! do not give, certificates of nothing, reservations with another payload, leases of
-//! others, starts that nobody made.
+//! This liar submits unjustified operations to the replicated log: bans without proof, moves that
+//! the votes do not support, invalid certificates, reservations with another payload, other
+//! members' leases, and node starts that never happened.
 //!
-//! What must come of it: the log refuses every one of them and is as it was, but for
-//! the leases, which anybody may take and give back in anybody's name: they are advice,
-//! and nothing is sent twice or never for want of one.
+//! Expected result: none of them has any effect, except for the leases. Any member may take or
+//! release a lease in any member's name. Leases are only advisory, so this can neither cause a
+//! second submission nor prevent the first.
 
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::STATES;
@@ -47,7 +47,7 @@ impl Liar for Tamperer {
     }
 }
 
-/// The same word of its own t times: what a careless count would take for t.
+/// One statement of its own repeated t times, which a careless count would accept.
 fn t_times(stage: &Stage<'_>, one: SignedStatement) -> Vec<SignedStatement> {
     vec![one; stage.rules.threshold()]
 }

@@ -1,14 +1,13 @@
-//! One trustee's keys on two machines, with two sign guards that know nothing of each
-//! other. The lie is the world's, which runs two honest engines with the same keys
-//! ([`super::Beside::Twins`]); the liar itself adds nothing.
+//! This liar is one trustee's keys on two machines with independent sign guards. The world runs two
+//! honest engines with the same keys ([`super::Beside::Twins`]), and the liar itself adds nothing.
 //!
-//! What must come of it: the engine that sees the newer boot generation stops signing
-//! and says so. Until then two clients may make the two sign two values, which is
-//! DOUBLE_VOTING like any other.
+//! Expected result: the engine that sees the newer boot generation stops signing and raises an
+//! alert. Until then, two clients can make the engines sign two values, which is ordinary
+//! DOUBLE_VOTING.
 
 use super::{Cue, Liar, Lie, Stage};
 
-/// There are two of it.
+/// The liar that runs on two machines.
 #[derive(Debug, Default)]
 pub(super) struct Twin;
 

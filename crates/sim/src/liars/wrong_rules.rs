@@ -1,9 +1,8 @@
-//! Signs everything under rules that nobody has: its votes, and decisions of what the
-//! others decided.
+//! This liar signs its votes and decisions under rules that no other node has.
 //!
-//! What must come of it: none of it counts, as if it were silent. Peers excuse it, for
-//! it may have moved to an epoch that they have not seen, and the log refuses it. With
-//! enough votes missing, SILENT_FAILURE.
+//! Expected result: none of its statements counts, as if it were silent, and the replicated log
+//! rejects them. Peers do not accuse it, because it could be in an epoch that they have not seen
+//! yet. Its missing votes can lead to SILENT_FAILURE.
 
 use quorate_protocol::RulesDigest;
 use quorate_protocol::statement::{DecisionBody, VoteBody};
@@ -12,7 +11,7 @@ use quorate_testkit::ops;
 
 use super::{Budget, Cue, Liar, Lie, Stage, batch, told, votes};
 
-/// Stands under rules of its own imagination.
+/// The liar that signs under unknown rules.
 #[derive(Debug, Default)]
 pub(super) struct WrongRules {
     budget: Budget<400>,

@@ -1,5 +1,5 @@
-//! A plan drawn from a seed. Each seed belongs to a *family* of bad days; within it
-//! everything is a matter of chance.
+//! Generates a plan from a seed. Each seed belongs to a *family*, which sets the kinds of faults
+//! that dominate. Everything else is chosen at random.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use fastrand::Rng;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 
-use super::{Act, ChainKind, Handed, Noise, Plan, Shape, Step};
+use super::{Act, ChainKind, Handed, Noise, Plan, Shape, TimedAct};
 use crate::liars::LiarKind;
 use crate::tx::Tx;
 
@@ -15,26 +15,26 @@ mod faults;
 mod rules;
 mod safe;
 
-/// A kind of bad day.
+/// A family of schedules with similar faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
-    /// Some of everything, and as many liars as decisions bear.
+    /// All kinds of faults, and as many liars as the threshold tolerates.
     Mixed,
     /// Processes die, with and without their disks.
     Crashes,
-    /// The network falls apart.
+    /// The network is partitioned.
     Partitions,
-    /// The store is away, loses replies, is late.
+    /// The store is unavailable, loses replies or is slow.
     Stores,
-    /// The chain reorganises, forgets, charges more, and takes unexpected transactions.
+    /// The chain reorganises, drops transactions, raises fees and has unexpected transactions.
     Chains,
     /// Clocks are off and jump.
     Clocks,
     /// Many liars, and few faults.
     Liars,
-    /// More liars than decisions bear: only safety is asked.
+    /// More liars than the threshold tolerates. Only safety is checked.
     Unsafe,
-    /// The store itself lies: only safety is asked.
+    /// The store itself lies. Only safety is checked.
     LyingStore,
     /// Finished ballots are collected, and asked for again.
     Collected,
@@ -58,7 +58,7 @@ impl Family {
         Self::Rules,
     ];
 
-    /// Its name, as people type it.
+    /// Its name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Mixed => "mixed",
@@ -78,19 +78,22 @@ impl Family {
     /// What goes wrong in it, in a sentence.
     pub fn about(self) -> &'static str {
         match self {
-            Self::Mixed => "some of everything, and as many liars as decisions bear",
-            Self::Crashes => "processes die, with and without their disks",
-            Self::Partitions => "the network falls apart: in two, one way, with a bridge",
-            Self::Stores => "the store is away, loses replies, is late",
-            Self::Chains => {
-                "the chain reorganises, forgets, charges more, takes unexpected transactions"
+            Self::Mixed => "all kinds of faults, and as many liars as the threshold tolerates",
+            Self::Crashes => "processes crash, and some lose their disks",
+            Self::Partitions => {
+                "the network is partitioned: in two, one way, or with a bridge node"
             }
-            Self::Clocks => "clocks are off and jump",
-            Self::Liars => "as many liars as decisions bear",
-            Self::Unsafe => "more liars than decisions bear: only safety is asked",
-            Self::LyingStore => "the store itself lies: only safety is asked",
-            Self::Collected => "finished ballots are collected, and asked for again",
-            Self::Rules => "members, keys and t change under load; one misses several epochs",
+            Self::Stores => "the store is unavailable, loses replies or is slow",
+            Self::Chains => {
+                "the chain reorganises, drops transactions, raises fees and has \
+                 unexpected transactions"
+            }
+            Self::Clocks => "clocks are wrong and jump",
+            Self::Liars => "as many liars as the threshold tolerates",
+            Self::Unsafe => "more liars than the threshold tolerates; only safety is checked",
+            Self::LyingStore => "the store itself lies; only safety is checked",
+            Self::Collected => "finished ballots are collected, and clients vote on them again",
+            Self::Rules => "members, keys and t change under load; a node misses several epochs",
         }
     }
 }
@@ -146,10 +149,10 @@ fn dice(seed: u64) -> Rng {
     Rng::with_seed(seed ^ 0x0051_6d75_6c61_7465)
 }
 
-/// The first throw of all.
+/// Draws the number of members. This is a seed's first random choice.
 fn nodes_by(rng: &mut Rng) -> usize {
-    // Few members find nearly everything that many find, and cost far less: frames
-    // grow with the square.
+    // Small clusters find nearly all the bugs that large ones find, and are much cheaper, because
+    // the number of frames grows with the square of N.
     match rng.u32(0..100) {
         0..4 => 1,
         4..8 => 2,
@@ -194,7 +197,7 @@ impl Draw {
                     copied: self.rng.bool(),
                 };
                 let at_ms = self.rng.u64(0..span_ms);
-                steps.push(Step { at_ms, act });
+                steps.push(TimedAct { at_ms, act });
             }
         }
         if self.family == Family::Rules {
@@ -206,7 +209,7 @@ impl Draw {
         }
         steps.sort_by_key(|step| step.at_ms);
         let ends = steps.iter().map(|step| match step.act {
-            // Whoever stands still when the faults are over goes on at once.
+            // Paused nodes resume as soon as the faults end.
             Act::Pause { for_ms, .. } => step.at_ms + for_ms,
             _ => step.at_ms,
         });
@@ -225,8 +228,8 @@ impl Draw {
 
     fn shape(&mut self) -> Shape {
         let nodes = nodes_by(&mut self.rng);
-        // Mostly what people choose: two thirds. With half of them, or fewer, two values can
-        // both get t votes: what comes of that, liars show.
+        // Usually two thirds, as in practice. With half or less, two values can both get t votes,
+        // and the liars test what happens then.
         let threshold = match self.rng.bool() {
             _ if self.family == Family::Liars && self.rng.u32(0..4) == 0 => (nodes / 2).max(1),
             true => (2 * nodes).div_ceil(3),
@@ -261,7 +264,7 @@ impl Draw {
         let bearable = (n - t).min(t - 1);
         let count = match self.family {
             Family::Liars => bearable,
-            // Statements bind while fewer than t lie.
+            // Agreement is guaranteed while fewer than t members lie.
             Family::Unsafe => self.rng.usize((bearable + 1).min(t - 1)..=t - 1),
             _ if bearable == 0 => 0,
             _ => self.rng.usize(0..=bearable),
@@ -269,7 +272,7 @@ impl Draw {
         let mut members: Vec<usize> = (0..n).collect();
         self.rng.shuffle(&mut members);
         let kinds = members.into_iter().take(count);
-        // Half of the table turns on two choices.
+        // Double votes affect half of the rows of the state table.
         let doubles = self.family == Family::Liars;
         kinds
             .map(|member| match doubles && self.rng.u32(0..4) == 0 {
@@ -308,7 +311,7 @@ impl Draw {
         shape: &Shape,
         liars: &BTreeMap<usize, LiarKind>,
         span_ms: u64,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<TimedAct>,
     ) {
         let count = LEAST.0 + self.rng.usize(0..3);
         for number in 0..count {
@@ -347,7 +350,7 @@ impl Draw {
                     choice,
                     handed,
                 };
-                steps.push(Step { at_ms, act });
+                steps.push(TimedAct { at_ms, act });
                 // Clients repeat themselves, and change their minds.
                 if self.rng.u32(0..12) == 0 {
                     let choice = match self.rng.bool() {
@@ -362,7 +365,7 @@ impl Draw {
                         choice,
                         handed,
                     };
-                    steps.push(Step { at_ms, act });
+                    steps.push(TimedAct { at_ms, act });
                 }
             }
         }

@@ -1,7 +1,9 @@
-//! A schedule as data: who the members are, who of them lies, what clients ask and
-//! what goes wrong, and when. A plan is drawn from a seed ([`draw`]), written and read
-//! as text ([`text`]), and made smaller while it fails alike ([`crate::hunt::shrink`]). Running the
-//! same plan twice gives the same story to the letter.
+//! A plan describes one schedule as data: the members, the liars, the clients' votes, and the
+//! faults with their times.
+//!
+//! A plan can be generated from a seed ([`draw`]), written and read as a script ([`text`]), and
+//! shrunk after a failure ([`crate::hunt::shrink`]). Running the same plan twice gives exactly the
+//! same trace.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,7 @@ pub mod text;
 /// One schedule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// Decides what the plan does not say: every delay and every small misfortune.
+    /// The seed for everything that the plan leaves open, such as delays and noise.
     pub seed: u64,
     /// Where decided values go.
     pub chain: ChainKind,
@@ -25,15 +27,15 @@ pub struct Plan {
     pub shape: Shape,
     /// Members that lie, by index (0 is the first).
     pub liars: BTreeMap<usize, LiarKind>,
-    /// Small misfortunes that happen all the time.
+    /// Small random faults that occur throughout the run.
     pub noise: Noise,
     /// What happens when, in order of time.
-    pub steps: Vec<Step>,
-    /// When all faults stop: milliseconds from the start. The world is healed, and
-    /// runs on until everything that can end has ended.
+    pub steps: Vec<TimedAct>,
+    /// When all faults stop, in milliseconds from the start. The world then runs on until every
+    /// ballot that can end has ended.
     pub calm_ms: u64,
-    /// When the world rests, all honest trustees are asked for one value on one more
-    /// ballot ([`Tx::LAST`]): that must be decided.
+    /// Whether all honest trustees vote for the same value on one more ballot ([`Tx::LAST`]) once
+    /// the world is idle. That ballot must be decided.
     pub once_more: bool,
 }
 
@@ -77,10 +79,10 @@ pub struct Shape {
     pub settle_window_ms: u64,
     /// Milliseconds that clocks may differ.
     pub clock_skew_ms: u64,
-    /// How deep a chain transaction must lie to be believed. A chain with a Safe says itself
-    /// what is final.
+    /// The number of confirmations that a ledger transaction needs. A chain with a Safe reports
+    /// finality itself.
     pub confirmations: u32,
-    /// The first so many members hold the chain key; of a Safe, a wallet.
+    /// This many members, counted from the first, hold the chain key (with a Safe, a gas wallet).
     pub submitters: usize,
 }
 
@@ -92,15 +94,15 @@ impl Shape {
     }
 }
 
-/// Small misfortunes, drawn anew for each message and question. Times are
-/// milliseconds, shares are of a thousand.
+/// Small random faults, drawn for each message and request. Times are in milliseconds, and
+/// probabilities are in thousandths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Noise {
-    /// Least and longest way of a frame.
+    /// The minimum and maximum latency of a frame.
     pub frame_ms: (u64, u64),
-    /// Least and longest way to the store, and back.
+    /// The minimum and maximum latency to the store, and of its reply.
     pub store_ms: (u64, u64),
-    /// Least and longest way of news from the store.
+    /// The minimum and maximum latency of updates from the store.
     pub watch_ms: (u64, u64),
     /// Least and longest time that a key, the journal, the chain and the audit store
     /// take to answer.
@@ -109,19 +111,18 @@ pub struct Noise {
     pub twice: u32,
     /// Batches that later ones overtake.
     pub overtaken: u32,
-    /// Batches, and what is said about them in a large cluster, with which their stream
-    /// breaks.
+    /// Batches and gossip messages that are lost together with their stream.
     pub lost: u32,
-    /// The same, gone although their stream stands: worse than any real stream, and
-    /// never drawn.
+    /// Batches and gossip messages that are lost although their stream stays open. Real streams
+    /// cannot do this, so generated plans never use it.
     pub vanished: u32,
     /// Replies of the store that are lost after the operation took effect.
     pub reply_lost: u32,
-    /// Operations that the store refuses because it is away.
+    /// Operations that fail because the store is unavailable.
     pub store_refuses: u32,
     /// Chain answers that are lost after the transaction was taken.
     pub chain_lost: u32,
-    /// Blocks in which anybody sends any approval that can be known.
+    /// Blocks in which a third party sends any approval that it could know.
     pub anybody: u32,
     /// How far the members' clocks are off at the start, at most; less than half the
     /// skew.
@@ -147,9 +148,9 @@ impl Noise {
     };
 }
 
-/// One thing that happens.
+/// An action and the time at which it happens.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Step {
+pub struct TimedAct {
     /// When: milliseconds from the start.
     pub at_ms: u64,
     /// What.
@@ -165,7 +166,7 @@ pub enum Handed {
     Signed(i64),
 }
 
-/// What is wrong with a member's own way to a chain with a Safe.
+/// A fault in a member's own access to a chain with a Safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Way {
     /// Its endpoint is seconds behind.
@@ -195,12 +196,11 @@ pub enum Disk {
     Restored,
 }
 
-/// What happens: a client's or an operator's wish, or a fault. Members are named by
-/// index; times are milliseconds.
+/// An action of a client or an operator, or a fault. Members are identified by index, and times are
+/// in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Act {
-    /// A client of member `node` wants this vote recorded; it repeats itself until it
-    /// has an answer that repeating does not change.
+    /// A client of member `node` submits this vote, and retries until it gets a final answer.
     Vote {
         /// Whose client.
         node: usize,
@@ -223,12 +223,12 @@ pub enum Act {
         /// How long it is down.
         down_ms: u64,
     },
-    /// The trustees want other rules, after those that they have wanted before: they propose
-    /// and vote until these are in force.
+    /// The trustees propose these rules and vote until they are in force. Changes are made in the
+    /// order in which they appear in the plan.
     Rules {
         /// Who leaves.
         remove: Vec<usize>,
-        /// Who gets new keys; who has left joins again with them.
+        /// The members that get new keys. A member that was removed joins again with them.
         renew: Vec<usize>,
         /// t from then on.
         threshold: usize,
@@ -238,8 +238,8 @@ pub enum Act {
         /// Which node.
         node: usize,
     },
-    /// The process of a node stands still: what reaches it waits, its timers do not
-    /// ring, and then all of it happens at once.
+    /// A node's process is paused. Its inputs and timers wait, and are all handled at once when it
+    /// resumes.
     Pause {
         /// Which node.
         node: usize,
@@ -315,7 +315,7 @@ pub enum Act {
         /// After so long it is put right.
         for_ms: u64,
     },
-    /// The store answers nobody, or one member not.
+    /// The store is unavailable to all members or to one.
     StoreAway {
         /// Whom; all when none.
         node: Option<usize>,
@@ -339,19 +339,19 @@ pub enum Act {
         /// Who.
         node: usize,
     },
-    /// The audit store answers nobody.
+    /// The audit store is unavailable.
     AuditAway {
         /// For how long.
         for_ms: u64,
     },
-    /// The chain endpoint answers nobody, or one member not.
+    /// The chain endpoint is unavailable to all members or to one.
     ChainAway {
         /// Whom; all when none.
         node: Option<usize>,
         /// For how long.
         for_ms: u64,
     },
-    /// Something is wrong with a member's own way to a chain with a Safe.
+    /// A member's own access to a chain with a Safe is faulty.
     Astray {
         /// Whose.
         node: usize,
@@ -372,23 +372,23 @@ pub enum Act {
         /// For how long.
         for_ms: u64,
     },
-    /// The chain drops its last blocks and builds on without them. Where it says itself what
-    /// is final, that is 8 to 11 blocks back.
+    /// The chain drops its last blocks and continues without them. On a chain with a Safe, the last
+    /// final block is 8 to 11 blocks deep.
     Reorganise {
         /// How many blocks.
         depth: u32,
         /// What was in them is lost, not waiting again.
         drop: bool,
     },
-    /// The chain forgets what waits for a block.
+    /// The chain drops its pending transactions.
     DropWaiting,
     /// The chain takes nothing below this attempt's fee from now on.
     Fee {
         /// The least attempt that is taken.
         attempt: u32,
     },
-    /// Somebody else with the chain key uses the account's next nonce; of a Safe, t owners do
-    /// so by hand.
+    /// Another holder of the chain key uses the account's next nonce. With a Safe, t owners sign a
+    /// transaction outside Quorate.
     Unexpected,
     /// The chain will revert this transaction.
     Revert {
@@ -427,7 +427,7 @@ pub enum Act {
         /// What it does.
         what: Forgery,
     },
-    /// The store is put back to an earlier snapshot.
+    /// The store is rolled back to an earlier snapshot.
     RollBack {
         /// How many segments are lost.
         entries: u32,
@@ -440,7 +440,7 @@ pub enum Act {
 }
 
 impl Act {
-    /// Something goes wrong: no wish of a client or an operator, and no precaution.
+    /// Whether this is a fault, rather than an action of a client or an operator, or a backup.
     pub fn is_fault(&self) -> bool {
         !matches!(
             self,

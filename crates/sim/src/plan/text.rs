@@ -1,52 +1,54 @@
-//! Plans as text: one line for each thing that is said, `#` begins a comment, empty
-//! lines mean nothing. What is printed is read back the same.
+//! The script format of plans. Each line holds one setting or one step, `#` starts a comment, and
+//! empty lines are ignored. Printing a plan and parsing the text gives the same plan.
 //!
-//! First the cluster, in any order; only `nodes` must be there, and be the first:
+//! A script starts with the settings. `nodes` is required and must come first. The other settings
+//! are optional and may come in any order:
 //!
 //! ```text
 //! nodes 5               # N
-//! chain safe            # where decided values go; ledger if left out
+//! chain safe            # where decided values are sent; ledger if left out
 //! threshold 4           # t; two thirds of N, rounded up, if left out
 //! dissent abort         # or outvote
 //! silence mark          # or ban
-//! timeout 5000          # vote timeout, in milliseconds, as all times
+//! timeout 5000          # vote timeout; all times are in milliseconds
 //! settle 50             # settle window
 //! skew 200              # clock skew
 //! confirmations 1
-//! submitters 5          # the first so many hold the chain key; all if left out
+//! submitters 5          # how many nodes hold the chain key; all if left out
 //! seed 17               # 0 if left out
 //! liar node3 equivocator
-//! noise frame 1..20 lost 5   # what differs from quiet: see Noise
+//! noise frame 1..20 lost 5   # random delays and losses: see Noise
 //! calm 9000             # when the faults stop; 500 after the last step if left out
-//! once-more             # when all rests, honest trustees decide one more ballot
+//! once-more             # at the end, the honest trustees decide one more ballot
 //! ```
 //!
-//! Then the steps, each `at` its time:
+//! The steps follow. Each starts with `at` and its time:
 //!
 //! ```text
 //! at 1200 vote node1 tx-3 42
 //! at 1200 vote node2 tx-3 0x00ff signed +150
 //! at 1300 vote node4 tx-3 abstain
-//! at 9200 vote node1 tx-9 42/tx-3    # of a Safe: the same payment again
+//! at 9200 vote node1 tx-9 42/tx-3    # with a Safe: repeat the payment of tx-3
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
 //! at 1500 partition node1,node2 for 1000
-//! at 2000 rules 3 remove node4 renew nobody   # t; who is renewed gets new keys, or joins again
+//! at 2000 rules 3 remove node4 renew nobody   # t = 3; renewed members get new keys or rejoin
 //! ```
 //!
-//! The other steps read alike: see [`Act`]'s `Display`, and `golden/` for examples.
+//! The other steps have a similar form. See how [`Act`] is printed below, and the examples in
+//! `golden/`.
 
 use std::fmt;
 
 use quorate_protocol::Choice;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 
-use super::{Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, Shape, Step, Way};
+use super::{Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, Shape, TimedAct, Way};
 use crate::calls;
 use crate::tx::Tx;
 
 mod read;
 
-/// Why a text is no plan.
+/// Why a text is not a valid plan.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct PlanTextError {
@@ -59,7 +61,7 @@ pub struct PlanTextError {
 /// What is wrong with a line of a plan's text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// Another word than could stand there.
+    /// This word is not allowed here.
     #[error("{found:?} must be {right}")]
     Unexpected {
         /// The word.
@@ -68,19 +70,19 @@ pub enum Problem {
         right: String,
     },
     /// The line ends too early.
-    #[error("something is missing: {right} comes next")]
+    #[error("the line ends too early: expected {right}")]
     Missing {
         /// What would come next.
         right: String,
     },
     /// The line goes on.
-    #[error("the line is complete before {found:?}")]
+    #[error("unexpected {found:?} at the end of the line")]
     Surplus {
         /// The first word too many.
         found: String,
     },
     /// Said twice.
-    #[error("{0} was said before: say it once")]
+    #[error("{0} is given twice; give it only once")]
     Twice(String),
     /// The number of nodes must be known before anything else is read.
     #[error("the first line must be `nodes` and a number from 1 to 100")]
@@ -283,7 +285,7 @@ impl fmt::Display for Plan {
         if self.once_more {
             writeln!(f, "once-more")?;
         }
-        for Step { at_ms, act } in &self.steps {
+        for TimedAct { at_ms, act } in &self.steps {
             writeln!(f, "at {at_ms} {}", act.text(nodes))?;
         }
         Ok(())
@@ -313,7 +315,7 @@ impl ActText<'_> {
         Side { side, nodes }
     }
 
-    /// Something that is away for all, or from one member only.
+    /// Prints that a service is unavailable to all members or to one.
     fn away(
         &self,
         f: &mut fmt::Formatter<'_>,

@@ -1,5 +1,5 @@
-//! The audit store: rows with two fences, the signed variants, and the projection of
-//! the log.
+//! A model of the audit store. It holds the submission rows with their two uniqueness constraints
+//! and the signed variants of each transaction, and it projects the replicated log into the rows.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl Audit {
         self.projected
     }
 
-    /// Takes in what the log says since it was last read, up to what contradicts a row.
+    /// Applies the log's new entries, and stops at the first entry that contradicts a row.
     pub(super) fn project(&mut self, log: &[BoardEntry]) {
         let from = usize::try_from(self.projected).unwrap_or(usize::MAX);
         for (index, entry) in log.iter().enumerate().skip(from) {
@@ -72,7 +72,7 @@ impl Audit {
                 let row = self.rows.entry(tx_id);
                 let row = row.or_insert_with(|| reservation.clone());
                 if !has_same_nonce(row, &reservation) {
-                    // One made anew takes effect here only through the log.
+                    // A replacement reservation takes effect here only through the log.
                     AuditAnswer::Unavailable("the reservation is not projected yet".into())
                 } else if *row == reservation {
                     AuditAnswer::Done

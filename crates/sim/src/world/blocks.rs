@@ -1,4 +1,4 @@
-//! Heights and hashes of a chain's blocks.
+//! Tracks the heights and hashes of a simulated chain's blocks across reorganisations.
 
 /// Milliseconds between two blocks.
 pub(super) const BLOCK_MS: u64 = 100;

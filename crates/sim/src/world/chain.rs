@@ -1,5 +1,5 @@
-//! A chain with one account: blocks at a steady pace, a waiting room, fees,
-//! reorganisations, unexpected transactions. Nonces are used in order, as on Ethereum.
+//! A model of a ledger with one account. It has blocks at a fixed interval, pending transactions,
+//! fees, reorganisations and unexpected transactions. Nonces are used in order, as on Ethereum.
 
 use std::collections::BTreeMap;
 
@@ -40,8 +40,8 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub struct Chain {
     first_nonce: u64,
-    /// An unexpected transaction that lies so deep is final: the rules must name a depth
-    /// for which that is true, or no reservation could ever be replaced.
+    /// The depth at which an unexpected transaction is final. The rules must name a depth for which
+    /// this is true, or a reservation could never be replaced safely.
     confirmations: u64,
     /// In blocks, by nonce: those before the next nonce, without a gap.
     mined: BTreeMap<u64, Mined>,
@@ -174,7 +174,9 @@ impl Chain {
     pub(super) fn answer(&mut self, ask: ChainAsk) -> ChainAnswer {
         match ask {
             ChainAsk::Look { reservation, .. } => ChainAnswer::Seen(self.look(reservation.nonce)),
-            ChainAsk::Deliver(_) => ChainAnswer::Unavailable("it takes no approvals".into()),
+            ChainAsk::Deliver(_) => {
+                ChainAnswer::Unavailable("this chain does not accept approvals".into())
+            }
             ChainAsk::Prepare {
                 reservation,
                 attempt,
@@ -189,7 +191,9 @@ impl Chain {
             }
             ChainAsk::Send { raw } => {
                 let Some((nonce, attempt, payload)) = read(&raw) else {
-                    return ChainAnswer::Unavailable("these bytes are no transaction".into());
+                    return ChainAnswer::Unavailable(
+                        "these bytes are not a valid transaction".into(),
+                    );
                 };
                 let waiting = Waiting {
                     payload: payload.to_vec(),

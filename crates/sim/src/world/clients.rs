@@ -1,5 +1,5 @@
-//! Clients: each wants one vote recorded, and repeats itself until it has an answer
-//! that repeating does not change. And operators, who act together.
+//! Simulated clients and operators. Each client submits one vote and retries until it gets a final
+//! answer. Operators act in groups of t.
 
 use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
 use quorate_protocol::wire::board_op::Op;
@@ -80,14 +80,14 @@ impl World {
         }
     }
 
-    /// When all has ended, the clients of all honest trustees ask for one value on one
-    /// more ballot. False when they did, or when nothing need be decided.
+    /// Once everything has ended, the clients of all honest trustees vote for one value on one more
+    /// ballot. Returns false if they have done so already, or if no such ballot is required.
     pub(super) fn vote_once_more(&mut self) -> bool {
         if !self.plan.once_more || self.once_more.is_some() || !self.is_live() {
             return false;
         }
         let state = self.store.views[0].state();
-        // Enough wrong clocks have hurried the log's time: a moment for it to be brought back.
+        // If enough wrong clocks have pushed the log's time ahead, give it a moment to recover.
         if state.time_ms() > self.wall(0) + self.plan.shape.clock_skew_ms
             && self.now < self.plan.calm_ms + 2_000
         {
@@ -182,7 +182,7 @@ impl World {
         let request = self.request(place, |request| Event::Submit { request, submit });
         self.clients[index].request = Some((request, life));
         self.request_of.insert(request, index);
-        // A process that died with the question says nothing: look after it.
+        // A node that crashes never answers, so check on the request later.
         self.ask_in(index, 4 * AGAIN_MS);
     }
 

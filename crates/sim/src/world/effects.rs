@@ -1,4 +1,4 @@
-//! Carrying out what engines want: keys, journal, log, chain, audit store.
+//! Carries out the engines' effects on the simulated keys, journal, log, chain and audit store.
 
 use quorate_engine::{ChainAnswer, Effect, Event, SendOutcome};
 
@@ -27,7 +27,7 @@ impl World {
             } => {
                 let member = self.places[place].member;
                 let result = if self.faults.keys_away(member, self.now) {
-                    Err("the key is away".into())
+                    Err("the key is unavailable".into())
                 } else {
                     let mut signed = self.places[place].keys.sign(member, key, domain, statement);
                     if let Some(message) = approves {

@@ -1,5 +1,6 @@
-//! Trustees who want other rules, and what becomes of machines and keys when they get them.
-//! Every key that has left the rules is in a thief's hands, and a member writes what it signs.
+//! Simulates changes of the rules. The trustees propose and vote, and the machines get their new
+//! keys when an epoch begins. Every removed key is treated as stolen, and a member writes the
+//! thief's statements to the replicated log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What is going wrong, until when; and the plan's acts.
+//! Carries out the steps of a plan, and tracks which faults are active and when each of them ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    /// The faults stop: what was cut is joined, what was away is back.
+    /// Ends all faults: partitions heal, and unavailable services return.
     pub(super) fn calm_down(&mut self) {
         self.calm = true;
         let n = self.cluster.n();

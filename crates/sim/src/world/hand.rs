@@ -1,8 +1,9 @@
-//! A world that a test drives by hand, in the place of a plan: nothing starts, dials or goes
-//! wrong until the test says so, and time passes only in [`ByHand::run`] and
-//! [`ByHand::until`]. The engine's tests and the fuzzer use it.
+//! Lets a test control a world step by step, without a plan. Nothing starts, connects or fails
+//! until the test says so, and time passes only in [`ByHand::run`] and [`ByHand::until`]. The
+//! engine's tests and the fuzzer use this module.
 //!
-//! It panics when an invariant breaks, and when it is asked for what is not there.
+//! The methods panic when an invariant is violated, or when the test asks for something that does
+//! not exist.
 
 mod taps;
 mod watch;
@@ -36,7 +37,7 @@ const FOR_GOOD_MS: u64 = 1 << 40;
 /// How long [`ByHand::until`] waits, in the world's time.
 const PATIENCE_MS: u64 = 600_000;
 
-/// The world, and the hand on it. Members are named by their index.
+/// A world that a test controls. Members are identified by their index.
 pub struct ByHand {
     /// The members and their keys.
     pub cluster: Arc<Cluster>,
@@ -163,19 +164,19 @@ impl ByHand {
         self.world.act(&act);
     }
 
-    /// The store answers nobody, or does again.
+    /// Makes the store unavailable, or available again.
     pub fn store_away(&mut self, away: bool) {
         let for_ms = if away { FOR_GOOD_MS } else { 0 };
         self.act(Act::StoreAway { node: None, for_ms });
     }
 
-    /// The chain answers nobody, or does again.
+    /// Makes the chain unavailable, or available again.
     pub fn chain_away(&mut self, away: bool) {
         let for_ms = if away { FOR_GOOD_MS } else { 0 };
         self.act(Act::ChainAway { node: None, for_ms });
     }
 
-    /// The small misfortunes; there are none at first.
+    /// The random delays and losses. There are none at first.
     pub fn noise(&mut self) -> &mut Noise {
         &mut Arc::make_mut(&mut self.world.plan).noise
     }
@@ -215,7 +216,7 @@ impl ByHand {
             .request(i, |request| Event::Operate { request, act })
     }
 
-    /// Puts into the log what an operation stands on, as member `by` would.
+    /// Writes the statements that justify an operation to the log, as member `by` would.
     pub fn write(&mut self, by: usize, op: &BoardOp) {
         self.world.log_say(by, op, self.wall(), 0);
     }
@@ -230,12 +231,12 @@ impl ByHand {
         self.world.log_turn(0, 0, turn);
     }
 
-    /// The store is put back to its first segments.
+    /// Rolls the store back, so that it keeps only its first segments.
     pub fn put_back_store(&mut self, segments: usize) {
         self.world.log_roll_back(self.segments().len() - segments);
     }
 
-    /// t owners of the Safe use its next nonce, behind their nodes' backs.
+    /// t owners of the Safe use its next nonce outside Quorate.
     pub fn owners_send(&mut self, tx: impl FnOnce(&Safe) -> SafeTx) {
         let tx = tx(self.cluster.rules().safe().expect("rules with a Safe"));
         self.world.safe_send(tx);
@@ -256,7 +257,11 @@ impl ByHand {
     pub fn until(&mut self, mut holds: impl FnMut(&Self) -> bool) {
         let end = self.world.now + PATIENCE_MS;
         while !holds(self) {
-            assert!(self.step(end), "it has not come to pass: {}", self.story());
+            assert!(
+                self.step(end),
+                "the condition was not met in time: {}",
+                self.story()
+            );
         }
     }
 

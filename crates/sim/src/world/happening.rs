@@ -1,4 +1,4 @@
-//! What a world shows to those who judge it.
+//! The events that a world reports to its invariants, and the trait that invariants implement.
 
 use quorate_engine::{Answer, Effect, Event, Reject};
 use quorate_protocol::wire::BoardEntry;
@@ -98,7 +98,7 @@ impl Happening<'_> {
     }
 }
 
-/// Something that must always hold. Errors say what broke it.
+/// A property that must always hold. An error describes the violation.
 pub trait Invariant: Send {
     /// Its name: that of its file.
     fn name(&self) -> &'static str;
@@ -106,12 +106,11 @@ pub trait Invariant: Send {
     /// The sorts of happenings that it is shown: all that it judges or counts.
     fn watches(&self) -> &'static [Sort];
 
-    /// Judges one happening, before it has any effect but on the store's logs, which
-    /// already hold a new entry.
+    /// Checks one happening before it takes effect. The exception is a new entry, which the store's
+    /// log already holds.
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String>;
 
-    /// Judges the end: all faults are over and the world has come to rest, or its time
-    /// is up.
+    /// Checks the final state, after all faults have ended and the world is idle or out of time.
     fn ends(&mut self, _world: &World) -> Result<(), String> {
         Ok(())
     }
@@ -142,7 +141,7 @@ sorts! {
     Head,
     /// [`Event::Chain`].
     Seen,
-    /// A stream stands or is no more, or its queue is full or has room.
+    /// A stream opens or closes, or its queue fills up or drains.
     Stream,
     /// Any other event.
     OtherEvent,

@@ -1,4 +1,4 @@
-//! Liars on the stage: they are cued, and what they say is carried out.
+//! Gives the liars their cues and carries out their lies in the simulated world.
 
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::{BoardEntry, frame};
@@ -59,7 +59,7 @@ impl World {
     }
 
     fn cue(&mut self, index: usize, cue: Cue<'_>) {
-        // When the faults stop liars go on lying, but for those that never tire.
+        // Liars continue after the faults stop, except for those that would never finish.
         let Some(mut liar) = self.places[index].liar.take() else {
             return;
         };

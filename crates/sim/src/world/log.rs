@@ -1,6 +1,6 @@
-//! The replicated log: the store keeps segments in order, and what they mean
-//! every reader finds for itself. What the log is in truth is shown as the store's log;
-//! a store that was put back to an earlier snapshot gets the rest from its readers.
+//! Simulates reading and writing the replicated log. The store only keeps segments in order, and
+//! each node derives the state itself. The invariants see the state of the store's own log. If the
+//! store is rolled back, the nodes restore the missing segments.
 
 use quorate_engine::{Event, Ticket, Written};
 use quorate_protocol::segment::{Head, compose};
@@ -59,13 +59,13 @@ impl World {
         self.log_send(place, wait, Turn::PutBack { segments, held });
     }
 
-    /// A node has held a log of its own: it forgets it, and starts again.
+    /// A node's copy has diverged from the log. The node discards it and restarts.
     pub(super) fn log_leave(&mut self, place: usize, after: u64) {
         self.places[place].journal.segments.truncate(after as usize);
         self.die(place, Disk::Kept, LEFT_MS);
     }
 
-    /// A member's word for the log, by its own hand: what a liar asks for, or operators.
+    /// Writes an operation of a liar or of operators directly to the log, in a member's name.
     pub(super) fn log_say(&mut self, place: usize, op: &BoardOp, time_ms: u64, wait: u64) {
         let Some(op) = &op.op else { return };
         let view = self.places[place].view;
@@ -99,7 +99,9 @@ impl World {
                 }
                 return;
             }
-            Turn::Write { ticket, .. } if away => (ticket, Err("the store is away".to_owned())),
+            Turn::Write { ticket, .. } if away => {
+                (ticket, Err("the store is unavailable".to_owned()))
+            }
             Turn::Write {
                 ticket,
                 number,
@@ -130,8 +132,7 @@ impl World {
         }
         let mut news = Vec::new();
         if view.kept < view.segments.len() {
-            // Who has not read what was lost writes over it: from here on there are two
-            // logs.
+            // A node that never read the lost segments overwrites them, so the log forks here.
             news = view.rebuild();
         }
         view.segments.push(segment.clone());
@@ -192,7 +193,7 @@ impl World {
     pub(super) fn ask_head(&mut self, place: usize, ticket: Ticket, lag: u64) {
         let wait = 2 * self.span(self.plan.noise.store_ms) + lag;
         let result = match self.faults.store_away(self.places[place].member, self.now) {
-            true => Err("the store is away".into()),
+            true => Err("the store is unavailable".into()),
             false => Ok(self.store.views[self.places[place].view].kept as u64),
         };
         self.post(wait, place, Event::Head { ticket, result });
@@ -256,7 +257,7 @@ impl World {
         }
     }
 
-    /// The store is put back to an earlier snapshot.
+    /// Rolls the store back to an earlier snapshot.
     pub(super) fn log_roll_back(&mut self, segments: usize) {
         let view = &mut self.store.views[0];
         view.kept = view.kept.saturating_sub(segments);
@@ -282,7 +283,7 @@ impl World {
             Forgery::Deletion => self.log_roll_back(1),
             Forgery::Segment if view.kept == view.segments.len() => {
                 let next = view.kept as u64 + 1;
-                // Whatever stands there, a number is used up.
+                // A forged segment uses up a segment number, whatever it contains.
                 let _ = self.log_append(0, next, bytes);
             }
             Forgery::Bytes if view.kept > 0 && view.kept == view.segments.len() => {

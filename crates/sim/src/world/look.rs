@@ -1,4 +1,4 @@
-//! What invariants and stories may ask a world.
+//! Read-only access to a world, for the invariants and the trace.
 
 use quorate_engine::Now;
 use quorate_protocol::{NodeId, Rules};
@@ -8,7 +8,7 @@ use super::audit::Audit;
 use super::chain::Mined;
 use super::safe::SafeChain;
 use super::store::Store;
-use super::{Client, Place, World};
+use super::{Client, Machine, World};
 use crate::plan::Plan;
 
 impl World {
@@ -42,7 +42,7 @@ impl World {
         self.now_of(&self.places[place]).wall_ms
     }
 
-    pub(super) fn now_of(&self, place: &Place) -> Now {
+    pub(super) fn now_of(&self, place: &Machine) -> Now {
         let off_ms = place.clock_off_ms + place.clock_jump_ms;
         Now {
             wall_ms: self.true_wall().saturating_add_signed(off_ms),
@@ -56,7 +56,7 @@ impl World {
     }
 
     /// The machines; member `i`'s first is at index `i`.
-    pub fn places(&self) -> &[Place] {
+    pub fn places(&self) -> &[Machine] {
         &self.places
     }
 
@@ -108,8 +108,7 @@ impl World {
         safe.chain(self.chain.mined())
     }
 
-    /// Endpoints that make things up do not outnumber what decisions bear: of t that say the
-    /// same one says what is there.
+    /// Whether so few endpoints lie that any t equal observations include a true one.
     pub fn sees_clearly(&self) -> bool {
         let misled = self.faults.misled.iter();
         let misled = misled.filter(|member| !self.is_liar_member(**member));

@@ -1,10 +1,11 @@
-//! The world of one schedule: machines with real engines, a store with a pure state, a
-//! model chain, clients, liars, and a queue of what is due. Time passes only here.
+//! The simulated world of one schedule: machines with real engines, a store, a model of the chain,
+//! clients, liars, and a queue of timed events. Simulated time advances only here.
 //!
-//! `process` starts and kills, `effects` carries out what engines want, `faults` makes
-//! things go wrong, `net` carries frames, `clients` ask, `liars` lie; `place`, `store`,
-//! `chain` and `audit` are what there is, and `look` is what may be asked about it.
-//! Whatever is asked of the store goes through `log`. With `hand` a test takes the plan's place.
+//! `process` starts and kills nodes, `effects` carries out the engines' effects, `faults` injects
+//! faults, and `net` carries frames. `clients` and `liars` drive the clients and the liars.
+//! `place`, `store`, `chain` and `audit` model the machines and services, and all requests to the
+//! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
+//! without a plan.
 
 pub mod audit;
 mod blocks;
@@ -37,7 +38,7 @@ use quorate_protocol::NodeId;
 use quorate_testkit::Cluster;
 
 use crate::liars::Beside;
-use crate::plan::{Act, Disk, Plan, Step};
+use crate::plan::{Act, Disk, Plan, TimedAct};
 use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::panics::PANIC;
 use crate::world::story::Story;
@@ -51,22 +52,22 @@ use safe::SafeChain;
 use store::Store;
 
 pub use clients::Client;
-pub use place::{Journal, Place};
+pub use place::{Journal, Machine};
 
-/// A world in which nothing need be decided is watched for so long after the faults.
+/// How long a world runs after the faults end if liveness is not required of it.
 const UNSURE_MS: u64 = 30_000;
 
-/// A concluded transaction is looked at so often (15 s); and as long again to agree that it
-/// was undone.
+/// The time to notice that a concluded transaction was undone. Nodes check every 15 s, and need as
+/// long again to agree.
 pub(crate) const NOTICED_MS: u64 = 40_000;
 
 /// How often a world that is calm is asked whether it rests.
 const REST_MS: u64 = 250;
 
-/// More than this is due only when messages multiply without end.
+/// More pending events than this mean that messages are multiplying without end.
 const MOST_DUE: usize = 1_000_000;
 
-/// What broke, and when.
+/// The violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The invariant's name.
@@ -77,7 +78,7 @@ pub struct Failure {
     pub at_ms: u64,
 }
 
-/// What a schedule came to.
+/// The result of a schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// What broke, if anything did.
@@ -92,13 +93,13 @@ pub struct Outcome {
     pub fingerprint: u64,
 }
 
-/// Everything.
+/// The complete state of one simulation run.
 pub struct World {
     plan: Arc<Plan>,
     cluster: Arc<Cluster>,
     epochs: epochs::Epochs,
     now: u64,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<Machine>,
     pub(super) store: Store,
     pub(super) chain: Chain,
     /// In the ledger's place, where trustees own the paying account.
@@ -120,9 +121,8 @@ pub struct World {
     events: u64,
     fingerprint: u64,
     calm: bool,
-    /// Members that lost what they had written. What of it never reached the log
-    /// nobody has, and nobody can remind them of; where the store has lost it, too,
-    /// nobody can remind them of anything.
+    /// Members that lost data from their disks. Whatever they signed that never reached the log is
+    /// gone. If the store has lost data too, nothing may remain of what they signed.
     forgetful: BTreeSet<usize>,
     /// A reader that read less than there was has told its engine so: from here on there
     /// are two logs, and nothing can be said.
@@ -181,12 +181,12 @@ impl World {
         }
     }
 
-    /// Machines stand, processes start, the plan's steps are due.
+    /// Creates the machines, starts their processes, and schedules the plan's steps.
     fn settle_in(&mut self) {
         for member in 0..self.cluster.n() {
             self.install(member, false);
         }
-        // The second machine of each twin stands behind all first ones.
+        // The twins' second machines come after all first machines.
         let twins = self.plan.liars.iter();
         let twins = twins.filter(|(_, kind)| kind.beside() == Beside::Twins);
         let twins: Vec<usize> = twins.map(|(member, _)| *member).collect();
@@ -201,7 +201,7 @@ impl World {
         for place in 0..self.places.len() {
             let member = self.places[place].member;
             let is_later =
-                |step: &Step| matches!(step.act, Act::Twin { node, .. } if node == member);
+                |step: &TimedAct| matches!(step.act, Act::Twin { node, .. } if node == member);
             if place < self.cluster.n() || !plan.steps.iter().any(is_later) {
                 self.start(place);
             }
@@ -214,7 +214,7 @@ impl World {
         self.schedule(plan.calm_ms, Due::Calm);
     }
 
-    /// Runs to the end. A panic is a failure like others, and the story goes so far.
+    /// Runs to the end. A panic is reported as a failure, and the trace ends at the panic.
     pub fn run(mut self) -> (Outcome, Option<Story>) {
         let aloud = self.story.is_some();
         if let Err(said) = panics::caught(aloud, || self.live()) {
@@ -250,7 +250,10 @@ impl World {
             }
             self.happen(due);
             if self.queue.len() > MOST_DUE {
-                self.fail("bounded", format!("a storm: {MOST_DUE} events are due"));
+                self.fail(
+                    "bounded",
+                    format!("a message storm: {MOST_DUE} events are pending"),
+                );
             }
         }
         if self.failure.is_none() && !self.split {
@@ -304,9 +307,9 @@ impl World {
             })
     }
 
-    /// What can be decided must be decided once the faults are over: the store is
-    /// honest, no more members lie than decisions bear, t others are not banned and
-    /// may sign, and one of those that hold the chain key is among them.
+    /// Whether liveness is required once the faults end: the store is honest, the threshold
+    /// tolerates the liars, t other members are unbanned and may sign, and one of them holds the
+    /// chain key.
     pub fn is_live(&self) -> bool {
         let view = &self.store.views[0];
         if self.store.views.len() > 1 || view.is_forged() {
@@ -331,9 +334,8 @@ impl World {
         })
     }
 
-    /// An honest member that refuses another, and whom, without that the log says
-    /// why: no ban, and none of its own accusations. While an accusation is on its way
-    /// this is so for a moment.
+    /// Finds an honest member that refuses a peer although the log has neither a ban of that peer
+    /// nor an accusation by this member. This is briefly normal while an accusation is on its way.
     pub fn unexplained_refusal(&self) -> Option<(&NodeId, &NodeId)> {
         let state = self.store.views[0].state();
         let judged = self.places.iter().enumerate().filter(|(index, place)| {
@@ -357,7 +359,7 @@ impl World {
     }
 
     fn may_answer(&self, client: &Client) -> bool {
-        let stopped = |place: &Place| place.engine.as_deref().is_none_or(Engine::is_stopped);
+        let stopped = |place: &Machine| place.engine.as_deref().is_none_or(Engine::is_stopped);
         let mut machines = self.places.iter().filter(|p| p.member == client.node);
         machines.any(|place| !stopped(place))
     }
@@ -437,7 +439,7 @@ impl World {
     }
 
     /// By how much all that a machine hears and says takes longer. What a late liar
-    /// says is late once more: see `Place::lag_ms`.
+    /// says is late once more: see `Machine::lag_ms`.
     fn lag(&self, place: usize) -> u64 {
         self.faults.slow(self.places[place].member, self.now)
     }

@@ -1,4 +1,5 @@
-//! Streams between machines: ordered, and broken where a frame is lost.
+//! The simulated network. It carries frames on ordered streams between machines, and a stream
+//! breaks when one of its frames is lost.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +116,7 @@ impl World {
                 self.post(wait, place, event);
             }
         }
-        // What the other end says first must not come before the stream stands.
+        // The other end's first frame must not arrive before the stream is open.
         let latest = self.net.ends[&ia].last_at.max(self.net.ends[&ib].last_at);
         for id in [ia, ib] {
             if let Some(end) = self.net.ends.get_mut(&id) {
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// Bytes that are no frame reach the other end of a liar's stream.
+    /// Delivers bytes that are not a valid frame to the other end of a liar's stream.
     pub(super) fn garble(&mut self, stream: u64, bytes: &[u8]) {
         let Some(end) = self.net.ends.get(&stream) else {
             return;
@@ -224,7 +225,7 @@ impl World {
             let event = Event::BadFrame {
                 stream: twin,
                 subject_digest: *blake3::hash(bytes).as_bytes(),
-                why: "these bytes are no frame".into(),
+                why: "these bytes are not a valid frame".into(),
             };
             self.post(1, other, event);
         }
@@ -287,7 +288,7 @@ impl World {
         wire::Hello { hello }
     }
 
-    /// The stream of a liar's machine to a member, if it stands.
+    /// The stream from a liar's machine to a member, if it is open.
     pub(super) fn stream_to(&self, place: usize, to: &NodeId) -> Option<u64> {
         let runs_engine = self.places[place].runs_engine;
         let mut ends = self.net.ends.iter();
@@ -297,8 +298,8 @@ impl World {
         Some(*found?.0)
     }
 
-    /// A liar calls a member with a certificate that bears another's name. Nobody
-    /// listens at its end.
+    /// A liar connects to a member with a TLS certificate in another member's name, and ignores the
+    /// replies.
     pub(super) fn pose(&mut self, liar: usize, name: usize, to: usize) {
         let mut places = self.places.iter();
         let callee = places.position(|place| place.member == to && place.engine.is_some());
@@ -352,7 +353,7 @@ impl World {
         self.schedule(in_ms + 3, Due::Hangup(twin));
     }
 
-    /// One end notices that the stream is no more.
+    /// One end notices that the stream has closed.
     pub(super) fn hang_up(&mut self, stream: u64) {
         let Some(end) = self.net.ends.remove(&stream) else {
             return;

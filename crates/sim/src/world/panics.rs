@@ -1,4 +1,4 @@
-//! A panic in a schedule is a failure of that schedule, not the end of the hunt.
+//! Catches panics, so that a panic fails only its own schedule and the other schedules still run.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, set_hook, take_hook};
@@ -15,9 +15,9 @@ static HOOK: Once = Once::new();
 /// What a panic is called among the invariants.
 pub const PANIC: &str = "panic";
 
-/// Does it, and says what it panicked with and where, if it did. Other threads' panics
-/// are told as ever; so is this one, too, if it is to be told `aloud` and a backtrace
-/// is wanted.
+/// Runs `work`, and returns the message and location of its panic, if any. The panic is also
+/// printed if `aloud` is set and a backtrace is requested. Panics on other threads are printed as
+/// usual.
 pub(crate) fn caught<T>(aloud: bool, work: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
         let previous = take_hook();
@@ -41,7 +41,7 @@ pub(crate) fn caught<T>(aloud: bool, work: impl FnOnce() -> T) -> Result<T, Stri
 }
 
 fn words(info: &PanicHookInfo<'_>) -> String {
-    let message = info.payload_as_str().unwrap_or("a panic without words");
+    let message = info.payload_as_str().unwrap_or("a panic without a message");
     match info.location() {
         Some(at) => format!("{message} ({}:{})", at.file(), at.line()),
         None => message.to_owned(),

@@ -1,5 +1,5 @@
-//! What the world asks of the chain, whichever the plan names: here alone it matters which
-//! one that is.
+//! Dispatches each request to the ledger or to the Safe, whichever the plan uses, so that the rest
+//! of the world can treat both kinds of chain alike.
 
 use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
 
@@ -36,7 +36,7 @@ impl World {
         let sends = matches!(ask, ChainAsk::Send { .. });
         let prepares = matches!(ask, ChainAsk::Prepare { .. });
         if !prepares && self.faults.chain_away(member, self.now) {
-            return ChainAnswer::Unavailable("the endpoint is away".into());
+            return ChainAnswer::Unavailable("the endpoint is unavailable".into());
         }
         if let ChainAsk::Prepare { reservation, .. } = &ask {
             self.mark_reverts(&reservation.payload);
@@ -76,7 +76,7 @@ impl World {
         self.chain.transact(nonce, payload.into());
     }
 
-    /// Who holds a ledger's key sends what it likes; of a Safe there is no such key.
+    /// A holder of the ledger's key sends any transaction. A Safe has no such key.
     pub(super) fn transact(&mut self, place: usize, nonce: u64, payload: Vec<u8>) {
         if self.safe.is_none() && self.places[place].member < self.plan.shape.submitters {
             self.advance_chain();
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// People see to what nobody else can, once the faults are over.
+    /// Once the faults end, operators fix the problems that nodes cannot fix themselves.
     pub(super) fn mend_chain(&mut self) {
         self.advance_chain();
         match self.safe {

@@ -1,4 +1,4 @@
-//! A machine: the engine that runs on it, its disk, its clock.
+//! A simulated machine, with its engine, disk and clock. A machine's index is called its `place`.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Writes a record down. Errors name what no engine may ever ask for.
+    /// Writes a record. An error means that the engine asked for something that is never allowed.
     fn write(&mut self, record: Record) -> Result<(), String> {
         match record {
             Record::Generation {
@@ -75,7 +75,10 @@ impl Journal {
             } => {
                 let next = self.segments.len() as u64 + 1;
                 if number != next {
-                    return Err(format!("segment {number} is kept behind {}", next - 1));
+                    return Err(format!(
+                        "segment {number} is stored directly after segment {}",
+                        next - 1
+                    ));
                 }
                 self.segments.push(segment);
             }
@@ -89,7 +92,7 @@ impl Journal {
     }
 }
 
-/// Where a process is to die.
+/// A scheduled crash.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Doom {
     /// After so many more effects.
@@ -101,7 +104,7 @@ pub(super) struct Doom {
 }
 
 /// One machine of one member.
-pub struct Place {
+pub struct Machine {
     /// The keys that lie on this machine, and its rules file.
     pub(super) keys: std::sync::Arc<quorate_testkit::Cluster>,
     pub(super) member: usize,
@@ -121,7 +124,7 @@ pub struct Place {
     /// When the engine's next tick is scheduled.
     pub(super) tick_at: Option<u64>,
     pub(super) feed_due: bool,
-    /// While its process stands still: what waits for it, in order.
+    /// While its process is paused: the events that wait for it, in order.
     pub(super) paused: Option<Vec<Due>>,
     /// When the liar is woken next; it has one alarm.
     pub(super) wake_at: Option<u64>,
@@ -140,7 +143,7 @@ pub struct Place {
     pub(super) unwelcome: std::collections::BTreeSet<NodeId>,
 }
 
-impl Place {
+impl Machine {
     /// Which member's.
     pub fn member(&self) -> usize {
         self.member

@@ -1,11 +1,11 @@
-//! Processes: where they run, how they start and die.
+//! Starts, crashes and resumes the simulated node processes.
 
 use std::sync::Arc;
 
 use quorate_engine::{Config, Engine, Event};
 use quorate_testkit::FakeVerifier;
 
-use super::{Due, Hand, Journal, Place, World};
+use super::{Due, Hand, Journal, Machine, World};
 use crate::liars::Beside;
 use crate::plan::Disk;
 use crate::world::happening::Happening;
@@ -19,7 +19,7 @@ impl World {
             0 => 0,
             most => self.rng.i64(-most..=most),
         };
-        self.places.push(Place {
+        self.places.push(Machine {
             member,
             keys: self.cluster.clone(),
             node_id: self.cluster.node_id(member),

@@ -1,4 +1,4 @@
-//! What is due, and when.
+//! The event queue of a world, ordered by simulated time.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,8 +7,8 @@ use quorate_engine::Event;
 
 use super::{log, net};
 
-/// What is due. Most of it are events, so they are in no box of their own: each lies
-/// where it was put until it is taken out.
+/// A scheduled event. Most are engine events, which are stored inline and do not move until they
+/// are taken out.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant)]
 pub(super) enum Due {
@@ -44,7 +44,7 @@ pub(super) enum Due {
     Mail(Box<net::Mail>),
     /// A clock is put right.
     ClockRight(usize),
-    /// People have looked at a machine's view of the chain.
+    /// An operator has reconciled a machine's view of the chain.
     Reconcile(usize),
     /// The trustees look how far their change of rules has come.
     Rules,
@@ -59,7 +59,7 @@ pub(super) enum Due {
 /// By time, and then in the order in which it was put in.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// Time, number, and slot: small, for a heap moves what is in it about.
+    /// Time, number and slot. The entries are small because a heap moves them around.
     order: BinaryHeap<Reverse<(u64, u64, usize)>>,
     slots: Vec<Option<Due>>,
     free: Vec<usize>,

@@ -1,6 +1,6 @@
-//! A chain on which trustees own the paying account: anybody may send what t of them have
-//! approved, and somebody does. Each machine's deliverer sends what its engine hands over;
-//! third parties send whatever they can know, when it suits them.
+//! A model of a chain on which the trustees own the paying account, a Safe. Anyone can send a
+//! transaction that t trustees have approved. Each machine's deliverer sends what its engine hands
+//! over, and third parties send any approved transaction that they could know, at any time.
 
 mod account;
 mod follower;
@@ -19,7 +19,7 @@ use quorate_testkit::Cluster;
 use super::blocks::{BLOCK_MS, Blocks};
 use super::chain::{Change, Mined};
 use super::faults::Faults;
-use super::place::Place;
+use super::place::Machine;
 use super::{Due, World};
 use crate::calls;
 use crate::plan::{Disk, Way};
@@ -36,10 +36,10 @@ const PATIENCE: u64 = 5;
 /// How much longer than that one waits that takes its time.
 const DAWDLES: u64 = 30;
 
-/// How long nothing goes after the waiting room was emptied, in blocks.
+/// For how many blocks nothing is mined after the pending transactions were dropped.
 const DROPPED: u64 = 3;
 
-/// How long it takes people to see why a final block is another one now: milliseconds.
+/// How long an operator takes to reconcile a node after a final block was undone, in milliseconds.
 const PEOPLE_MS: u64 = 2_000;
 
 /// A call that a deliverer sends.
@@ -115,7 +115,13 @@ impl SafeChain {
     }
 
     /// Makes blocks up to this moment. Third parties send in `anybody` of a thousand.
-    fn advance(&mut self, now: u64, anybody: u32, faults: &Faults, places: &[Place]) -> Vec<Mined> {
+    fn advance(
+        &mut self,
+        now: u64,
+        anybody: u32,
+        faults: &Faults,
+        places: &[Machine],
+    ) -> Vec<Mined> {
         let mut mined = Vec::new();
         let head = now / BLOCK_MS;
         while self.blocks.head < head {
@@ -145,7 +151,7 @@ impl SafeChain {
         next: u64,
         anybody: u32,
         faults: &Faults,
-        places: &[Place],
+        places: &[Machine],
     ) -> Vec<(u64, Arc<[u8]>)> {
         let block = self.blocks.head;
         let at = block * BLOCK_MS;
@@ -186,7 +192,7 @@ impl SafeChain {
         Some((public.tx.nonce, call.into()))
     }
 
-    /// Whoever listens knows these approvals.
+    /// Makes these approvals known to third parties.
     fn publish(
         &mut self,
         tx: SafeTx,
@@ -222,7 +228,7 @@ impl SafeChain {
         deliverer.insert(delivery.nonce, held);
     }
 
-    /// Deliverers forget what their node believes to be final.
+    /// Deliverers drop the calls that their node has accepted as final.
     fn forget(&mut self) {
         for (place, held) in &mut self.deliverers {
             let last = self.believed.get(place).map(Believed::block);
@@ -285,7 +291,7 @@ impl World {
         };
         match ask {
             ChainAsk::Look { .. } if self.faults.chain_away(member, self.now) => {
-                ChainAnswer::Unavailable("the endpoint is away".into())
+                ChainAnswer::Unavailable("the endpoint is unavailable".into())
             }
             ChainAsk::Look { reservation, .. } => {
                 let endpoint = Endpoint {
@@ -302,20 +308,22 @@ impl World {
                 }
                 answer
             }
-            ChainAsk::Deliver(_) if lost => ChainAnswer::Unavailable("it starts".into()),
+            ChainAsk::Deliver(_) if lost => {
+                ChainAnswer::Unavailable("the deliverer is starting".into())
+            }
             ChainAsk::Deliver(delivery) => {
                 let turns = (place, self.places.len());
                 safe.deliver(turns, astray(Way::Dawdles), delivery);
                 ChainAnswer::Sent(SendOutcome::Accepted)
             }
             ChainAsk::Prepare { .. } | ChainAsk::Send { .. } => {
-                ChainAnswer::Unavailable("this account takes approvals".into())
+                ChainAnswer::Unavailable("this account accepts only approvals".into())
             }
         }
     }
 
-    /// A member has approved what a statement says. Who listens has it at once, and liars
-    /// add what they would say: what t approve then, anybody may send.
+    /// A member has signed an approval. Third parties learn of it at once, and the liars add their
+    /// own approvals. Anyone may then send a transaction that has t approvals.
     pub(super) fn safe_approved(
         &mut self,
         member: usize,
@@ -372,8 +380,8 @@ impl World {
         })
     }
 
-    /// What only people would mend: a nonce that no ballot has any more, because an unexpected
-    /// transaction had taken it, is free again since final blocks were undone.
+    /// Does what only an operator can fix. An unexpected transaction took a nonce, its ballot moved
+    /// on, and the nonce is free again because final blocks were undone.
     pub(super) fn safe_mend(&mut self) {
         // Of a nonce that an unexpected transaction had taken, or another payment's mark had
         // made useless, nobody notices that it is free again.
@@ -387,8 +395,8 @@ impl World {
         }
     }
 
-    /// People have seen why a final block is another one now: the node forgets which one it
-    /// believed, and starts again.
+    /// An operator has found out why a final block changed. The node forgets the final block that
+    /// it had accepted, and restarts.
     pub(super) fn reconcile(&mut self, place: usize) {
         if let Some(safe) = &mut self.safe {
             safe.believed.remove(&place);

@@ -1,5 +1,5 @@
-//! The store: it keeps the order of segments, and may lie about them. What they mean is
-//! derived once more here: that is the log as it is in truth.
+//! A model of the store, which keeps segments in order and may lie about them. It also derives the
+//! log's state from the segments, as the reference that the invariants check.
 
 use std::sync::Arc;
 
@@ -63,8 +63,7 @@ impl View {
         self.forged
     }
 
-    /// Other segments stand in the log than were read. Gives the entries that are new by
-    /// that.
+    /// Derives the state again after the log's segments have changed, and returns the new entries.
     pub(super) fn rebuild(&mut self) -> Vec<BoardEntry> {
         self.forged = true;
         self.segments.truncate(self.kept);

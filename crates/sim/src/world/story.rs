@@ -1,8 +1,7 @@
-//! A readable story of one schedule: who did what at which simulated time, in plain
-//! words, one line for each thing that a reader should see.
+//! Builds the story of a schedule: a human-readable trace of who did what at which simulated time.
 //!
-//! Left out is what repeats itself and what is only plumbing: frames, look-ups, first
-//! starts. A liar's lies are told once each, and only so many of them.
+//! The story omits repetitions and low-level events such as frames, look-ups and first starts. Each
+//! distinct lie appears once, up to a limit for each liar.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -137,9 +136,9 @@ impl Story {
                         if !self.put_off.insert((*client, reason)) {
                             return;
                         }
-                        format!("not now, ask again: {why}")
+                        format!("retry later: {why}")
                     }
-                    Err(reject) => format!("no: {reject}"),
+                    Err(reject) => format!("refused: {reject}"),
                 };
                 let node = asker.node;
                 self.does(world, node, &format!("answers its client: {said}"));
@@ -166,7 +165,7 @@ impl Story {
                         Disk::Kept => "crashes",
                         Disk::Unsynced => "crashes, and loses what was not yet durable",
                         Disk::Lost => "crashes, and loses its disk",
-                        Disk::Restored => "crashes, and gets last week's backup for a disk",
+                        Disk::Restored => "crashes, and its disk is restored from a backup",
                     };
                     self.does(world, *place, said);
                 }
@@ -218,7 +217,11 @@ impl Story {
             return false;
         }
         if !std::mem::replace(&mut self.many_unasked, true) {
-            self.line(world, "board", "opens more ballots that nobody asked for");
+            self.line(
+                world,
+                "board",
+                "opens more ballots that no client asked for",
+            );
         }
         true
     }
@@ -273,7 +276,7 @@ impl Story {
                 ..
             } => match chain::read(raw) {
                 Some((nonce, attempt, _)) => format!("sends nonce {nonce}{}", again(attempt)),
-                None => "sends to the chain what is no transaction".into(),
+                None => "sends an invalid transaction to the chain".into(),
             },
             Effect::Close { stream, goodbye } => {
                 let Some(peer) = self.peers.get(stream) else {
@@ -292,7 +295,7 @@ impl Story {
             Effect::Admit { node_id, welcome } => {
                 let known = (place, node_id.clone());
                 match welcome {
-                    true if self.refused.remove(&known) => format!("welcomes {node_id} again"),
+                    true if self.refused.remove(&known) => format!("accepts {node_id} again"),
                     false if self.refused.insert(known) => format!("refuses {node_id}"),
                     _ => return,
                 }
@@ -309,7 +312,7 @@ impl Story {
         let (said, to) = match lie {
             Lie::Say { to, body } => (words::body(world, place, body), Some(to)),
             Lie::Garble { to, bytes } => {
-                let said = format!("{} bytes that are no frame", bytes.len());
+                let said = format!("{} bytes that are not a valid frame", bytes.len());
                 (Some(said), Some(to))
             }
             Lie::Propose { op, now_ms } => {
@@ -546,7 +549,7 @@ fn told(event: &BoardEvent) -> Option<String> {
         Happened::Concluded(_) => return None,
         Happened::AbortProven(proven) => {
             let by = words::signers(&proven.aborts);
-            format!("{tx} is proven dead by {by}")
+            format!("{tx} is proven aborted by {by}")
         }
         Happened::ViolationFound(found) => {
             let kind = violation_word(found.r#type());
@@ -577,7 +580,7 @@ fn told(event: &BoardEvent) -> Option<String> {
             generation => format!("{} runs in generation {generation}", booted.node_id),
         },
         Happened::LeaseChanged(lease) => match lease.node_id.as_str() {
-            "" => format!("the lease of {tx} is given back"),
+            "" => format!("the lease of {tx} is released"),
             holder => {
                 let for_ms = lease.until_ms.saturating_sub(event.time_ms);
                 let for_s = seconds(for_ms);
@@ -586,7 +589,7 @@ fn told(event: &BoardEvent) -> Option<String> {
         },
         Happened::Collected(collected) => {
             let state = words::state(collected.state());
-            format!("forgets {tx} but for its end: {state}")
+            format!("forgets {tx} except for its final state: {state}")
         }
     })
 }

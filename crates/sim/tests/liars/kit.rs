@@ -1,4 +1,4 @@
-//! A liar on a stage of its own.
+//! Test helpers that run a single liar without a simulated world.
 
 use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::statement::KeyRole;

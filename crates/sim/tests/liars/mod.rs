@@ -1,5 +1,5 @@
-//! Each liar really says its lie, deterministically and only so often; and what it says
-//! is worth what its page says.
+//! Checks that each liar tells its lie, deterministically and a bounded number of times, and that
+//! the lie has the result described in the liar's module comment.
 
 mod kit;
 mod peers;

@@ -1,4 +1,5 @@
-//! Lies to peers: votes, names, signatures, bytes, evidence, accusations.
+//! Tests the liars that send false votes, names, signatures, bytes, evidence or accusations to
+//! their peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Lies to the store and to the chain: the tamperer, the greedy, the lease hog, the
-//! clock liar.
+//! Tests the liars that target the store or the chain: the tamperer, the greedy submitter, the
+//! lease hog and the clock liar.
 
 use std::collections::BTreeSet;
 

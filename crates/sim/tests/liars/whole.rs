@@ -1,4 +1,4 @@
-//! What is true of every liar.
+//! Tests the properties that all liars share.
 
 use std::collections::{BTreeSet, VecDeque};
 

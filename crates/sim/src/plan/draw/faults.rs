@@ -1,4 +1,4 @@
-//! Faults: which, and when.
+//! Chooses the faults of a generated plan and their times.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use quorate_protocol::Value;
 
 use super::{Draw, Family, LEAST};
 use crate::liars::LiarKind;
-use crate::plan::{Act, Disk, Forgery, Handed, Shape, Step};
+use crate::plan::{Act, Disk, Forgery, Handed, Shape, TimedAct};
 use crate::tx::Tx;
 
-/// A day on which a ballot may be collected: milliseconds.
+/// The time after which a ballot may be collected (one day), in milliseconds.
 const RETENTION_MS: u64 = quorate_protocol::state::RETENTION_MS;
 
 /// The ballot that a trustee forgets; no other has its number.
@@ -21,7 +21,7 @@ impl Draw {
         shape: &Shape,
         liars: &BTreeMap<usize, LiarKind>,
         span_ms: u64,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<TimedAct>,
     ) {
         let spoken = spoken(liars, steps);
         let mut left = LEAST.1 + self.rng.usize(0..10);
@@ -30,12 +30,13 @@ impl Draw {
         while left > 0 {
             left -= usize::from(act.is_fault());
             let at_ms = match self.rng.u32(0..4) {
-                // A lie is told once: what is away then matters more than at other times.
+                // A lie is told only once, so an outage at that moment matters more than at other
+                // times.
                 0 if !spoken.is_empty() => self.pick(&spoken) + self.rng.u64(0..600),
                 _ => self.rng.u64(0..span_ms + 1_000),
             };
             let again = self.crash_again(shape, &act, at_ms);
-            steps.push(Step { at_ms, act });
+            steps.push(TimedAct { at_ms, act });
             steps.extend(again);
             act = self.fault(shape, liars, span_ms);
         }
@@ -53,7 +54,7 @@ impl Draw {
                         what: self.pick(Forgery::ALL),
                     },
                 };
-                steps.push(Step { at_ms, act });
+                steps.push(TimedAct { at_ms, act });
             }
         }
     }
@@ -75,8 +76,8 @@ impl Draw {
             node,
             effects,
             disk,
-            // A backup from within the same start shows in no generation: putting it
-            // back must take longer than what the dead process asked can be on its way.
+            // The boot generation cannot reveal a backup taken since the last start. The restore
+            // must therefore take longer than any request of the dead process can be in flight.
             down_ms: match disk {
                 Disk::Restored => 2_000,
                 _ => down_ms,
@@ -84,9 +85,9 @@ impl Draw {
         }
     }
 
-    /// Whoever must be quiet since its disk was lost, or put back, may die once more
-    /// meanwhile.
-    fn crash_again(&mut self, shape: &Shape, first: &Act, at_ms: u64) -> Option<Step> {
+    /// A node that must not sign yet, because its disk was lost or restored, may crash again during
+    /// that wait.
+    fn crash_again(&mut self, shape: &Shape, first: &Act, at_ms: u64) -> Option<TimedAct> {
         let Act::Crash {
             node,
             disk: Disk::Lost | Disk::Restored,
@@ -106,7 +107,7 @@ impl Draw {
             down_ms: 1,
         };
         let at_ms = at_ms + down_ms + self.rng.u64(50..shape.vote_timeout_ms.min(3_000));
-        Some(Step { at_ms, act })
+        Some(TimedAct { at_ms, act })
     }
 
     /// A liar has a certificate that bears another's name; none where nobody lies.
@@ -220,15 +221,14 @@ impl Draw {
         }
     }
 
-    /// A trustee votes alone, loses its disk, and comes back when the ballot is removed
-    /// and nobody remembers its vote. Asked for another value it signs that: two choices,
-    /// and no lie.
+    /// A trustee votes alone, loses its disk, and returns after the ballot has expired and its vote
+    /// is forgotten. It then signs another value. These two choices are not double voting.
     pub(super) fn forgotten(
         &mut self,
         shape: &Shape,
         liars: &BTreeMap<usize, LiarKind>,
         span_ms: u64,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<TimedAct>,
     ) {
         let honest = (0..shape.nodes).filter(|node| !liars.contains_key(node));
         let honest: Vec<usize> = honest.collect();
@@ -245,13 +245,13 @@ impl Draw {
             choice: Value::Number(value).into(),
             handed: Handed::Choice,
         };
-        steps.push(Step {
+        steps.push(TimedAct {
             at_ms,
             act: vote(node, 1),
         });
         let lost_ms = at_ms + self.rng.u64(200..1_500);
         let lifetime_ms = shape.vote_timeout_ms + 2 * shape.clock_skew_ms;
-        steps.push(Step {
+        steps.push(TimedAct {
             at_ms: lost_ms,
             act: Act::Crash {
                 node,
@@ -264,7 +264,7 @@ impl Draw {
         let again_ms = lost_ms + 2 * (lifetime_ms + shape.clock_skew_ms);
         for other in 0..shape.nodes {
             if other == node || self.rng.bool() {
-                steps.push(Step {
+                steps.push(TimedAct {
                     at_ms: again_ms + self.rng.u64(0..1_000),
                     act: vote(other, 2),
                 });
@@ -273,9 +273,9 @@ impl Draw {
     }
 
     /// A day later finished ballots are collected, and clients ask for them again.
-    pub(super) fn collection(&mut self, shape: &Shape, span_ms: u64, steps: &mut Vec<Step>) {
+    pub(super) fn collection(&mut self, shape: &Shape, span_ms: u64, steps: &mut Vec<TimedAct>) {
         let settled = span_ms + 2 * (shape.vote_timeout_ms + 4 * shape.clock_skew_ms) + 5_000;
-        steps.push(Step {
+        steps.push(TimedAct {
             at_ms: settled,
             act: Act::Sleep {
                 for_ms: RETENTION_MS,
@@ -284,14 +284,14 @@ impl Draw {
         let morning = settled + RETENTION_MS + 3_000;
         for number in 0..LEAST.0 as u32 {
             let tx = Tx(number);
-            steps.push(Step {
+            steps.push(TimedAct {
                 at_ms: morning + self.rng.u64(0..500),
                 act: Act::Collect { tx },
             });
             for _ in 0..2 {
                 let choice = self.value();
                 let node = self.node(shape);
-                steps.push(Step {
+                steps.push(TimedAct {
                     at_ms: morning + self.rng.u64(0..2_000),
                     act: Act::Vote {
                         node,
@@ -302,7 +302,7 @@ impl Draw {
                 });
             }
         }
-        steps.push(Step {
+        steps.push(TimedAct {
             at_ms: morning + 1_000,
             act: self.crash(shape),
         });
@@ -310,7 +310,7 @@ impl Draw {
 }
 
 /// When liars are asked to vote: that is when most of them lie.
-fn spoken(liars: &BTreeMap<usize, LiarKind>, steps: &[Step]) -> Vec<u64> {
+fn spoken(liars: &BTreeMap<usize, LiarKind>, steps: &[TimedAct]) -> Vec<u64> {
     let by_liars = steps
         .iter()
         .filter(|step| matches!(&step.act, Act::Vote { node, .. } if liars.contains_key(node)));

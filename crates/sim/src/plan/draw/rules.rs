@@ -1,10 +1,11 @@
-//! Changes of the rules, each of which leaves no more liars than decisions bear.
+//! Adds changes of the rules to a generated plan. After each change, the threshold still tolerates
+//! the remaining liars.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Draw;
 use crate::liars::LiarKind;
-use crate::plan::{Act, Disk, Shape, Step};
+use crate::plan::{Act, Disk, Shape, TimedAct};
 
 impl Draw {
     pub(super) fn changes(
@@ -12,7 +13,7 @@ impl Draw {
         shape: &Shape,
         liars: &BTreeMap<usize, LiarKind>,
         span_ms: u64,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<TimedAct>,
     ) {
         let mut honest: BTreeSet<_> = (0..shape.nodes)
             .filter(|i| !liars.contains_key(i))
@@ -35,7 +36,7 @@ impl Draw {
                 disk: Disk::Kept,
                 down_ms: span_ms,
             };
-            steps.push(Step { at_ms: 100, act });
+            steps.push(TimedAct { at_ms: 100, act });
         }
         for _ in 0..self.rng.usize(1..=4) {
             let (mut remove, mut renew) = (Vec::new(), Vec::new());
@@ -54,7 +55,7 @@ impl Draw {
             honest.extend(&renew);
             let threshold = self.rng.usize(liars.len() + 1..=honest.len());
             at_ms += self.rng.u64(0..span_ms / 3);
-            steps.push(Step {
+            steps.push(TimedAct {
                 at_ms,
                 act: Act::Rules {
                     remove,

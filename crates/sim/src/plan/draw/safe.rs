@@ -1,5 +1,5 @@
-//! What is different where trustees own the paying account. It is drawn by dice of its own, so
-//! that a seed whose chain is a ledger has the schedule that it always had.
+//! Adds the faults and votes that apply only when the trustees pay from a Safe. They use a separate
+//! random number generator, so they do not affect the schedules of seeds that use the ledger.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use quorate_protocol::{Choice, Value};
 use super::{Family, LEAST};
 use crate::calls;
 use crate::liars::LiarKind;
-use crate::plan::{Act, ChainKind, Handed, Plan, Step, Way};
+use crate::plan::{Act, ChainKind, Handed, Plan, TimedAct, Way};
 use crate::tx::Tx;
 
 /// The ballots that pay what others should have paid have these numbers and the next ones.
@@ -19,7 +19,7 @@ fn dice(seed: u64) -> Rng {
     Rng::with_seed(seed ^ 0x7361_6665_0000_0001)
 }
 
-/// Where decided values of a seed go: to a Safe for a third of them.
+/// The kind of chain for a seed. A third of all seeds use a Safe.
 pub(super) fn chain(seed: u64) -> ChainKind {
     match dice(seed).u32(0..3) {
         0 => ChainKind::Safe,
@@ -27,7 +27,7 @@ pub(super) fn chain(seed: u64) -> ChainKind {
     }
 }
 
-/// Gives a plan that pays from a Safe what else goes wrong there.
+/// Adds the faults that are specific to a Safe.
 pub(super) fn choose(plan: &mut Plan, family: Family) {
     plan.chain = chain(plan.seed);
     if plan.chain == ChainKind::Ledger {
@@ -41,7 +41,7 @@ pub(super) fn choose(plan: &mut Plan, family: Family) {
         conspire(plan, &mut rng, span_ms);
     }
     let most = if family == Family::Chains { 10 } else { 4 };
-    // So many endpoints may make things up that fewer than t members say what is not.
+    // Limit the lying endpoints, so that fewer than t members sign false observations.
     let spared = plan.shape.threshold - 1;
     let mut misled: BTreeSet<usize> = plan.liars.keys().copied().collect();
     for _ in 0..rng.usize(0..most) {
@@ -76,7 +76,7 @@ pub(super) fn choose(plan: &mut Plan, family: Family) {
 
 fn add(plan: &mut Plan, rng: &mut Rng, span_ms: u64, act: Act) {
     let at_ms = rng.u64(0..span_ms);
-    plan.steps.push(Step { at_ms, act });
+    plan.steps.push(TimedAct { at_ms, act });
 }
 
 /// The store shows two logs, and up to t − 1 trustees say in both what each wants to hear.
@@ -91,7 +91,7 @@ fn conspire(plan: &mut Plan, rng: &mut Rng, span_ms: u64) {
     add(plan, rng, span_ms / 2, Act::Fork { side });
 }
 
-/// People ask for the same payments once more, whatever has become of them.
+/// Clients request the same payments again, whatever their result was.
 fn again(plan: &mut Plan, rng: &mut Rng, span_ms: u64) {
     for number in 0..rng.u32(1..3) {
         let first = Tx(rng.u32(0..LEAST.0 as u32));
@@ -107,7 +107,7 @@ fn again(plan: &mut Plan, rng: &mut Rng, span_ms: u64) {
                 handed: Handed::Choice,
             };
             let at_ms = (at + rng.u64(0..500)).min(span_ms);
-            plan.steps.push(Step { at_ms, act });
+            plan.steps.push(TimedAct { at_ms, act });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a plan's text.
+//! Parses a script into a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::{FromStr, SplitWhitespace};
@@ -7,8 +7,8 @@ use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 
 use super::{
-    Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, PlanTextError, Problem, Shape, Step, Tx,
-    Way,
+    Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, PlanTextError, Problem, Shape, TimedAct,
+    Tx, Way,
 };
 use crate::calls;
 use crate::liars::LiarKind;
@@ -180,7 +180,7 @@ struct Reader {
     noise: Option<Noise>,
     calm: Option<u64>,
     once_more: bool,
-    steps: Vec<Step>,
+    steps: Vec<TimedAct>,
 }
 
 impl Reader {
@@ -189,7 +189,7 @@ impl Reader {
             self.nodes()?;
             let at_ms = words.ms()?;
             let act = self.act(words)?;
-            self.steps.push(Step { at_ms, act });
+            self.steps.push(TimedAct { at_ms, act });
         } else {
             if !matches!(first, "liar") && !self.said.insert(first.into()) {
                 return Err(Problem::Twice(first.into()));
@@ -279,7 +279,7 @@ impl Reader {
         }
     }
 
-    /// The member that something is away from, if not from all.
+    /// The member to which a service is unavailable, or `None` for all members.
     fn away(&self, words: &mut Words<'_>) -> Result<Option<usize>, Problem> {
         words.word("away")?;
         match words.takes("from") {

@@ -1,4 +1,5 @@
-//! Streams whose other end is the test's own.
+//! Taps are streams to a node whose other end the test controls. A test uses them to send its own
+//! frames and to inspect the node's replies.
 
 use quorate_engine::{Event, StreamId};
 use quorate_protocol::statement::HelloBody;

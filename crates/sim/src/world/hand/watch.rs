@@ -1,5 +1,5 @@
-//! What stands between the engines and their world while a test drives it: it notes what
-//! they want, and lets the test meddle.
+//! Intercepts the engines' effects while a test controls the world. It records each effect, and
+//! lets the test delay it, fail it, or crash the node before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! The account itself: a Safe, and the courier that keeps its marks. Whoever sends it a call, it
-//! does what t owners have signed for just this nonce, and nothing else.
+//! A model of the Safe and of the courier contract that stores its payment markers. No matter who
+//! sends a call, the account executes only what t owners have signed for exactly this nonce.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,7 +114,7 @@ impl Account {
                     return None;
                 }
             } else if to == self.safe.account {
-                // Want of money stands for whatever makes a handover fail.
+                // A lack of funds stands in for any reason why a handover can fail.
                 manage(owners.get_or_insert_with(|| self.owners().clone()), data)
                     .filter(|()| !poor)?;
                 payee = ChainAddress::try_from(&marks.keys().next()?[..20]).ok();
@@ -129,13 +129,13 @@ impl Account {
         payee
     }
 
-    /// The word under a thing at a block.
+    /// The value of a payment marker at a block.
     pub(super) fn mark(&self, thing: &Word, block: u64) -> Word {
         let there = self.marks.get(thing).filter(|mark| block_of(mark) <= block);
         there.copied().unwrap_or_default()
     }
 
-    /// Blocks from this height on are no more: gives what was in them, the last first.
+    /// Drops the blocks from this height on, and returns their transactions, the last one first.
     pub(super) fn undo(&mut self, from: u64) -> Vec<Mined> {
         self.marks.retain(|_, mark| block_of(mark) < from);
         self.owners.retain(|(since, _)| *since < from.max(1));

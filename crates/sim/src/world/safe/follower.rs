@@ -1,5 +1,6 @@
-//! What a node reads of the account, through its own endpoint: the last final block, the nonce
-//! there, and the marks; events only where a mark is missing.
+//! Models what a node reads about the Safe through its own endpoint: the last final block, the
+//! account's nonce at that block, and the payment markers. It reads events only when a marker is
+//! missing.
 
 use quorate_engine::{ChainAnswer, Sighting};
 use quorate_protocol::evm::{Mark, keccak};
@@ -7,7 +8,7 @@ use quorate_protocol::wire::{ChainOutcome, Reservation};
 
 use super::{SafeChain, final_at};
 
-/// By how many blocks an endpoint is behind that is.
+/// How many blocks a lagging endpoint is behind.
 const BEHIND: u64 = 30;
 
 /// What is wrong with an endpoint.
@@ -18,14 +19,14 @@ pub(in crate::world) struct Endpoint {
     pub(in crate::world) lies: bool,
 }
 
-/// The last final block that a node believes. It is on its disk.
+/// The last final block that a node has accepted. It is stored on the node's disk.
 #[derive(Debug)]
 pub(super) struct Believed {
     block: u64,
     hash: Vec<u8>,
-    /// It is another one now: nothing is observed until people have looked.
+    /// That block has changed. The node observes nothing until an operator has reconciled it.
     pub(super) is_broken: bool,
-    /// People know.
+    /// An operator has been told.
     pub(super) is_told: bool,
 }
 
@@ -110,7 +111,7 @@ fn taken() -> Sighting {
     }
 }
 
-/// Endpoints that lie agree: they are one provider's.
+/// A false observation. All lying endpoints agree, as if they belonged to one provider.
 fn made_up(nonce: u64, block: u64) -> Sighting {
     let outcome = match nonce % 4 {
         0 => ChainOutcome::Confirmed,

@@ -1,4 +1,4 @@
-//! Faults in words: what begins, and what ends when.
+//! Describes the start and the end of each fault for the story.
 
 use crate::plan::{Act, Forgery, Way};
 use crate::world::World;
@@ -21,8 +21,8 @@ impl Story {
             Act::Pause { node, for_ms } => {
                 let node = id(*node);
                 (
-                    format!("the process of {node} stands still"),
-                    Some((*for_ms, format!("the process of {node} goes on"))),
+                    format!("the process of {node} is paused"),
+                    Some((*for_ms, format!("the process of {node} resumes"))),
                 )
             }
             Act::Twin { node, copied } => {
@@ -42,7 +42,7 @@ impl Story {
                 threshold,
             } => (
                 format!(
-                    "the trustees want t = {threshold}, {} out, and new keys for {}",
+                    "the trustees want t = {threshold}, the removal of {}, and new keys for {}",
                     ids(remove),
                     ids(renew)
                 ),
@@ -52,7 +52,7 @@ impl Story {
             Act::Partition { side, for_ms } => {
                 let side = ids(side);
                 (
-                    format!("nothing passes between {side} and the others"),
+                    format!("the network is partitioned between {side} and the others"),
                     Some((*for_ms, format!("{side} and the others are joined again"))),
                 )
             }
@@ -63,7 +63,10 @@ impl Story {
             } => {
                 let (bridge, side) = (id(*bridge), ids(side));
                 (
-                    format!("nothing passes between {side} and the others but by {bridge}"),
+                    format!(
+                        "the network is partitioned between {side} and the others, except \
+                         for {bridge}"
+                    ),
                     Some((*for_ms, format!("{side} and the others are joined again"))),
                 )
             }
@@ -106,13 +109,13 @@ impl Story {
                 let way = if *by_ms < 0 { "back" } else { "ahead" };
                 (
                     format!("the clock of {node} jumps {way} by {by} s"),
-                    Some((*for_ms, format!("the clock of {node} is put right"))),
+                    Some((*for_ms, format!("the clock of {node} is corrected"))),
                 )
             }
             Act::StoreAway { node, for_ms } => {
                 let whom = whom(world, *node);
                 (
-                    format!("the store answers {whom} no more"),
+                    format!("the store stops answering {whom}"),
                     Some((*for_ms, format!("the store answers {whom} again"))),
                 )
             }
@@ -123,8 +126,11 @@ impl Story {
             Act::WatchLate { node, for_ms } => {
                 let node = id(*node);
                 (
-                    format!("{node} hears no news of the store"),
-                    Some((*for_ms, format!("{node} hears news of the store again"))),
+                    format!("{node} receives no updates from the store"),
+                    Some((
+                        *for_ms,
+                        format!("{node} receives updates from the store again"),
+                    )),
                 )
             }
             Act::ReRead { node } => {
@@ -132,13 +138,13 @@ impl Story {
                 (format!("{node} must read the whole log again"), None)
             }
             Act::AuditAway { for_ms } => (
-                "the audit store is away".into(),
-                Some((*for_ms, "the audit store is back".into())),
+                "the audit store is unavailable".into(),
+                Some((*for_ms, "the audit store is available again".into())),
             ),
             Act::ChainAway { node, for_ms } => {
                 let whom = whom(world, *node);
                 (
-                    format!("the chain answers {whom} no more"),
+                    format!("the chain stops answering {whom}"),
                     Some((*for_ms, format!("the chain answers {whom} again"))),
                 )
             }
@@ -147,14 +153,14 @@ impl Story {
                 let (begins, ends) = match way {
                     Way::Lags => ("the endpoint of", "is behind"),
                     Way::Hides => ("the endpoint of", "shows no events"),
-                    Way::Lies => ("the endpoint of", "makes things up"),
+                    Way::Lies => ("the endpoint of", "returns false results"),
                     Way::Idles => ("the deliverer of", "does nothing"),
-                    Way::Dawdles => ("the deliverer of", "takes its time"),
+                    Way::Dawdles => ("the deliverer of", "sends late"),
                     Way::Shuffles => ("the deliverer of", "sends in any order"),
                 };
                 (
                     format!("{begins} {node} {ends}"),
-                    Some((*for_ms, format!("{begins} {node} is as it should be"))),
+                    Some((*for_ms, format!("{begins} {node} works normally again"))),
                 )
             }
             Act::Poor { for_ms } => (
@@ -170,8 +176,8 @@ impl Story {
             }
             Act::Reorganise { depth, drop } => {
                 let rest = match drop {
-                    true => "; what was in them is lost",
-                    false => "; what was in them waits again",
+                    true => "; their transactions are lost",
+                    false => "; their transactions are pending again",
                 };
                 let blocks = match depth {
                     1 => "its last block".into(),
@@ -179,7 +185,7 @@ impl Story {
                 };
                 (format!("the chain drops {blocks}{rest}"), None)
             }
-            Act::DropWaiting => ("the chain forgets all that waits".into(), None),
+            Act::DropWaiting => ("the chain drops all pending transactions".into(), None),
             Act::Fee { attempt } => {
                 let said = match attempt {
                     0 => "the chain takes the first fee again".into(),
@@ -211,7 +217,7 @@ impl Story {
             Act::Collect { tx } => (format!("{tx} is to be collected"), None),
             Act::Forge { what } => (format!("the store shows {}", forged(*what)), None),
             Act::RollBack { entries } => {
-                let said = format!("the store is put back by {entries} segments");
+                let said = format!("the store is rolled back by {entries} segments");
                 (said, None)
             }
             Act::Fork { side } => {

@@ -1,4 +1,4 @@
-//! Statements, operations and alerts in words.
+//! Describes statements, operations and alerts for the story.
 
 use prost::Message as _;
 use quorate_engine::Alert;
@@ -93,7 +93,7 @@ fn observed(body: &wire::ObservationStatement) -> String {
     }
 }
 
-/// An alert, for people.
+/// A human-readable description of an alert.
 pub(super) fn alert(alert: &Alert) -> String {
     match alert {
         Alert::Misbehaviour {
@@ -130,8 +130,8 @@ pub(super) fn body(world: &World, place: usize, body: &frame::Body) -> Option<St
         frame::Body::Ping(_) => return Some("a ping".into()),
         frame::Body::Pong(_) => return Some("a pong that nobody asked for".into()),
         frame::Body::Goodbye(_) => return Some("a goodbye".into()),
-        frame::Body::Addresses(_) => return Some("where members are reached".into()),
-        frame::Body::Resync(_) => return Some("a wish to hear all again".into()),
+        frame::Body::Addresses(_) => return Some("the addresses of members".into()),
+        frame::Body::Resync(_) => return Some("a request to resynchronise".into()),
         frame::Body::Challenge(_) => return Some("a challenge".into()),
         frame::Body::Hello(_) => return Some("a hello".into()),
         frame::Body::DirectMessage(_) => return Some("a direct message".into()),
@@ -146,7 +146,7 @@ pub(super) fn body(world: &World, place: usize, body: &frame::Body) -> Option<St
     let own = world.node_id(place);
     let votes = batch.votes.iter().map(|traced| match &traced.vote {
         Some(signed) => vote(world, own, signed),
-        None => "a vote that is not there".into(),
+        None => "an empty vote".into(),
     });
     let decisions = batch.decisions.iter().map(|signed| {
         let read = wire::DecisionStatement::decode(signed.statement.as_slice());
@@ -156,16 +156,16 @@ pub(super) fn body(world: &World, place: usize, body: &frame::Body) -> Option<St
             let by = (body.node_id.as_str(), body.rules_digest.as_slice());
             what + &flaws(world, own, by, Domain::Decision, signed)
         };
-        read.map_or("a decision that is none".into(), said)
+        read.map_or("a malformed decision".into(), said)
     });
     let aborts = batch.aborts.iter().map(|signed| {
         let read = wire::AbortStatement::decode(signed.statement.as_slice());
         let said = |body: wire::AbortStatement| {
-            let what = format!("the end of {}", body.tx_id);
+            let what = format!("the abort of {}", body.tx_id);
             let by = (body.node_id.as_str(), body.rules_digest.as_slice());
             what + &flaws(world, own, by, Domain::Abort, signed)
         };
-        read.map_or("an abort that is none".into(), said)
+        read.map_or("a malformed abort".into(), said)
     });
     let observations = batch.observations.iter().map(|signed| {
         let read = wire::ObservationStatement::decode(signed.statement.as_slice());
@@ -174,7 +174,7 @@ pub(super) fn body(world: &World, place: usize, body: &frame::Body) -> Option<St
             let by = (body.node_id.as_str(), body.rules_digest.as_slice());
             what + &flaws(world, own, by, Domain::Observation, signed)
         };
-        read.map_or("an observation that is none".into(), said)
+        read.map_or("a malformed observation".into(), said)
     });
     let accusations = batch.accusations.iter();
     let accusations = accusations.map(|signed| accuses(world, own, signed));
@@ -204,7 +204,7 @@ fn vote(world: &World, own: &NodeId, signed: &SignedStatement) -> String {
         let by = (body.node_id.as_str(), body.rules_digest.as_slice());
         what + &flaws(world, own, by, Domain::Vote, signed)
     };
-    read.map_or("a vote that is none".into(), said)
+    read.map_or("a malformed vote".into(), said)
 }
 
 fn accuses(world: &World, own: &NodeId, signed: &SignedStatement) -> String {
@@ -218,14 +218,14 @@ fn accuses(world: &World, own: &NodeId, signed: &SignedStatement) -> String {
         let by = (body.node_id.as_str(), body.rules_digest.as_slice());
         what + &flaws(world, own, by, Domain::Accusation, signed)
     };
-    read.map_or("an accusation that is none".into(), said)
+    read.map_or("a malformed accusation".into(), said)
 }
 
 fn misbehaves(proof: &wire::Misbehaviour) -> String {
     let (kind, said) = match &proof.kind {
         Some(misbehaviour::Kind::DoubleVote(proof)) => ("DOUBLE_VOTING", &proof.first),
         Some(misbehaviour::Kind::MinorityVote(proof)) => ("MINORITY_VOTE", &proof.dissent),
-        None => return "evidence of nothing".into(),
+        None => return "empty evidence".into(),
     };
     let read = said.as_ref().map(|signed| {
         let read = wire::VoteStatement::decode(signed.statement.as_slice());
@@ -290,7 +290,7 @@ pub(super) fn op(world: &World, place: usize, op: &BoardOp) -> String {
             }
         }
         Op::Conclude(op) => format!("to conclude {}", op.tx_id),
-        Op::ProveAbort(op) => format!("to take {} for proven dead", op.tx_id),
+        Op::ProveAbort(op) => format!("to accept an abort proof for {}", op.tx_id),
         Op::Ban(op) => {
             let kind = op.proof.as_ref().and_then(|proof| proof.kind.as_ref());
             let why = match kind {
