@@ -1,5 +1,5 @@
-//! Writes the seeds of the fuzzer's corpus anew: `cargo run -p quorate-fuzzed --example
-//! seeds`. What a fuzzer added beside them stays.
+//! Regenerates the seed inputs of the fuzzer's corpus. Inputs that the fuzzer added are kept. Run
+//! it with `cargo run -p quorate-fuzzed --example seeds`.
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
-//! Whole engines under bytes from a peer and from the store. The simulator's world fails
-//! when a guard is overwritten, when a decision and an abort are signed for one transaction,
-//! or when a request is answered twice.
+//! Fuzzes complete engines with bytes from a peer and from the store. The simulated world panics if
+//! an engine overwrites a sign guard, signs both a decision and an abort for one transaction, or
+//! answers a request twice.
 
 use prost::Message;
 use quorate_protocol::wire::{BoardOp, ExchangeRequest};
@@ -12,19 +12,19 @@ use crate::resign;
 /// The most steps of one script.
 const MOST: usize = 24;
 
-/// The input is a script: kind, length (two bytes, little-endian), bytes; and again.
+/// The input is a script. Each step is a kind, a length (two bytes, little-endian) and bytes.
 ///
 /// | kind mod 6 | the bytes are |
 /// |---|---|
 /// | 0 | a message on a member's stream |
-/// | 1 | the same, its signatures put right |
-/// | 2 | an operation of the log by another writer, its signatures put right |
-/// | 3 | nothing: so many milliseconds pass |
-/// | 4 | a message on a stream that nobody has greeted on |
-/// | 5 | nothing: this node's client votes |
+/// | 1 | the same, with valid signatures added |
+/// | 2 | an operation of the log by another writer, with valid signatures added |
+/// | 3 | not sent; they give the number of milliseconds that pass |
+/// | 4 | a message on a stream without a handshake |
+/// | 5 | not sent; this node's client votes |
 pub fn frames(mut bytes: &[u8]) {
     let cluster = crate::cluster();
-    // No invariant holds against bytes that are signed with everybody's keys.
+    // No invariant can hold when the input may be signed with every member's keys.
     let mut world = ByHand::watched_by(cluster, Vec::new());
     world.start(0);
     world.until(|world| world.engine(0).is_in_service());

@@ -1,6 +1,8 @@
-//! What is fuzzed: each target is a function of bytes that must neither panic nor break
-//! what it states. The fuzzer itself (`make fuzz`, in `fuzz/`) looks for bytes; the tests
-//! of this crate run every target over all that was ever kept.
+//! The fuzz targets. Each target is a function that takes arbitrary bytes, and must neither panic
+//! nor fail its own assertions.
+//!
+//! The fuzzer in `fuzz/` (`make fuzz`) searches for new inputs. The tests of this crate run every
+//! target on all saved inputs, without a fuzzer.
 
 mod frames;
 mod resign;

@@ -1,5 +1,5 @@
-//! Puts signatures right: bytes that a fuzzer changed get past the verifier, so that
-//! what lies behind it is reached. A liar who holds its own keys can do the same.
+//! Signs mutated statements again, so that they pass signature verification and reach the code
+//! after it. A Byzantine trustee can do the same with its own keys.
 
 use prost::Message;
 use quorate_protocol::NodeId;
@@ -17,7 +17,7 @@ struct Head {
     node_id: String,
 }
 
-/// Signs a statement as whoever it names.
+/// Signs a statement with the key of the member that it names.
 fn one<B: Body>(cluster: &Cluster, signed: &mut SignedStatement) {
     let head = Head::decode(&*signed.statement).ok();
     let signer = head.and_then(|head| NodeId::new(&head.node_id).ok());

@@ -1,4 +1,4 @@
-//! What the fuzzer begins with: one good example of everything.
+//! The fuzzer's seed inputs: one valid example of each kind of input.
 
 use prost::Message;
 use quorate_protocol::proof;

@@ -1,4 +1,4 @@
-//! Decoders, statements, rules and certificates.
+//! The fuzz targets for decoders, statements, rules and proofs.
 
 use std::fmt::Debug;
 use std::sync::LazyLock;
@@ -16,8 +16,8 @@ use quorate_testkit::{Cluster, FakeVerifier};
 use crate::cluster;
 use crate::resign;
 
-/// Decodes every message that comes from outside: what was decoded survives its own
-/// encoding.
+/// Decodes every kind of message that comes from outside, and checks that each decoded message is
+/// unchanged after encoding and decoding it again.
 pub fn decoders(bytes: &[u8]) {
     fn one<M: Message + Default + PartialEq + Debug>(bytes: &[u8]) {
         let Ok(message) = M::decode(bytes) else {
@@ -26,7 +26,7 @@ pub fn decoders(bytes: &[u8]) {
         // Floating numbers are in none of our messages, so equality is exact.
         let again = M::decode(message.encode_to_vec().as_slice());
         assert_eq!(again.as_ref(), Ok(&message));
-        // A log line must not be the death of a node either.
+        // Formatting the message for log output must not crash a node either.
         let _ = format!("{message:?}");
     }
     let Some((which, bytes)) = bytes.split_first() else {
@@ -62,7 +62,7 @@ pub fn decoders(bytes: &[u8]) {
     }
 }
 
-/// Parses statements of every kind: what is accepted says the same bytes again.
+/// Parses statements of every kind, and checks that an accepted one encodes to the same bytes.
 pub fn statements(bytes: &[u8]) {
     fn one<B: Body>(bytes: &[u8]) {
         if let Ok((header, body)) = parse::<B>(bytes) {
@@ -112,8 +112,8 @@ pub fn rules(bytes: &[u8]) {
     }
 }
 
-/// Verifies certificates and evidence, as they come and with all signatures put right:
-/// what is accepted is a proof of this cluster.
+/// Verifies certificates and evidence, both unchanged and with valid signatures added. An accepted
+/// proof must belong to this cluster.
 pub fn proofs(bytes: &[u8]) {
     let cluster = cluster_of_seeds();
     let id = cluster.rules().cluster_id();

@@ -1,5 +1,5 @@
-//! Every target over all that was ever kept, and over each of it cut short: what the
-//! fuzzer found once is found again without it.
+//! Runs every fuzz target on all saved inputs and on truncated copies of them. A bug that the
+//! fuzzer found once is therefore caught again by the ordinary tests.
 
 use std::path::{Path, PathBuf};
 

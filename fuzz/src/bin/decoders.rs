@@ -1,4 +1,4 @@
-//! See `quorate_fuzzed::decoders`.
+//! The fuzzer's entry point for the target `quorate_fuzzed::decoders`.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quorate_fuzzed::decoders(bytes));

@@ -1,4 +1,4 @@
-//! See `quorate_fuzzed::frames`.
+//! The fuzzer's entry point for the target `quorate_fuzzed::frames`.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quorate_fuzzed::frames(bytes));

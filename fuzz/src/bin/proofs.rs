@@ -1,4 +1,4 @@
-//! See `quorate_fuzzed::proofs`.
+//! The fuzzer's entry point for the target `quorate_fuzzed::proofs`.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quorate_fuzzed::proofs(bytes));

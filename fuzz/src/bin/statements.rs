@@ -1,4 +1,4 @@
-//! See `quorate_fuzzed::statements`.
+//! The fuzzer's entry point for the target `quorate_fuzzed::statements`.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quorate_fuzzed::statements(bytes));
