@@ -1,7 +1,9 @@
-# Every alert of a Quorate cluster. docs/alerts.md says what each means and what to do.
-# Unit tests: alerts_test.yml (tools/check-alerts runs them).
+# The alerting rules for a Quorate cluster. docs/alerts.md says what each alert means and
+# what to do about it.
+# The unit tests are in alerts_test.yml, and tools/check-alerts runs them.
 #
-# What the log says is counted by every node alike: hence max over nodes, not sum.
+# Every node counts the same events of the replicated log. The rules therefore take the
+# maximum over the nodes, because a sum would count each event once for each node.
 groups:
   - name: Trustees and ballots
     rules:
@@ -10,28 +12,28 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "more than 10 votes and frames a minute prove or suggest misbehaviour"
+          summary: "More than 10 votes or peer messages a minute prove misbehaviour or lead to an accusation."
           runbook: docs/alerts.md#quoratehighbyzantinerate
       - alert: QuorateMisbehaviour
         expr: 'max by (job) (increase(quorate_alerts_total{alert="misbehaviour"}[5m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "a trustee was caught"
+          summary: "A trustee was caught misbehaving. Run quorate violations to see the evidence."
           runbook: docs/alerts.md#quoratemisbehaviour
       - alert: QuorateTransactionAborted
         expr: 'max by (job) (increase(quorate_transactions_aborted_byzantine_total[5m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "a ballot ended as ABORTED_BYZANTINE"
+          summary: "A ballot ended as ABORTED_BYZANTINE because a trustee misbehaved."
           runbook: docs/alerts.md#quoratetransactionaborted
       - alert: QuorateLowReputation
         expr: 'max by (job) (count by (job, instance) (quorate_peer_reputation < 0.5)) > 5'
         labels:
           severity: warning
         annotations:
-          summary: "more than 5 trustees are below a reputation of 0.5"
+          summary: "More than 5 trustees have a reputation below 0.5."
           runbook: docs/alerts.md#quoratelowreputation
       - alert: QuorateVoteRateDrop
         expr: |
@@ -43,14 +45,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "fewer than half as many votes as an hour ago"
+          summary: "Nodes receive fewer than half as many votes as an hour ago."
           runbook: docs/alerts.md#quoratevoteratedrop
       - alert: QuorateVoteWanted
         expr: 'max by (job, instance) (quorate_votes_wanted) > 0'
         labels:
           severity: info
         annotations:
-          summary: "ballots that others have opened wait for this trustee's vote"
+          summary: "Other trustees have opened ballots on which this trustee has not voted."
           runbook: docs/alerts.md#quoratevotewanted
   - name: Submissions
     rules:
@@ -62,35 +64,35 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "of 100 submissions one takes more than 5 s longer than the chain does, from reservation to confirmation"
+          summary: "The 99th percentile of the time from reservation to confirmation exceeds 5 s plus twice the chain's finality time."
           runbook: docs/alerts.md#quoratesubmissionlatency
       - alert: QuorateSubmissionFailed
         expr: 'max by (job) (increase(quorate_alerts_total{alert="submission_failed"}[10m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "a submission failed, was undone, or does not get through: it may still be paid"
+          summary: "A submission failed, was undone or cannot be sent. It may still be paid, so check its state before you vote again."
           runbook: docs/alerts.md#quoratesubmissionfailed
       - alert: QuorateSubmissionStuck
         expr: 'max by (job) (quorate_submission_age_seconds) > 300 + 2 * max by (job) (quorate_chain_finality_seconds)'
         labels:
           severity: critical
         annotations:
-          summary: "a decided ballot has not been confirmed for far longer than that takes: it will still be paid"
+          summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id."
           runbook: docs/alerts.md#quoratesubmissionstuck
       - alert: QuorateOrphanSubmission
         expr: 'max by (job) (increase(quorate_alerts_total{alert="orphan_submission"}[10m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "a transaction of the account that no reservation explains"
+          summary: "The paying account sent a transaction that the cluster did not decide."
           runbook: docs/alerts.md#quorateorphansubmission
       - alert: QuorateNonceTaken
         expr: 'max by (job) (increase(quorate_alerts_total{alert="nonce_taken"}[10m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "somebody else's transaction took a reserved nonce"
+          summary: "An unexpected transaction used a nonce that was reserved for a ballot."
           runbook: docs/alerts.md#quoratenoncetaken
   - name: The chain
     rules:
@@ -100,7 +102,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "a block of the chain that was final is another one now"
+          summary: "A block that was final has been replaced by a different block."
           runbook: docs/alerts.md#quoratefinalitybroken
       - alert: QuorateAccountWrong
         expr: 'max by (job) (quorate_chain_trouble{trouble="account_wrong"}) > 0'
@@ -108,7 +110,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "the paying account is not as the rules have it: no payment is approved"
+          summary: "The paying account does not match the rules, so the node approves no payment."
           runbook: docs/alerts.md#quorateaccountwrong
       - alert: QuorateEndpointsDisagree
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="endpoints_disagree"}) > 0'
@@ -116,7 +118,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "a node's endpoints show different final blocks"
+          summary: "Two chain endpoints of a node show different final blocks."
           runbook: docs/alerts.md#quorateendpointsdisagree
       - alert: QuorateChainUnavailable
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble=~"away|stale"}) > 0'
@@ -124,7 +126,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "none of a node's endpoints answers, or all show an old block"
+          summary: "None of a node's chain endpoints answers, or all of them show an old block."
           runbook: docs/alerts.md#quoratechainunavailable
       - alert: QuorateTooFewTrustees
         expr: 'max by (job) (quorate_not_ready{cause="too_few_trustees"}) > 0'
@@ -132,7 +134,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "so many trustees are banned that fewer than t can vote"
+          summary: "So many trustees are banned that fewer than t can vote."
           runbook: docs/alerts.md#quoratetoofewtrustees
       - alert: QuorateEndpointRefuses
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="refused"}) > 0'
@@ -140,7 +142,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "an endpoint refuses something that a payment needs"
+          summary: "A chain endpoint refuses a request that a payment needs."
           runbook: docs/alerts.md#quorateendpointrefuses
       - alert: QuorateRateLimited
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="rate_limited"}) > 0'
@@ -148,7 +150,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a rate limit or the request budget delays a node's requests to the chain"
+          summary: "A rate limit or the request budget delays a node's requests to the chain."
           runbook: docs/alerts.md#quorateratelimited
       - alert: QuorateEndpointLeftOut
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="endpoint_left_out"}) > 0'
@@ -156,7 +158,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "an endpoint of the chain is behind, away, or of another chain"
+          summary: "A chain endpoint lags behind the others, is unreachable, or serves a different chain."
           runbook: docs/alerts.md#quorateendpointleftout
       - alert: QuorateFinalityLate
         expr: 'max by (job) (quorate_chain_trouble{trouble="finality_late"}) > 0'
@@ -164,7 +166,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the chain's blocks do not become final in time: payments go out, and are confirmed later"
+          summary: "Blocks are not becoming final in the usual time. Payments are still sent, but they are confirmed later."
           runbook: docs/alerts.md#quoratefinalitylate
       - alert: QuorateWalletLow
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="wallet_low"}) > 0'
@@ -172,7 +174,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a node's wallet has gas for a few payments only"
+          summary: "A node's gas wallet can pay for fewer than 50 payments."
           runbook: docs/alerts.md#quoratewalletlow
       - alert: QuorateWalletShared
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="wallet_shared"}) > 0'
@@ -180,7 +182,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "something else sends from a node's wallet"
+          summary: "Another program or node sends transactions from a node's gas wallet."
           runbook: docs/alerts.md#quoratewalletshared
   - name: Stores
     rules:
@@ -201,21 +203,21 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "the audit store does not answer"
+          summary: "The audit store does not answer."
           runbook: docs/alerts.md#quoratepostgresdown
       - alert: QuorateStoreTampering
         expr: 'max by (job) (increase(quorate_alerts_total{alert="store_tampering"}[10m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "somebody wrote to the log's store or to the audit store past all nodes"
+          summary: "The replicated log or the audit store contains data that no node wrote, or two nodes hold different logs."
           runbook: docs/alerts.md#quoratestoretampering
       - alert: QuorateStoreRollback
         expr: 'max by (job) (increase(quorate_alerts_total{alert="store_rollback"}[10m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "a store is older than what nodes have seen"
+          summary: "The store of the replicated log or the audit store has lost data that the nodes have already seen."
           runbook: docs/alerts.md#quoratestorerollback
       - alert: QuorateLogUnavailable
         expr: 'min by (job, instance) (quorate_store_up{store="board"}) == 0'
@@ -230,14 +232,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "PBFT replaces its primary again and again"
+          summary: "PBFT has replaced its primary at least six times in ten minutes."
           runbook: docs/alerts.md#quorateviewchanges
       - alert: QuorateReplicaQuiet
         expr: 'max by (job, instance) (quorate_consensus_quiet) == 1'
         labels:
           severity: warning
         annotations:
-          summary: "a node casts no vote in PBFT, for its disk is old"
+          summary: "A node has lost the record of its PBFT votes, and does not count towards the quorum for now."
           runbook: docs/alerts.md#quoratereplicaquiet
       - alert: QuorateStoreQuota
         expr: 'max by (job, endpoint) (quorate_etcd_db_size_bytes / quorate_etcd_db_quota_bytes) > 0.8'
@@ -245,14 +247,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a member of etcd has used more than 80 % of its quota"
+          summary: "An etcd member uses more than 80 % of its quota."
           runbook: docs/alerts.md#quoratestorequota
       - alert: QuorateCollectionFailed
         expr: 'max by (job, instance) (increase(quorate_collection_failures_total[2h])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "old rows could not be archived"
+          summary: "A node could not archive old rows of the audit record."
           runbook: docs/alerts.md#quoratecollectionfailed
       - alert: QuorateAuditLag
         expr: 'max by (job) (quorate_board_revision) - max by (job) (quorate_audit_revision) > 1000'
@@ -260,7 +262,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the audit record is more than 1000 revisions behind the log"
+          summary: "The audit record is more than 1000 revisions behind the replicated log."
           runbook: docs/alerts.md#quorateauditlag
   - name: Nodes
     rules:
@@ -270,7 +272,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "a node does not answer"
+          summary: "Prometheus cannot scrape a node."
           runbook: docs/alerts.md#quoratenodedown
       - alert: QuorateNotReady
         expr: 'min by (job, instance) (quorate_ready) == 0'
@@ -278,7 +280,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a node is not ready; its /ready says why"
+          summary: "A node has not been ready for two minutes. Its /ready lists the causes."
           runbook: docs/alerts.md#quoratenotready
       - alert: QuorateSigningStopped
         expr: 'max by (job, instance) (quorate_signing_stopped) > 0'
@@ -286,68 +288,68 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "a node signs nothing"
+          summary: "A node has stopped signing votes and decisions. Its /ready says why."
           runbook: docs/alerts.md#quoratesigningstopped
       - alert: QuorateNewerSelf
         expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="newer_self"}[10m])) > 0'
         labels:
           severity: critical
         annotations:
-          summary: "two processes run one trustee"
+          summary: "Two processes run with the keys of the same trustee."
           runbook: docs/alerts.md#quoratenewerself
       - alert: QuorateQuarantine
         expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="quarantine"}[10m])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "a node's journal was lost or is old: it signs nothing for a while"
+          summary: "A node's journal was lost or is old, so the node signs nothing until its quarantine ends."
           runbook: docs/alerts.md#quoratequarantine
       - alert: QuorateClockSkew
         expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="clock"}[10m])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "two clocks are further apart than the rules allow"
+          summary: "The clocks of two nodes differ by more than the rules allow."
           runbook: docs/alerts.md#quorateclockskew
       - alert: QuorateCertificateExpiry
         expr: 'min by (job, instance, certificate) (quorate_certificate_expiry_seconds) < 7 * 86400'
         labels:
           severity: warning
         annotations:
-          summary: "a certificate runs out within a week"
+          summary: "A TLS certificate expires within a week."
           runbook: docs/alerts.md#quoratecertificateexpiry
       - alert: QuorateCrlExpiry
         expr: 'min by (job, instance) (quorate_crl_expiry_seconds) < 2 * 86400'
         labels:
           severity: warning
         annotations:
-          summary: "a revocation list runs out within two days; then all of its CA's certificates are refused"
+          summary: "A revocation list expires within two days. After that, nodes refuse all certificates of its CA."
           runbook: docs/alerts.md#quoratecrlexpiry
       - alert: QuorateCertificatesNotTaken
         expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="certificates_not_taken"}[10m])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "certificates on a node's disk are no good, or its own is revoked"
+          summary: "The TLS files on a node's disk are invalid, or the node's own certificate is revoked."
           runbook: docs/alerts.md#quoratecertificatesnottaken
       - alert: QuorateNoCommonVersion
         expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="no_common_version"}[10m])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "two nodes speak no common version of the protocol"
+          summary: "Two nodes have no protocol version in common, so they cannot connect."
           runbook: docs/alerts.md#quoratenocommonversion
       - alert: QuorateAlertsDropped
         expr: 'max by (job, instance) (increase(quorate_alerts_dropped_total[10m])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "alerts did not reach the webhook"
+          summary: "A node dropped alerts that it could not deliver to the webhook."
           runbook: docs/alerts.md#quoratealertsdropped
       - alert: QuorateLogLost
         expr: 'max by (job, instance) (increase(quorate_log_lines_lost_total[10m])) > 0'
         labels:
           severity: warning
         annotations:
-          summary: "nobody reads the log, and lines of it are lost"
+          summary: "A node is dropping lines of its log output because they are not read fast enough."
           runbook: docs/alerts.md#quorateloglost

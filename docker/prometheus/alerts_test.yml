@@ -1,4 +1,5 @@
-# Unit tests of alerts.yml: each alert fires when it should, and is silent just short of it.
+# Unit tests of alerts.yml. Each alert must fire when its condition holds, and must stay
+# silent just below its threshold.
 # Run by tools/check-alerts: promtool test rules alerts_test.yml
 rule_files:
   - alerts.yml
@@ -6,7 +7,7 @@ rule_files:
 evaluation_interval: 5s
 
 tests:
-  # Twelve a minute, seen by two nodes: one alert.
+  # Two nodes see the same twelve violations a minute, which causes one alert.
   - interval: 5s
     input_series:
       - series: 'quorate_votes_rejected_byzantine_total{job="quorate",instance="node1",type="DOUBLE_VOTING"}'
@@ -23,9 +24,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "more than 10 votes and frames a minute prove or suggest misbehaviour"
+              summary: "More than 10 votes or peer messages a minute prove misbehaviour or lead to an accusation."
               runbook: docs/alerts.md#quoratehighbyzantinerate
-  # Three a minute, seen by five nodes, are not fifteen.
+  # Five nodes see the same three violations a minute. They must not add up to fifteen.
   - interval: 5s
     input_series:
       - series: 'quorate_votes_rejected_byzantine_total{job="quorate",instance="node1",type="DOUBLE_VOTING"}'
@@ -42,7 +43,7 @@ tests:
       - eval_time: 5m
         alertname: QuorateHighByzantineRate
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="misbehaviour"}'
@@ -57,9 +58,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a trustee was caught"
+              summary: "A trustee was caught misbehaving. Run quorate violations to see the evidence."
               runbook: docs/alerts.md#quoratemisbehaviour
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="misbehaviour"}'
@@ -70,7 +71,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateMisbehaviour
         exp_alerts: []
-  # One ballot, aborted at two nodes: one alert.
+  # Two nodes see the same ballot abort, which causes one alert.
   - interval: 5s
     input_series:
       - series: 'quorate_transactions_aborted_byzantine_total{job="quorate",instance="node1"}'
@@ -85,9 +86,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a ballot ended as ABORTED_BYZANTINE"
+              summary: "A ballot ended as ABORTED_BYZANTINE because a trustee misbehaved."
               runbook: docs/alerts.md#quoratetransactionaborted
-  # It was long ago.
+  # The abort happened long ago.
   - interval: 5s
     input_series:
       - series: 'quorate_transactions_aborted_byzantine_total{job="quorate",instance="node1"}'
@@ -96,7 +97,7 @@ tests:
       - eval_time: 8m
         alertname: QuorateTransactionAborted
         exp_alerts: []
-  # Six are low.
+  # Six trustees have a low reputation.
   - interval: 5s
     input_series:
       - series: 'quorate_peer_reputation{job="quorate",instance="node1",node_id="t0"}'
@@ -121,9 +122,9 @@ tests:
               severity: warning
               job: "quorate"
             exp_annotations:
-              summary: "more than 5 trustees are below a reputation of 0.5"
+              summary: "More than 5 trustees have a reputation below 0.5."
               runbook: docs/alerts.md#quoratelowreputation
-  # Five are low, and two nodes see it.
+  # Only five trustees have a low reputation, although two nodes report them.
   - interval: 5s
     input_series:
       - series: 'quorate_peer_reputation{job="quorate",instance="node1",node_id="t0"}'
@@ -152,7 +153,7 @@ tests:
       - eval_time: 30s
         alertname: QuorateLowReputation
         exp_alerts: []
-  # Two votes a second became less than one.
+  # The rate drops from two votes a second to less than one.
   - interval: 1m
     input_series:
       - series: 'quorate_votes_received_total{job="quorate",instance="node1",node_id="t1"}'
@@ -167,9 +168,9 @@ tests:
               severity: warning
               job: "quorate"
             exp_annotations:
-              summary: "fewer than half as many votes as an hour ago"
+              summary: "Nodes receive fewer than half as many votes as an hour ago."
               runbook: docs/alerts.md#quoratevoteratedrop
-  # A third fewer is no reason.
+  # A drop by a third causes no alert.
   - interval: 1m
     input_series:
       - series: 'quorate_votes_received_total{job="quorate",instance="node1",node_id="t1"}'
@@ -180,7 +181,7 @@ tests:
       - eval_time: 85m
         alertname: QuorateVoteRateDrop
         exp_alerts: []
-  # Where hardly anybody voted, nobody is missed.
+  # A drop from a very low rate causes no alert.
   - interval: 1m
     input_series:
       - series: 'quorate_votes_received_total{job="quorate",instance="node1",node_id="t1"}'
@@ -189,7 +190,7 @@ tests:
       - eval_time: 85m
         alertname: QuorateVoteRateDrop
         exp_alerts: []
-  # Ten of a hundred take longer than 5 s, on a chain that takes no time.
+  # A tenth of the submissions take longer than 5 s, on a chain with instant finality.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
@@ -210,9 +211,9 @@ tests:
               severity: warning
               job: "quorate"
             exp_annotations:
-              summary: "of 100 submissions one takes more than 5 s longer than the chain does, from reservation to confirmation"
+              summary: "The 99th percentile of the time from reservation to confirmation exceeds 5 s plus twice the chain's finality time."
               runbook: docs/alerts.md#quoratesubmissionlatency
-  # None does.
+  # No submission takes longer than 5 s.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
@@ -229,7 +230,7 @@ tests:
       - eval_time: 4m
         alertname: QuorateSubmissionLatency
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="submission_failed"}'
@@ -244,9 +245,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a submission failed, was undone, or does not get through: it may still be paid"
+              summary: "A submission failed, was undone or cannot be sent. It may still be paid, so check its state before you vote again."
               runbook: docs/alerts.md#quoratesubmissionfailed
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="submission_failed"}'
@@ -257,7 +258,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateSubmissionFailed
         exp_alerts: []
-  # A quarter of an hour is what this chain takes.
+  # A quarter of an hour is normal for this chain.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
@@ -274,7 +275,8 @@ tests:
       - eval_time: 4m
         alertname: QuorateSubmissionLatency
         exp_alerts: []
-  # Node 1 has just started and does not know yet; five minutes are not over, then they are.
+  # Node 1 has just started and does not know the submission yet. The alert fires only
+  # after five minutes.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_finality_seconds{job="quorate",instance="node1"}'
@@ -294,9 +296,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a decided ballot has not been confirmed for far longer than that takes: it will still be paid"
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id."
               runbook: docs/alerts.md#quoratesubmissionstuck
-  # Where a block is final after 100 s, that comes twice on top.
+  # With a finality time of 100 s, the limit is 200 s higher.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
@@ -314,9 +316,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a decided ballot has not been confirmed for far longer than that takes: it will still be paid"
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id."
               runbook: docs/alerts.md#quoratesubmissionstuck
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="orphan_submission"}'
@@ -331,9 +333,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a transaction of the account that no reservation explains"
+              summary: "The paying account sent a transaction that the cluster did not decide."
               runbook: docs/alerts.md#quorateorphansubmission
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="orphan_submission"}'
@@ -344,7 +346,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateOrphanSubmission
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="nonce_taken"}'
@@ -359,9 +361,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "somebody else's transaction took a reserved nonce"
+              summary: "An unexpected transaction used a nonce that was reserved for a ballot."
               runbook: docs/alerts.md#quoratenoncetaken
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="nonce_taken"}'
@@ -372,7 +374,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateNonceTaken
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_tampering"}'
@@ -387,9 +389,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "somebody wrote to the log's store or to the audit store past all nodes"
+              summary: "The replicated log or the audit store contains data that no node wrote, or two nodes hold different logs."
               runbook: docs/alerts.md#quoratestoretampering
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_tampering"}'
@@ -400,7 +402,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateStoreTampering
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_rollback"}'
@@ -415,9 +417,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a store is older than what nodes have seen"
+              summary: "The store of the replicated log or the audit store has lost data that the nodes have already seen."
               runbook: docs/alerts.md#quoratestorerollback
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="store_rollback"}'
@@ -428,7 +430,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateStoreRollback
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="newer_self"}'
@@ -444,9 +446,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "two processes run one trustee"
+              summary: "Two processes run with the keys of the same trustee."
               runbook: docs/alerts.md#quoratenewerself
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="newer_self"}'
@@ -457,7 +459,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateNewerSelf
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="quarantine"}'
@@ -473,9 +475,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node's journal was lost or is old: it signs nothing for a while"
+              summary: "A node's journal was lost or is old, so the node signs nothing until its quarantine ends."
               runbook: docs/alerts.md#quoratequarantine
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="quarantine"}'
@@ -486,7 +488,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateQuarantine
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="clock"}'
@@ -502,9 +504,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "two clocks are further apart than the rules allow"
+              summary: "The clocks of two nodes differ by more than the rules allow."
               runbook: docs/alerts.md#quorateclockskew
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="clock"}'
@@ -515,7 +517,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateClockSkew
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="certificates_not_taken"}'
@@ -531,9 +533,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "certificates on a node's disk are no good, or its own is revoked"
+              summary: "The TLS files on a node's disk are invalid, or the node's own certificate is revoked."
               runbook: docs/alerts.md#quoratecertificatesnottaken
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="certificates_not_taken"}'
@@ -544,7 +546,7 @@ tests:
       - eval_time: 30m
         alertname: QuorateCertificatesNotTaken
         exp_alerts: []
-  # Node 1 raised it.
+  # Node 1 raised the alert.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="no_common_version"}'
@@ -560,9 +562,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "two nodes speak no common version of the protocol"
+              summary: "Two nodes have no protocol version in common, so they cannot connect."
               runbook: docs/alerts.md#quoratenocommonversion
-  # It was raised long ago, or before the node was scraped first; another alert is.
+  # The alert was raised long ago or before the first scrape. Only another alert is new.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_total{job="quorate",instance="node1",alert="no_common_version"}'
@@ -626,7 +628,7 @@ tests:
       - eval_time: 55s
         alertname: QuorateEtcdUnhealthy
         exp_alerts: []
-  # Node 1 does not reach it.
+  # Node 1 cannot reach the audit store.
   - interval: 5s
     input_series:
       - series: 'quorate_store_up{job="quorate",instance="node1",store="audit"}'
@@ -642,9 +644,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "the audit store does not answer"
+              summary: "The audit store does not answer."
               runbook: docs/alerts.md#quoratepostgresdown
-  # A moment is no outage, and the chain is another matter.
+  # A brief failure causes no alert, and neither does an unavailable chain.
   - interval: 5s
     input_series:
       - series: 'quorate_store_up{job="quorate",instance="node1",store="audit"}'
@@ -655,7 +657,7 @@ tests:
       - eval_time: 55s
         alertname: QuoratePostgresDown
         exp_alerts: []
-  # More than 80 %.
+  # etcd uses more than 80 % of its quota.
   - interval: 5s
     input_series:
       - series: 'quorate_etcd_db_size_bytes{job="quorate",instance="node1",endpoint="a:2379"}'
@@ -671,9 +673,9 @@ tests:
               job: "quorate"
               endpoint: "a:2379"
             exp_annotations:
-              summary: "a member of etcd has used more than 80 % of its quota"
+              summary: "An etcd member uses more than 80 % of its quota."
               runbook: docs/alerts.md#quoratestorequota
-  # Just 80 %.
+  # etcd uses exactly 80 % of its quota.
   - interval: 5s
     input_series:
       - series: 'quorate_etcd_db_size_bytes{job="quorate",instance="node1",endpoint="a:2379"}'
@@ -684,7 +686,7 @@ tests:
       - eval_time: 7m
         alertname: QuorateStoreQuota
         exp_alerts: []
-  # It failed once.
+  # Archiving failed once.
   - interval: 5s
     input_series:
       - series: 'quorate_collection_failures_total{job="quorate",instance="node1"}'
@@ -698,9 +700,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "old rows could not be archived"
+              summary: "A node could not archive old rows of the audit record."
               runbook: docs/alerts.md#quoratecollectionfailed
-  # It failed before that.
+  # Archiving failed only before the rule's time window.
   - interval: 5s
     input_series:
       - series: 'quorate_collection_failures_total{job="quorate",instance="node1"}'
@@ -709,8 +711,8 @@ tests:
       - eval_time: 2m
         alertname: QuorateCollectionFailed
         exp_alerts: []
-  # It is far behind, and the node that projects is cut off from the log: to itself it
-  # is not.
+  # The audit record is far behind. The node that writes it is cut off from the log,
+  # so that node sees no lag itself.
   - interval: 5s
     input_series:
       - series: 'quorate_board_revision{job="quorate",instance="node1"}'
@@ -729,9 +731,9 @@ tests:
               severity: warning
               job: "quorate"
             exp_annotations:
-              summary: "the audit record is more than 1000 revisions behind the log"
+              summary: "The audit record is more than 1000 revisions behind the replicated log."
               runbook: docs/alerts.md#quorateauditlag
-  # One node sees it close enough: the other has not looked.
+  # One node sees that the record is nearly up to date. The other node's value is stale.
   - interval: 5s
     input_series:
       - series: 'quorate_board_revision{job="quorate",instance="node1"}'
@@ -762,9 +764,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node does not answer"
+              summary: "Prometheus cannot scrape a node."
               runbook: docs/alerts.md#quoratenodedown
-  # A restart is no outage, and others are others.
+  # A short restart causes no alert, and neither does a target of another job.
   - interval: 5s
     input_series:
       - series: 'up{job="quorate",instance="node1"}'
@@ -791,9 +793,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node is not ready; its /ready says why"
+              summary: "A node has not been ready for two minutes. Its /ready lists the causes."
               runbook: docs/alerts.md#quoratenotready
-  # It has not been ready for a while, and may be again.
+  # The node has been unready for less than two minutes.
   - interval: 5s
     input_series:
       - series: 'quorate_ready{job="quorate",instance="node1"}'
@@ -802,7 +804,7 @@ tests:
       - eval_time: 1m40s
         alertname: QuorateNotReady
         exp_alerts: []
-  # For more than a minute.
+  # The node has not signed for more than a minute.
   - interval: 5s
     input_series:
       - series: 'quorate_signing_stopped{job="quorate",instance="node1"}'
@@ -816,9 +818,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node signs nothing"
+              summary: "A node has stopped signing votes and decisions. Its /ready says why."
               runbook: docs/alerts.md#quoratesigningstopped
-  # It signs again.
+  # The node has resumed signing.
   - interval: 5s
     input_series:
       - series: 'quorate_signing_stopped{job="quorate",instance="node1"}'
@@ -827,7 +829,7 @@ tests:
       - eval_time: 2m30s
         alertname: QuorateSigningStopped
         exp_alerts: []
-  # Less than a week.
+  # The certificate expires in less than a week.
   - interval: 5s
     input_series:
       - series: 'quorate_certificate_expiry_seconds{job="quorate",instance="node1",certificate="node"}'
@@ -844,9 +846,9 @@ tests:
               instance: "node1"
               certificate: "node"
             exp_annotations:
-              summary: "a certificate runs out within a week"
+              summary: "A TLS certificate expires within a week."
               runbook: docs/alerts.md#quoratecertificateexpiry
-  # A week.
+  # The certificate expires in a week.
   - interval: 5s
     input_series:
       - series: 'quorate_certificate_expiry_seconds{job="quorate",instance="node1",certificate="node"}'
@@ -855,7 +857,7 @@ tests:
       - eval_time: 30s
         alertname: QuorateCertificateExpiry
         exp_alerts: []
-  # Less than two days.
+  # The revocation list expires in less than two days.
   - interval: 5s
     input_series:
       - series: 'quorate_crl_expiry_seconds{job="quorate",instance="node1"}'
@@ -869,9 +871,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a revocation list runs out within two days; then all of its CA's certificates are refused"
+              summary: "A revocation list expires within two days. After that, nodes refuse all certificates of its CA."
               runbook: docs/alerts.md#quoratecrlexpiry
-  # Two days.
+  # The revocation list expires in two days.
   - interval: 5s
     input_series:
       - series: 'quorate_crl_expiry_seconds{job="quorate",instance="node1"}'
@@ -880,7 +882,7 @@ tests:
       - eval_time: 30s
         alertname: QuorateCrlExpiry
         exp_alerts: []
-  # One was dropped.
+  # One alert was dropped.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_dropped_total{job="quorate",instance="node1"}'
@@ -894,9 +896,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "alerts did not reach the webhook"
+              summary: "A node dropped alerts that it could not deliver to the webhook."
               runbook: docs/alerts.md#quoratealertsdropped
-  # All arrived.
+  # All alerts were delivered.
   - interval: 5s
     input_series:
       - series: 'quorate_alerts_dropped_total{job="quorate",instance="node1"}'
@@ -907,7 +909,7 @@ tests:
       - eval_time: 2m
         alertname: QuorateAlertsDropped
         exp_alerts: []
-  # Whoever reads the log stood still for a while.
+  # The reader of the log output stalled for a while.
   - interval: 5s
     input_series:
       - series: 'quorate_log_lines_lost_total{job="quorate",instance="node1"}'
@@ -921,9 +923,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "nobody reads the log, and lines of it are lost"
+              summary: "A node is dropping lines of its log output because they are not read fast enough."
               runbook: docs/alerts.md#quorateloglost
-  # It is read.
+  # No line of the log output is lost.
   - interval: 5s
     input_series:
       - series: 'quorate_log_lines_lost_total{job="quorate",instance="node1"}'
@@ -932,7 +934,7 @@ tests:
       - eval_time: 2m
         alertname: QuorateLogLost
         exp_alerts: []
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="finality_broken"}'
@@ -952,9 +954,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "a block of the chain that was final is another one now"
+              summary: "A block that was final has been replaced by a different block."
               runbook: docs/alerts.md#quoratefinalitybroken
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="account_wrong"}'
@@ -974,9 +976,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "the paying account is not as the rules have it: no payment is approved"
+              summary: "The paying account does not match the rules, so the node approves no payment."
               runbook: docs/alerts.md#quorateaccountwrong
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="endpoints_disagree"}'
@@ -997,9 +999,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node's endpoints show different final blocks"
+              summary: "Two chain endpoints of a node show different final blocks."
               runbook: docs/alerts.md#quorateendpointsdisagree
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="away"}'
@@ -1020,9 +1022,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "none of a node's endpoints answers, or all show an old block"
+              summary: "None of a node's chain endpoints answers, or all of them show an old block."
               runbook: docs/alerts.md#quoratechainunavailable
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="endpoint_left_out"}'
@@ -1043,9 +1045,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "an endpoint of the chain is behind, away, or of another chain"
+              summary: "A chain endpoint lags behind the others, is unreachable, or serves a different chain."
               runbook: docs/alerts.md#quorateendpointleftout
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="finality_late"}'
@@ -1065,9 +1067,9 @@ tests:
               severity: warning
               job: "quorate"
             exp_annotations:
-              summary: "the chain's blocks do not become final in time: payments go out, and are confirmed later"
+              summary: "Blocks are not becoming final in the usual time. Payments are still sent, but they are confirmed later."
               runbook: docs/alerts.md#quoratefinalitylate
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="wallet_low"}'
@@ -1088,9 +1090,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node's wallet has gas for a few payments only"
+              summary: "A node's gas wallet can pay for fewer than 50 payments."
               runbook: docs/alerts.md#quoratewalletlow
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="wallet_shared"}'
@@ -1111,9 +1113,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "something else sends from a node's wallet"
+              summary: "Another program or node sends transactions from a node's gas wallet."
               runbook: docs/alerts.md#quoratewalletshared
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="refused"}'
@@ -1134,9 +1136,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "an endpoint refuses something that a payment needs"
+              summary: "A chain endpoint refuses a request that a payment needs."
               runbook: docs/alerts.md#quorateendpointrefuses
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="rate_limited"}'
@@ -1157,9 +1159,9 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a rate limit or the request budget delays a node's requests to the chain"
+              summary: "A rate limit or the request budget delays a node's requests to the chain."
               runbook: docs/alerts.md#quorateratelimited
-  # It lasts at node 1, and was over soon at node 2.
+  # The problem persists at node 1, and ended quickly at node 2.
   - interval: 5s
     input_series:
       - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="stale"}'
@@ -1180,7 +1182,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "none of a node's endpoints answers, or all show an old block"
+              summary: "None of a node's chain endpoints answers, or all of them show an old block."
               runbook: docs/alerts.md#quoratechainunavailable
   # A second ban leaves fewer than t trustees.
   - interval: 5s
@@ -1200,9 +1202,9 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "so many trustees are banned that fewer than t can vote"
+              summary: "So many trustees are banned that fewer than t can vote."
               runbook: docs/alerts.md#quoratetoofewtrustees
-  # Node 1's trustee is late.
+  # Node 1's trustee has not voted yet.
   - interval: 5s
     input_series:
       - series: 'quorate_votes_wanted{job="quorate",instance="node1"}'
@@ -1221,7 +1223,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "ballots that others have opened wait for this trustee's vote"
+              summary: "Other trustees have opened ballots on which this trustee has not voted."
               runbook: docs/alerts.md#quoratevotewanted
   - interval: 5s
     input_series:
@@ -1257,7 +1259,7 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "PBFT replaces its primary again and again"
+              summary: "PBFT has replaced its primary at least six times in ten minutes."
               runbook: docs/alerts.md#quorateviewchanges
   - interval: 5s
     input_series:
@@ -1275,5 +1277,5 @@ tests:
               job: "quorate"
               instance: "node1"
             exp_annotations:
-              summary: "a node casts no vote in PBFT, for its disk is old"
+              summary: "A node has lost the record of its PBFT votes, and does not count towards the quorum for now."
               runbook: docs/alerts.md#quoratereplicaquiet
