@@ -35,12 +35,12 @@ EMPTY = {
     "Calls that failed",
     "Operations that failed",
     "Handshakes refused",
-    "Streams that came up again",
-    "Why not",
+    "Stream reconnections",
+    "Why nodes are not ready",
     # Of payments on Ethereum: this cluster has a ledger.
     "Blocks that are not final",
-    "Payments that each gas wallet is good for",
-    "Troubles",
+    "Payments that each gas wallet can pay for",
+    "Chain problems",
 }
 
 

@@ -1,4 +1,5 @@
-//! `quorate dev --etcd`: five processes, their log in an etcd that `dev` starts.
+//! Tests `quorate dev --etcd`, which runs five processes and stores their replicated log in an etcd
+//! that it starts.
 
 use crate::common::{Dev, Home, signal, until};
 
@@ -31,7 +32,7 @@ fn five_processes_on_etcd_agree_also_after_kill_9_and_after_a_restart() {
     let refused = home.run(&["dev", "--data-dir", "cluster", "--base-port", "0"]);
     let refused = refused.expect(2);
     assert!(
-        refused.stderr.contains("keeps its log in etcd"),
+        refused.stderr.contains("stores its replicated log in etcd"),
         "{}",
         refused.stderr
     );

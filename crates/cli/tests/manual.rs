@@ -1,4 +1,4 @@
-//! The manual's commands run, and what its pages show is what comes.
+//! Runs the commands in the manual, and compares their output with what the manual shows.
 
 use std::process::Command;
 
@@ -59,7 +59,12 @@ fn five_changes_of_the_rules_with_pbft() {
 
 #[test]
 fn audit_backup_and_certificates() {
-    is_true(&["docs/setup.md", "docs/audit.md", "docs/operations.md"]);
+    is_true(&[
+        "docs/setup.md",
+        "docs/audit.md",
+        "docs/recovery.md",
+        "docs/operations.md",
+    ]);
 }
 
 #[test]

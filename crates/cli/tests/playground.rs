@@ -1,5 +1,5 @@
-//! `quorate dev` while one hurts it: every act, with nodes as tasks and as processes,
-//! and what becomes of ballots meanwhile.
+//! Injects every kind of fault into `quorate dev`, with nodes as tasks and as processes, and tests
+//! what happens to ballots in the meantime.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -248,7 +248,7 @@ fn acts_that_cannot_be_say_why() {
         (
             &["partition", "node1", "node1"],
             2,
-            "each node is in one part",
+            "name each node only once",
         ),
     ] {
         let error = dev(&home, act).expect(code).error();
@@ -294,7 +294,7 @@ fn acts_that_cannot_be_say_why() {
         "--clean",
     ];
     let refused = home.run(&clean).expect(1);
-    assert!(refused.stderr.contains("running already"));
+    assert!(refused.stderr.contains("already running"));
     assert_eq!(cluster.terminate(), 0);
     assert!(!socket.exists());
 }
@@ -310,7 +310,7 @@ fn a_seed_makes_the_same_cluster_again_and_clean_another() {
     let seeded = id(&dev);
     assert_eq!(dev.terminate(), 0);
     let log = std::fs::read_to_string(home.path().join("dev.log")).expect("a log");
-    assert!(log.contains("worth nothing"), "{log}");
+    assert!(log.contains("keys are derived from a seed"), "{log}");
     // The same again: continued, and made anew.
     for args in [&["--seed", "seven"][..], &["--clean", "--seed", "seven"]] {
         let dev = start(args);

@@ -1,5 +1,5 @@
-//! Bad input over the wire: each is a typed error, or dropped and counted; none
-//! changes a ballot, none stops a node.
+//! Sends invalid input to real nodes. Each case must give a typed error, or be dropped and
+//! counted. None may change a ballot or stop a node.
 
 use crate::common::calls::{Callers, METHODS, call, truncated};
 use crate::common::*;
@@ -272,7 +272,7 @@ fn unlawful_rules_stop_the_start() {
         ..genesis.clone()
     };
     let reason = reason(vec![link(&genesis), link(&next)]);
-    assert!(reason.contains("lack their justification"), "{reason}");
+    assert!(reason.contains("have no valid justification"), "{reason}");
     // Rules of another cluster than the pinned one.
     let mut config = cluster.config(0);
     config.consensus.cluster_id = quorate_protocol::ClusterId([1; 32]);

@@ -1,5 +1,5 @@
-//! Two machines run one trustee, by a mistake in a fail-over: the one that started first
-//! stops signing and says so, and nothing is signed twice.
+//! Runs one trustee on two machines, as after a faulty failover. The node that started
+//! first must stop signing and say so, and nothing may be signed twice.
 
 use crate::common::*;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
@@ -30,7 +30,7 @@ async fn of_two_machines_with_one_trustees_keys_none_signs_against_the_other() {
         .iter()
         .find(|f| f.cause == Cause::SigningStopped);
     let detail = &finding.unwrap().detail;
-    let words = "another process with this trustee's keys has started";
+    let words = "another process has started with this trustee's keys";
     assert!(detail.contains(words), "{detail}");
     let status = cluster.client(0).submit(number("other", 1)).await;
     let status = refused(status, Code::Unavailable, "SIGNING_STOPPED");

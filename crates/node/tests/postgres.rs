@@ -1,5 +1,5 @@
-//! Real nodes whose audit record is on a real PostgreSQL server, which is stopped,
-//! killed, and put back to an older backup under them.
+//! Runs real nodes with their audit record on a real PostgreSQL server. The tests stop the
+//! server, kill it, and restore it from an older backup while the nodes run.
 
 use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;
@@ -148,8 +148,8 @@ async fn another_node_projects_when_the_one_that_did_is_gone() {
     shut_down(nodes).await;
 }
 
-/// Whoever has one trustee's role on the database can write this row, and it would keep
-/// the record, and all that waits for it, where they are.
+/// Anybody with one trustee's database role can write this row, and it would block the
+/// audit record and everything that waits for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_contradicts_the_log_stops_nothing() {
     let database = Postgres::shared().database();

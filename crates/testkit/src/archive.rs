@@ -1,10 +1,11 @@
-//! An archive in memory, and the check that snapshots change nothing.
+//! Provides an in-memory archive, and a check that restoring from snapshots gives the same state as
+//! reading the whole log.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::state::{Archive, Archived, LogState, Place, Snapshot, Whole};
+use quorate_protocol::state::{Archive, Archived, ListCursor, LogState, Snapshot, Whole};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 
@@ -55,7 +56,7 @@ impl Archive for MemoryArchive {
         rung.map(|(tx_id, ..)| tx_id.clone()).collect()
     }
 
-    fn list(&self, state: BallotState, after: Option<&Place>, limit: usize) -> Vec<Place> {
+    fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize) -> Vec<ListCursor> {
         let all = self.whole().filter(|(_, is, _)| *is == state);
         let all = all.map(|(tx_id, _, whole)| (Reverse(whole.opened_ms), tx_id.clone()));
         let mut places: Vec<_> = all.filter(|place| Some(place) > after).collect();

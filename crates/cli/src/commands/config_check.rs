@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_node::config::{Explained, Origin, Place, Setting};
+use quorate_node::config::{Explained, Origin, Setting, SettingLocation};
 use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::configured_rules;
 use serde_json::json;
@@ -119,10 +119,10 @@ fn origin_of(setting: &Setting) -> (&'static str, Option<String>) {
     match &setting.origin {
         Origin::Written(place) => {
             let kind = match place {
-                Place::File { .. } => "file",
-                Place::Environment(_) => "environment",
-                Place::Flag(_) => "flag",
-                Place::Missing(_) => "unset",
+                SettingLocation::File { .. } => "file",
+                SettingLocation::Environment(_) => "environment",
+                SettingLocation::Flag(_) => "flag",
+                SettingLocation::Missing(_) => "unset",
             };
             (kind, Some(place.to_string()))
         }

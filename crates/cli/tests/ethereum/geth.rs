@@ -1,4 +1,4 @@
-//! Payments on a real geth, as people make them.
+//! Tests payments on a real geth node, made with the commands that users run.
 
 use std::collections::BTreeSet;
 
@@ -248,7 +248,7 @@ fn a_local_cluster_pays_on_geth_and_keeps_its_chain() {
         ])
         .expect(2);
     assert!(
-        other.stderr.contains("follows amsterdam"),
+        other.stderr.contains("created with --fork amsterdam"),
         "{}",
         other.stderr
     );

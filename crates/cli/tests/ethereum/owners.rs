@@ -1,5 +1,5 @@
-//! Trustees set a cluster up that pays on Ethereum, from their keys to the rules that they
-//! accept, and the mistakes that are made on the way.
+//! Tests the set-up of a cluster that pays on Ethereum, from creating the keys to accepting the
+//! rules, and the mistakes that trustees can make in each step.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -191,7 +191,7 @@ fn a_cluster_votes_for_numbers_that_a_contract_gets() {
         (&update.into(), &200_000.into())
     );
     let shown = home.run(&["rules", "show", "genesis.rules"]).expect(0);
-    let said = format!("numbers, which {update} of {ADDRESS} gets");
+    let said = format!("numbers, which are passed to {update} of {ADDRESS}");
     assert!(shown.stdout.contains(&said), "{}", shown.stdout);
 }
 
@@ -244,9 +244,9 @@ fn a_chain_key_that_cannot_be_read_leaves_nothing_behind() {
         ),
         (&["mine.json"], "--chain-password-file"),
         (&["open"], "chmod 600 open"),
-        (&["address"], "holds an address"),
-        (&[ADDRESS], "name of a file"),
-        (&[KEY], "name of a file"),
+        (&["address"], "contains an address"),
+        (&[ADDRESS], "expected a file name"),
+        (&[KEY], "expected a file name"),
         (&["nowhere"], "nowhere"),
     ] {
         let run = enrol(&home, "node1", &[&["--chain-key"], args].concat()).expect(2);

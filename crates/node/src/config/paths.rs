@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use super::Place;
+use super::SettingLocation;
 use super::source::{Raw, Settings};
 
 const DATA_DIR: (&str, &str) = ("node", "data_dir");
@@ -16,8 +16,8 @@ const DATA_DIR: (&str, &str) = ("node", "data_dir");
 pub(super) const DATA: &str = "data";
 
 /// The path of a setting, if it is a relative path and was written in the file.
-fn relative<'a>(key: &str, (raw, place): &'a (Raw, Place)) -> Option<&'a Path> {
-    let (Raw::Text(text), Place::File { .. }) = (raw, place) else {
+fn relative<'a>(key: &str, (raw, place): &'a (Raw, SettingLocation)) -> Option<&'a Path> {
+    let (Raw::Text(text), SettingLocation::File { .. }) = (raw, place) else {
         return None;
     };
     let is_path = (key.ends_with("_path") || key.ends_with("_dir")) && !text.is_empty();
@@ -50,7 +50,7 @@ pub(super) fn anchor(file: &Path, settings: &mut Settings) {
         }
     }
     if !has_data_dir {
-        let place = Place::Missing("node.data_dir".to_owned());
+        let place = SettingLocation::Missing("node.data_dir".to_owned());
         settings.insert(DATA_DIR, (anchored(Path::new(DATA)), place));
     }
 }

@@ -1,3 +1,5 @@
+//! Tests how the configuration is read, and the errors for invalid settings.
+
 use quorate_telemetry::Format;
 
 use super::source::{KEYS, SECRETS};
@@ -19,7 +21,7 @@ fn failure(result: Result<Config, ConfigError>) -> String {
     result.expect_err("must be refused").to_string()
 }
 
-/// The key stands for another one, beside which it may not be set.
+/// Whether the key is an alternative to another key, so that both cannot be set.
 fn stands_for_another(key: &str) -> bool {
     if key.ends_with("signer_url") || key == "wallet" {
         return true;
@@ -113,18 +115,18 @@ fn broken_files_and_values_are_named_with_their_place() {
     for (text, part) in [
         (
             "[node]\nnode_id = 7",
-            "node.toml:2:11: node.node_id must be a text",
+            "node.toml:2:11: node.node_id must be a string",
         ),
         (
             "[node]\nnode_id = \"A\"",
-            "node.toml:2:11: node.node_id is no good",
+            "node.toml:2:11: node.node_id is not valid",
         ),
         ("[consensus]\nthreshold = -1", "whole number, not negative"),
         ("[network]\nrate_limit_burst = 0", "must be 1 to"),
         ("[network]\nbootstrap_peers = [\"x\"]", "must be host:port"),
         (
             "[network]\nbootstrap_peers = [\"X@h:1\"]",
-            "node_id may hold",
+            "node_id may contain only",
         ),
         ("[mtls]\ntls_version = \"1.2\"", "must be \"1.3\""),
         ("[logging]\nlevel = \"loud\"", "is not a level"),
@@ -238,11 +240,13 @@ fn environment_lies_over_the_file_and_flags_over_both() {
 fn a_bad_environment_is_named() {
     assert_eq!(
         failure(with_environment(&[("THRESHOLD", "four")])),
-        "environment THRESHOLD: consensus.threshold must be a whole number, not negative, not this \"four\""
+        "environment THRESHOLD: consensus.threshold must be a whole number, not negative (found \
+         \"four\")"
     );
     assert_eq!(
         failure(with_environment(&[("QUORATE_NODE_DATADIR", "x")])),
-        "environment QUORATE_NODE_DATADIR: there is no key datadir in [node]: did you mean data_dir?"
+        "environment QUORATE_NODE_DATADIR: there is no key datadir in [node]: did you mean \
+         data_dir?"
     );
 }
 
@@ -597,7 +601,8 @@ fn keys_of_another_chain_are_named() {
         (
             &[endpoint, key, ("QUORATE_CHAIN_KEY_PATH", "k")][..],
             &ethereum,
-            "environment QUORATE_CHAIN_KEY_PATH: chain.key_path is the ledger's",
+            "environment QUORATE_CHAIN_KEY_PATH: chain.key_path applies only to the embedded \
+             ledger",
         ),
         (&[key][..], &ethereum, "chain.endpoints is missing"),
         (&[endpoint][..], &ethereum, "keys.chain_key_path is missing"),
@@ -633,7 +638,7 @@ fn what_kubernetes_says_of_its_services_is_no_key() {
         ("QUORATE_STORAGE_PORT", "tcp://10.0.0.8:2379"),
     ]);
     assert!(links.is_ok(), "{links:?}");
-    // Nor is it what somebody means who looks for the port.
+    // A variable that an operator set in order to choose the port is still an error.
     let meant = failure(with_environment(&[("QUORATE_NODE_PORT", "9000")]));
     assert!(meant.contains("there is no key port"), "{meant}");
 }

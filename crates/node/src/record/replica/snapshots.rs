@@ -1,11 +1,12 @@
-//! The latest snapshot of the state in `log.db`, and the archive of ballots that are over. One
-//! transaction changes both, behind all entries up to there.
+//! Stores the latest snapshot of the state, and the archive of finished ballots, in
+//! `log.db`. One transaction updates both, after all entries up to the snapshot have been
+//! written.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
 use quorate_protocol::segment::Head;
-use quorate_protocol::state::{Archive, Archived, LogState, Place, Snapshot, Whole};
+use quorate_protocol::state::{Archive, Archived, ListCursor, LogState, Snapshot, Whole};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 use rusqlite::types::FromSqlError;
@@ -15,8 +16,8 @@ use super::Replica;
 use crate::record::journal::{JournalError, column};
 
 impl Replica {
-    /// The log of the latest snapshot, if that can be read and the journal `holds` its head.
-    /// Else none, and all is derived anew.
+    /// Returns the state of the latest snapshot, if it is readable and the journal `holds` its
+    /// head. Otherwise returns `None`, and the state is derived from the beginning.
     pub(crate) fn restore(
         self: &Arc<Self>,
         rules: &Arc<Rules>,
@@ -34,7 +35,8 @@ impl Replica {
                 return Ok(Some(log_state));
             }
             tracing::warn!(
-                "snapshot.discarded: it is not of this log or version; all segments are read"
+                "snapshot.discarded: the snapshot belongs to another log or version, so the \
+                 node replays all segments"
             );
         }
         self.failure().map_or(Ok(()), Err)?;
@@ -117,7 +119,7 @@ impl Archive for Replica {
         self.select(sql, [after_ms, until_ms].map(column), tx_id)
     }
 
-    fn list(&self, state: BallotState, after: Option<&Place>, limit: usize) -> Vec<Place> {
+    fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize) -> Vec<ListCursor> {
         let sql = "SELECT tx_id, opened_ms FROM ballots
                    WHERE state = ?1 AND opened_ms <= ?2 AND (opened_ms < ?2 OR tx_id > ?3)
                    ORDER BY opened_ms DESC, tx_id LIMIT ?4";

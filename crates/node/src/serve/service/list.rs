@@ -1,8 +1,8 @@
-//! `List`: ballots by state, newest first, page by page.
+//! Implements `List`, which returns ballots by state, newest first, one page at a time.
 
 use prost::Message as _;
 use quorate_protocol::TxId;
-use quorate_protocol::state::Place;
+use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::{BallotState, ListRequest, ListResponse};
 
 use super::{Api, MAX_RESPONSE, ballot_of};
@@ -11,18 +11,18 @@ use crate::shared::status::ApiError;
 const DEFAULT_PAGE: usize = 100;
 const LARGEST_PAGE: usize = 1000;
 
-/// Ballots rendered in one look at the engine, so that a large page does not keep it
-/// from its votes.
+/// How many ballots are rendered in one query of the engine, so that a large page does not
+/// delay votes.
 const AT_ONCE: usize = 50;
 
-/// Names that a search goes through in one look at the engine, and how often.
+/// How many ids a search scans in one query of the engine, and how many queries it makes.
 const SEARCHED: (usize, usize) = (2_000, 10);
 
 /// A checked request.
 pub(super) struct Query {
     states: Vec<BallotState>,
     page: usize,
-    after: Option<Place>,
+    after: Option<ListCursor>,
     contains: String,
 }
 
@@ -33,7 +33,7 @@ impl Query {
             Ok(state) if state != BallotState::Unspecified => Ok(state),
             _ => Err(invalid(
                 "states",
-                format!("{number} is no state of a ballot"),
+                format!("{number} is not a valid ballot state"),
             )),
         };
         let states = request.states.iter().map(|n| state(*n));
@@ -48,7 +48,8 @@ impl Query {
         let after = match &*request.page_token {
             "" => None,
             token => Some(read_token(token).ok_or_else(|| {
-                let detail = "is not one that List has given: begin with an empty one";
+                let detail =
+                    "is not a token that List returned: start again with an empty page_token";
                 invalid("page_token", detail.to_owned())
             })?),
         };
@@ -65,11 +66,11 @@ impl Query {
     }
 }
 
-fn token((opened, tx_id): &Place) -> String {
+fn token((opened, tx_id): &ListCursor) -> String {
     hex::encode(format!("{}/{tx_id}", opened.0))
 }
 
-fn read_token(token: &str) -> Option<Place> {
+fn read_token(token: &str) -> Option<ListCursor> {
     let text = String::from_utf8(hex::decode(token).ok()?).ok()?;
     let (opened, tx_id) = text.split_once('/')?;
     Some((
@@ -78,8 +79,9 @@ fn read_token(token: &str) -> Option<Place> {
     ))
 }
 
-/// The places of a page; and behind which the next one begins, if there may be more.
-async fn places(api: &Api, query: Query) -> Result<(Vec<Place>, Option<Place>), ApiError> {
+/// Returns the positions of a page's ballots and, if there may be more, the position after
+/// which the next page begins.
+async fn places(api: &Api, query: Query) -> Result<(Vec<ListCursor>, Option<ListCursor>), ApiError> {
     let (mut found, mut after) = (Vec::new(), query.after);
     // One more than asked for tells whether there is a next page.
     let limit = if query.contains.is_empty() {
@@ -119,11 +121,11 @@ pub(super) async fn list(api: &Api, query: Query) -> Result<ListResponse, ApiErr
         let wanted = some.to_vec();
         let waits = api.payments.waits();
         let ballots = api.look(move |engine| {
-            let ballot = |(_, tx_id): &Place| ballot_of(engine, tx_id, waits.as_ref());
+            let ballot = |(_, tx_id): &ListCursor| ballot_of(engine, tx_id, waits.as_ref());
             wanted.iter().map(ballot).collect::<Vec<_>>()
         });
         for (place, ballot) in some.iter().zip(ballots.await?) {
-            // One that was removed meanwhile is not there any more.
+            // Skip a ballot that was removed in the meantime.
             let Some(ballot) = ballot else { continue };
             bytes += ballot.encoded_len() + 8;
             if bytes > MAX_RESPONSE && !response.ballots.is_empty() {

@@ -1,5 +1,6 @@
-//! From the certificate to the chain's word: what this node writes into the log, and what it
-//! asks the audit store and the chain.
+//! Builds the spans from a ballot's decision certificate to its result on the chain. They
+//! cover this node's writes to the replicated log and its requests to the audit store and
+//! the chain.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -34,7 +35,7 @@ impl Traces {
         self.questions.insert(ticket, question);
     }
 
-    /// This node puts a batch behind the log's head.
+    /// This node appends a batch to the log.
     pub(crate) fn writes(&mut self, ticket: Ticket, batch: &LogBatch) {
         let lock = Stage::SubmissionLock.name();
         let mut moves = BTreeSet::new();
@@ -179,7 +180,7 @@ impl Traces {
     /// The chain is asked.
     pub(crate) fn asks_chain(&mut self, ticket: Ticket, ask: &ChainAsk, state: &LogState) {
         let (tx_id, step) = match ask {
-            // Every node looks, all the time.
+            // Not traced, because every node polls the chain all the time.
             ChainAsk::Look { .. } => return,
             ChainAsk::Prepare { reservation, .. } => {
                 let Some(tx_id) = state.reserved_for(reservation.nonce).cloned() else {
@@ -237,7 +238,7 @@ impl Traces {
         }
     }
 
-    /// The chain's word is in the log.
+    /// The result on the chain is recorded in the log.
     pub(super) fn end_submission(&mut self, tx_id: &TxId, state: &'static str) {
         let until = self.handled.ended;
         let Some(ballot) = self.ballots.get_mut(tx_id) else {

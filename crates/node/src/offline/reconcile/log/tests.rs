@@ -1,9 +1,12 @@
+//! Tests which differences between two logs count as conflicts.
+
 use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
 
 use crate::offline::reconcile::log::*;
 use crate::offline::reconcile::script::Script;
 
-/// What `now` says otherwise than what was believed; these had left that log.
+/// The conflicts between `now` and the applied log, from which the given ballots were
+/// collected.
 fn said<'a>(
     believed: &Script,
     left: impl IntoIterator<Item = &'a TxId>,
@@ -44,12 +47,12 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
     let mut now = Script::new();
     assert_eq!(
         said(&believed, [&paid], &now),
-        ["nonce 7 was reserved for paid; now it is nobody's"]
+        ["nonce 7 was reserved for paid; now it is not reserved"]
     );
     now.submitted("other", 1);
     assert_eq!(
         said(&believed, [&paid], &now),
-        ["nonce 7 was reserved for paid; now it is other's"]
+        ["nonce 7 was reserved for paid; now it is reserved for other"]
     );
     // Whether the log has collected that or not.
     let mut now = Script::new();
@@ -57,7 +60,7 @@ fn what_was_collected_and_is_lost_is_a_conflict() {
     now.collect(&other);
     assert_eq!(
         said(&believed, [&paid], &now),
-        ["nonce 7 was reserved for paid; now it is other's"]
+        ["nonce 7 was reserved for paid; now it is reserved for other"]
     );
 }
 
@@ -82,7 +85,7 @@ fn another_end_is_a_conflict_on_whichever_side_it_was_collected() {
             "{was_left} {is_left}"
         );
     }
-    // It is no end any more.
+    // The ballot is no longer final.
     let (believed, tx_id) = lead(Confirmed, true);
     let mut now = Script::new();
     now.submitted("a", 1);
@@ -99,7 +102,7 @@ fn another_payload_for_the_same_nonce_is_a_conflict() {
     now.submitted("a", 2);
     assert_eq!(
         said(&believed, [], &now),
-        ["nonce 7 was reserved for a; now it is reserved otherwise"]
+        ["nonce 7 was reserved for a; now its reservation is different"]
     );
     // What had not ended may have an end now.
     let mut now = Script::new();
