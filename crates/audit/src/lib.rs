@@ -27,7 +27,9 @@ pub mod rows;
 pub mod seal;
 pub mod sqlite;
 mod store;
-#[cfg(any(test, feature = "suite"))]
+// The backends' unit tests run this suite, because they need the backends' private parts.
+#[cfg(test)]
+#[path = "../tests/conformance/mod.rs"]
 pub mod suite;
 mod time;
 pub mod verify;

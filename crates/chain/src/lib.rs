@@ -5,10 +5,13 @@
 
 mod api;
 pub mod ethereum;
+#[cfg(test)]
 pub mod faults;
 mod key;
 pub mod ledger;
-#[cfg(any(test, feature = "suite"))]
+// The backends' unit tests run this suite, because they need the backends' private parts.
+#[cfg(test)]
+#[path = "../tests/conformance/mod.rs"]
 pub mod suite;
 
 pub use api::{

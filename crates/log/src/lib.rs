@@ -9,8 +9,7 @@ mod api;
 pub mod embedded;
 pub mod etcd;
 pub mod pbft;
-#[cfg(feature = "suite")]
-pub mod suite;
+#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 pub use api::{Derived, LogStore, MemberStatus, StoreError};

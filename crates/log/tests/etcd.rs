@@ -2,14 +2,16 @@
 //! kills and restarts the leader. Another uses a proxy that forwards a request but drops its reply,
 //! once in each check.
 
+mod conformance;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use async_trait::async_trait;
+use conformance::{Builder, Store, run_all};
 use quorate_log::etcd::{Options, Plain};
-use quorate_log::suite::{Builder, Store, run_all};
 use quorate_log::{Etcd, LogStore};
 use quorate_protocol::Rules;
 use quorate_testkit::servers::{self, Proxy};

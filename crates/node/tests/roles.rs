@@ -212,3 +212,48 @@ async fn a_node_is_not_serving_before_it_is_in_service() {
     serving(&mut health, request()).await;
     cluster.client(0).submit(number("t", 1)).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relayed_act_counts_only_with_its_signature_and_only_from_a_node() {
+    use quorate_protocol::statement::{Body as _, OperatorActBody};
+    use quorate_protocol::wire::{OperatorActKind, RelayUnbanRequest, SignedStatement};
+    let mut cluster = Cluster::new(3, 2);
+    let _nodes = cluster.start_all().await;
+    let act = |kind, signer: usize| {
+        let body = OperatorActBody {
+            kind,
+            subject: cluster.ids[1].to_string(),
+            time_ms: now_ms(),
+            nonce: 0,
+            pardoned: (kind == OperatorActKind::Unban)
+                .then_some([1; 32])
+                .into_iter()
+                .collect(),
+        };
+        let statement =
+            quorate_protocol::statement::bytes_to_sign(&cluster.rules, &cluster.ids[1], &body);
+        let act = Some(SignedStatement {
+            signature: cluster
+                .node_key(signer)
+                .sign(OperatorActBody::DOMAIN, &statement),
+            statement,
+            approval: Vec::new(),
+        });
+        RelayUnbanRequest { act }
+    };
+    let mut node = VoteServiceClient::new(cluster.channel(0, &cluster.node_tls(1)));
+    let mut client = VoteServiceClient::new(cluster.channel(0, &cluster.person(0, "client")));
+    let (unban, give_up) = (OperatorActKind::Unban, OperatorActKind::GiveUp);
+    node.relay_unban(act(unban, 1)).await.unwrap();
+    for wrong in [act(unban, 2), act(give_up, 1), RelayUnbanRequest::default()] {
+        assert_eq!(
+            node.relay_unban(wrong).await.unwrap_err().code(),
+            Code::InvalidArgument
+        );
+    }
+    refused(
+        client.relay_unban(act(unban, 1)).await,
+        Code::PermissionDenied,
+        "WRONG_ROLE",
+    );
+}

@@ -59,6 +59,17 @@ pub fn shown_reason(stored: &str) -> String {
     )
 }
 
+/// Formats milliseconds in the one unit that suits them, such as `24 h`. It rounds down.
+pub fn span(ms: u64) -> String {
+    match ms / 1_000 {
+        0 => format!("{ms} ms"),
+        seconds @ 1..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
 /// Formats milliseconds for a message, such as `250 ms`, `30 s` or `24 h 2 min`. Longer durations
 /// are rounded up, so a reader who waits that long has waited long enough.
 pub fn duration(ms: u64) -> String {

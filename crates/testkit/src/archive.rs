@@ -56,7 +56,12 @@ impl Archive for MemoryArchive {
         rung.map(|(tx_id, ..)| tx_id.clone()).collect()
     }
 
-    fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize) -> Vec<ListCursor> {
+    fn list(
+        &self,
+        state: BallotState,
+        after: Option<&ListCursor>,
+        limit: usize,
+    ) -> Vec<ListCursor> {
         let all = self.whole().filter(|(_, is, _)| *is == state);
         let all = all.map(|(tx_id, _, whole)| (Reverse(whole.opened_ms), tx_id.clone()));
         let mut places: Vec<_> = all.filter(|place| Some(place) > after).collect();

@@ -1,5 +1,5 @@
-# These are the nodes of docker/compose.yaml. To scrape `quorate dev` on this machine, list
-# host.docker.internal:9101 to host.docker.internal:9105 instead.
+# These are the nodes of docker/compose.yaml. To scrape nodes on this machine, list them as
+# host.docker.internal:PORT instead. On Linux their health_addr must not be 127.0.0.1.
 - targets:
     - node1:8080
     - node2:8080

@@ -25,7 +25,6 @@ use rusqlite::{
 use tokio::sync::Mutex;
 
 use crate::api::{Block, Chain, ChainError};
-use crate::faults::Faults;
 use crate::key::ChainKey;
 
 mod integrity;
@@ -127,14 +126,6 @@ impl Ledger {
         &self.path
     }
 
-    /// Makes one block of what waits, an empty one if nothing does.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`].
-    pub async fn tick(&self) -> Result<(), ChainError> {
-        self.mine(1).await
-    }
-
     /// Walks the ledger from its genesis, computes every hash anew, and with the key
     /// checks every transaction's tag; gives the latest block.
     ///
@@ -163,6 +154,7 @@ impl Ledger {
     }
 
     /// Changes the file in one transaction.
+    #[cfg(test)]
     async fn change<T: Send + 'static>(
         &self,
         change: impl FnOnce(&Sql<'_>) -> rusqlite::Result<T> + Send + 'static,
@@ -425,8 +417,9 @@ impl Chain for Ledger {
     }
 }
 
+#[cfg(test)]
 #[async_trait]
-impl Faults for Ledger {
+impl crate::faults::Faults for Ledger {
     async fn hold(&self, hold: bool) -> Result<(), ChainError> {
         self.change(move |all| all.execute("UPDATE ledger SET held = ?1", [hold]).map(drop))
             .await

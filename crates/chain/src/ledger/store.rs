@@ -300,6 +300,7 @@ pub(super) fn mine(all: &Sql<'_>, identity: &Identity, empty: bool) -> rusqlite:
 
 /// Undoes the latest `depth` blocks, never the genesis. What was in them waits again,
 /// or is gone.
+#[cfg(test)]
 pub(super) fn undo(all: &Sql<'_>, depth: u32, keep: bool) -> rusqlite::Result<()> {
     let (last, _) = head(all)?;
     let stays = (last - i64::from(depth)).max(0);

@@ -8,6 +8,7 @@ use quorate_engine::{Prepared, Sighting};
 use tempfile::TempDir;
 
 use super::*;
+use crate::faults::Faults;
 use crate::suite::{Builder, ChainFixture, Fault, run_all};
 
 const ACCOUNT: &str = "treasury";
@@ -143,7 +144,7 @@ async fn auto_blocks_bury_each_transaction() {
         );
         assert_eq!(send(&ledger, &transaction).await, SendOutcome::NonceTooLow);
     }
-    ledger.tick().await.unwrap();
+    ledger.mine(1).await.unwrap();
     assert_eq!(ledger.verify_integrity().await.unwrap().number, 25);
 }
 

@@ -99,6 +99,16 @@ fn one(node: &Seen, findings: &mut Findings) {
         };
         findings.add(level, "ready", (name, found), &cause.advice);
     }
+    // A fork leaves every node ready, so only this alert shows it.
+    let tampering = info
+        .alerts
+        .iter()
+        .find(|it| it.name == "QuorateStoreTampering");
+    if let Some(alert) = tampering {
+        let advice = "if another node holds a different log, follow \"Resolve a fork\" in \
+                      docs/recovery.md. This warning ends five minutes after the last such alert";
+        findings.warn("board", (name, &alert.detail), advice);
+    }
     for warning in &info.warnings {
         let level = match warning.cause.as_str() {
             "revocations_ignored" => Level::Bad,

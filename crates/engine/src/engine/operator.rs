@@ -4,8 +4,8 @@
 //! accuse it.
 //!
 //! Lifting a ban needs t signed acts. Nodes exchange and keep the acts, and write them to the log
-//! once they have t. Acts of banned trustees count too. No stream carries those, so an operator may
-//! submit acts that others signed.
+//! once they have t. Acts of banned trustees count too. No stream carries those, so the banned
+//! node relays them with a call of their own, or an operator passes them on by hand.
 //!
 //! A direct message is acknowledged and shown, but not stored.
 

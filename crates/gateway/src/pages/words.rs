@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::evm::Call;
 use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
+pub(super) use quorate_protocol::words::span;
 use quorate_protocol::{Choice, Value};
 use time::OffsetDateTime;
 
@@ -26,16 +27,6 @@ pub(super) fn moment(ms: u64) -> Markup {
         at.second()
     );
     html! { time datetime={ (text) "Z" } { (text) " UTC" } }
-}
-
-/// A length of time in the unit that suits it.
-pub(super) fn span(ms: u64) -> String {
-    match ms / 1000 {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
 }
 
 /// A word that stands out; `tone` is a class of the style sheet, and never says it alone.

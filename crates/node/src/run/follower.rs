@@ -372,7 +372,9 @@ impl Follower {
         {
             tell(
                 "they continue the log of an earlier version, which this node does not have. \
-                 Start this node on an empty data_dir with a copy of another node's log.db"
+                 Move data_dir aside, and start this node on a new one that holds only a copy of \
+                 another node's log.db. The node will not vote during its quarantine, because it \
+                 has lost its sign guard"
                     .to_owned(),
             );
             tokio::time::sleep(LOOK_AGAIN).await;

@@ -124,7 +124,7 @@ pub enum StartError {
         reason: String,
     },
     /// The node's runtime could not be started.
-    #[error("cannot start the node's threads: {0}")]
+    #[error("the node could not start: {0}")]
     Runtime(String),
 }
 

@@ -6,13 +6,7 @@ use time::OffsetDateTime;
 
 /// Formats a duration in the unit that suits its length, such as `24 h`. It rounds down.
 pub(crate) fn duration(duration: Duration) -> String {
-    match duration.as_secs() {
-        0 => format!("{} ms", duration.as_millis()),
-        seconds @ 1..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
+    quorate_protocol::words::span(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Formats milliseconds since the Unix epoch as a date, such as `2026-12-27 10:01:05 UTC`.

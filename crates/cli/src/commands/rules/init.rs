@@ -88,9 +88,9 @@ struct PolicyArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Dissent {
-    /// The ballot is aborted, and the dissenting vote is a violation
+    /// The ballot is aborted. The dissenter is banned if t is above N/2
     Abort,
-    /// The ballot continues without the dissenting vote
+    /// The ballot continues without the dissenting vote. The dissenter is still banned
     Outvote,
 }
 

@@ -251,7 +251,7 @@ fn open(config: &Config, purpose: Purpose) -> Result<Opened, StartError> {
     let (store, audit, _) = open_stores(config, &genesis, lineage.clone(), purpose)?;
     if purpose == Purpose::Follow {
         // If a final block was undone, the operator has investigated that by now.
-        forget_final_block(&node.data_dir).map_err(|error| StartError::Directory {
+        forget_final_block(&node.data_dir).map_err(|error| StartError::ReadOnly {
             path: node.data_dir.clone(),
             reason: error.to_string(),
         })?;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_protocol::{Address, NodeId};
-use quorate_tls::{ClientTls, DialError, DialOptions, ExpectedPeer, PeerInfo, Registry, dial};
+use quorate_tls::{ClientTls, DialError, DialOptions, ExpectedPeer, Registry, dial};
 use rand::Rng as _;
 use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
@@ -321,10 +321,11 @@ async fn call(
 }
 
 /// Dials for a session outside of any node.
+#[cfg(feature = "lab")]
 pub(super) async fn dial_raw(
     tls: &Arc<ClientTls>,
     addr: &str,
-) -> Result<(PeerInfo, Ends), ConnectError> {
+) -> Result<(quorate_tls::PeerInfo, Ends), ConnectError> {
     let dialled = dial(tls, addr, ExpectedPeer::any(), &Registry::new(), options()).await?;
     let ends = open(dialled.channel)
         .await

@@ -8,6 +8,7 @@ mod backoff;
 mod codec;
 mod dial;
 mod pack;
+#[cfg(feature = "lab")]
 mod raw;
 mod roster;
 mod session;
@@ -31,6 +32,7 @@ use crate::watch::metrics::Meter;
 pub use codec::RawCodec;
 pub(crate) use dial::Dialler;
 pub use pack::MAX_FRAME;
+#[cfg(feature = "lab")]
 pub use raw::{RawError, RawSession, RawTarget, raw_session};
 pub(crate) use roster::Roster;
 pub(crate) use session::{Ends, serve};

@@ -81,8 +81,8 @@ pub enum JournalError {
     },
     /// A newer version of this program wrote it.
     #[error(
-        "the journal has schema version {0}, but this program supports only versions up to \
-         {SCHEMA}: run a newer version of Quorate"
+        "a file in data_dir has schema version {0}, which is newer than this program supports: \
+         run a newer version of Quorate"
     )]
     NewerSchema(i64),
     /// The thread that worked with it.

@@ -119,7 +119,12 @@ impl Archive for Replica {
         self.select(sql, [after_ms, until_ms].map(column), tx_id)
     }
 
-    fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize) -> Vec<ListCursor> {
+    fn list(
+        &self,
+        state: BallotState,
+        after: Option<&ListCursor>,
+        limit: usize,
+    ) -> Vec<ListCursor> {
         let sql = "SELECT tx_id, opened_ms FROM ballots
                    WHERE state = ?1 AND opened_ms <= ?2 AND (opened_ms < ?2 OR tx_id > ?3)
                    ORDER BY opened_ms DESC, tx_id LIMIT ?4";

@@ -81,7 +81,10 @@ fn read_token(token: &str) -> Option<ListCursor> {
 
 /// Returns the positions of a page's ballots and, if there may be more, the position after
 /// which the next page begins.
-async fn places(api: &Api, query: Query) -> Result<(Vec<ListCursor>, Option<ListCursor>), ApiError> {
+async fn places(
+    api: &Api,
+    query: Query,
+) -> Result<(Vec<ListCursor>, Option<ListCursor>), ApiError> {
     let (mut found, mut after) = (Vec::new(), query.after);
     // One more than asked for tells whether there is a next page.
     let limit = if query.contains.is_empty() {

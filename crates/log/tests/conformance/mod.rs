@@ -14,18 +14,18 @@ use quorate_protocol::Rules;
 use quorate_protocol::segment::MAX_SEGMENT_LEN;
 use quorate_testkit::Cluster;
 
-use crate::api::{LogStore, StoreError};
+use quorate_log::{LogStore, StoreError};
 
 /// Makes stores.
 #[async_trait]
-pub trait Builder: Send + Sync {
+pub(crate) trait Builder: Send + Sync {
     /// A fresh, empty store for the cluster that these rules are the genesis of.
     async fn store(&self, rules: Arc<Rules>) -> Box<dyn Store>;
 }
 
 /// One store, whatever it is made of.
 #[async_trait]
-pub trait Store: Send + Sync {
+pub(crate) trait Store: Send + Sync {
     /// A further handle on it.
     async fn handle(&self) -> Arc<dyn LogStore>;
 
@@ -45,7 +45,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 ///
 /// # Panics
 /// When a check fails.
-pub async fn run_all(builder: &dyn Builder) {
+pub(crate) async fn run_all(builder: &dyn Builder) {
     check("numbers follow each other", numbers(builder)).await;
     check("one segment for each number", one_for_each(builder)).await;
     check("the last is linearizable", last_is_true(builder)).await;
