@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use ed25519_dalek::Signer as _;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
 use ed25519_dalek::pkcs8::{DecodePrivateKey, EncodePrivateKey, KeypairBytes};
 use quorate_protocol::wire::SignatureScheme;
@@ -37,9 +37,7 @@ pub enum KeyError {
 /// A vote key or a node key. Wiped from memory when dropped; its `Debug` shows the
 /// public key only.
 pub struct SigningKey {
-    seed: Zeroizing<[u8; 32]>,
-    /// AWS-LC signs faster than dalek. dalek is still used to read and write the files.
-    first: Ed25519KeyPair,
+    first: ed25519_dalek::SigningKey,
     second: Option<ml_dsa::Key>,
 }
 
@@ -56,11 +54,9 @@ impl SigningKey {
 
     /// The key of a seed: for tests and reproducible development clusters. Whoever
     /// knows the seed has the key.
-    #[expect(clippy::expect_used, reason = "any 32 bytes are a seed")]
     pub fn from_seed(mut seed: [u8; 32]) -> Self {
         let key = Self {
-            first: Ed25519KeyPair::from_seed_unchecked(&seed).expect("a key"),
-            seed: Zeroizing::new(seed),
+            first: ed25519_dalek::SigningKey::from_bytes(&seed),
             second: None,
         };
         seed.zeroize();
@@ -88,7 +84,8 @@ impl SigningKey {
 
     /// Its public key.
     pub fn public_key(&self) -> PublicKey {
-        let first = self.first.public_key().as_ref();
+        let first = self.first.verifying_key();
+        let first = first.as_bytes().as_slice();
         match &self.second {
             None => PublicKey {
                 scheme: SignatureScheme::Ed25519,
@@ -104,7 +101,7 @@ impl SigningKey {
     /// The signature over `domain.tag() || statement`.
     pub fn sign(&self, domain: Domain, statement: &[u8]) -> Vec<u8> {
         let message = [domain.tag(), statement].concat();
-        let mut signature = self.first.sign(&message).as_ref().to_vec();
+        let mut signature = self.first.sign(&message).to_bytes().to_vec();
         if let Some(second) = &self.second {
             signature.extend(second.sign(&message));
         }
@@ -133,10 +130,7 @@ impl SigningKey {
             ),
         };
         let first = ed25519_dalek::SigningKey::from_pkcs8_pem(first).ok()?;
-        Some(Self {
-            second,
-            ..Self::from_seed(first.to_bytes())
-        })
+        Some(Self { first, second })
     }
 
     /// Writes a new key file, for its owner only; never over an old one.
@@ -153,7 +147,7 @@ impl SigningKey {
     /// Omits the public key, because every tool can read version 1 of PKCS#8.
     fn pem(&self) -> Option<Zeroizing<String>> {
         let mut pair = KeypairBytes {
-            secret_key: *self.seed,
+            secret_key: self.first.to_bytes(),
             public_key: None,
         };
         let pem = pair.to_pkcs8_pem(LineEnding::LF).ok();
