@@ -1,6 +1,7 @@
 //! Tests payments on Ethereum with the commands that users run, and tests that the data of earlier
 //! versions can be opened.
 
+mod answers;
 mod cluster;
 mod dev;
 mod geth;
@@ -9,5 +10,6 @@ mod independent;
 mod keystores;
 mod owners;
 mod refusals;
+mod rolling;
 mod stored;
 mod trustees;

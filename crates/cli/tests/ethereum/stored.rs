@@ -1,28 +1,24 @@
 //! Tests that this version opens the data of earlier versions without losing anything. The test
 //! data is in these archives:
 //!
-//! - `stores/first.tar.gz`: five trustees of `quorate dev`, on embedded stores of format 1.
-//! - `stores/cluster.tar.gz`: five trustees on etcd and PostgreSQL, of format 1: a member's data
-//!   directory and a dump. In text files `@DIR@` is the folder that it is unpacked to.
+//! - `stores/d9aad8f-embedded.tar.gz`: five trustees of `quorate dev`, on embedded stores of
+//!   format 1. `answers.rs` compares this and similar archives with what was answered then.
 //! - `stores/ethereum.tar.gz`: `quorate dev --chain anvil --nodes 3 --threshold 2 --seed stored`,
 //!   with its chain. It has paid `invoice-1` 0.1 ether, failed to pay `invoice-2`, and given
 //!   `invoice-3` up.
 //! - `stores/epochs.tar.gz`: `quorate dev --nodes 3 --threshold 3 --seed stored`, where node3 has
 //!   left, `second` was paid under t = 2, and t = 1 is proposed.
 
-use std::process::{Command, Stdio};
-
-use quorate_testkit::servers::etcd::EtcdOptions;
-use quorate_testkit::servers::{Durability, Etcd, Postgres, free_port};
+use std::process::Command;
 
 use crate::common::chain::Chain;
-use crate::common::{Dev, Home, Running, change_rules, until_status};
+use crate::common::{Dev, Home, change_rules, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 const ETHER: u128 = 1_000_000_000_000_000_000;
 
-fn unpack(archive: &str) -> Home {
+pub(super) fn unpack(archive: &str) -> Home {
     let home = Home::new();
     let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ethereum/stores/");
     let unpacked = Command::new("tar")
@@ -68,7 +64,7 @@ fn holds(home: &Home, dev: &Dev, proof: &str) {
 
 #[test]
 fn a_cluster_of_the_first_format_goes_on() {
-    let home = unpacked("first.tar.gz", 5);
+    let home = unpacked("d9aad8f-embedded.tar.gz", 5);
     let dev = Dev::start(&home, &["--seed", "store-of-d9aad8f"]);
     for (tx_id, state) in [
         ("paid-1", "CONFIRMED"),
@@ -79,7 +75,7 @@ fn a_cluster_of_the_first_format_goes_on() {
         has_state(&home, tx_id, state);
     }
     for proof in ["paid-1.proof", "liar.proof", "timeout.proof"] {
-        holds(&home, &dev, proof);
+        holds(&home, &dev, &format!("expected/{proof}"));
     }
     until_collected(&home, "paid-1");
     let status = home.run(&["status", "paid-1"]).expect(0).stdout;
@@ -154,70 +150,4 @@ fn a_cluster_that_paid_on_ethereum_goes_on() {
     let call = ["vote", "invoice-4", "--call", PAYEE, "--amount", "0.2ether"];
     home.vote(&[&call[..], &two].concat());
     assert_eq!(chain.balance(PAYEE), ETHER / 10 + ETHER / 5);
-}
-
-#[test]
-fn a_cluster_on_etcd_and_postgresql_goes_on() {
-    let home = unpack("cluster.tar.gz");
-    let dir = home.path().join("cluster");
-    let etcd = Etcd::start(EtcdOptions {
-        data: Some(dir.join("etcd")),
-        ..EtcdOptions::default()
-    });
-    let server = Postgres::start(Durability::Fast);
-    let database = server.database();
-    for role in ["quorate_owner", "quorate_node"] {
-        let made = database.sql(&format!("CREATE ROLE {role} LOGIN"));
-        made.expect("a superuser may");
-    }
-    database.load(&dir.join("audit.sql")).expect("it is whole");
-
-    let ports = [(); 5].map(|()| free_port());
-    let here = |file: &str| {
-        let mut text = std::fs::read_to_string(dir.join("keys").join(file)).expect("a file");
-        text = text.replace("@DIR@", &dir.to_string_lossy());
-        for (node, port) in (1..).zip(ports) {
-            text = text.replace(&format!(":900{node}"), &format!(":{port}"));
-            text = text.replace(&format!(":910{node}"), ":0");
-        }
-        text
-    };
-    std::fs::create_dir_all(home.contexts().parent().expect("a folder")).expect("a folder");
-    std::fs::write(home.contexts(), here("contexts.toml")).expect("a file");
-    let mut nodes = Vec::new();
-    for node in (1..=5).map(|number| format!("node{number}")) {
-        let own = format!("cluster/keys/{node}");
-        let ca = ["--dir", "cluster/keys"];
-        home.run(&[&["certs", "renew", &format!("{own}.crt")], &ca[..]].concat())
-            .expect(0);
-        home.run(&["certs", "renew", &format!("{own}-client.crt")])
-            .expect(0);
-        let config = format!("{own}.toml");
-        std::fs::write(home.path().join(&config), here(&format!("{node}.toml"))).expect("a file");
-        let mut command = home.command();
-        command.args(["run", "--config", &config]);
-        command.env("ETCD_ENDPOINTS", etcd.endpoint(0));
-        command.env("POSTGRES_URL", database.url_as("quorate_node"));
-        let log = std::fs::File::create(dir.join(&node).join("log")).expect("a file");
-        let child = command.stdout(Stdio::null()).stderr(log).spawn();
-        nodes.push(Running(child.expect("the binary runs")));
-    }
-    for (tx_id, state) in [("paid-1", "CONFIRMED"), ("split", "ABORTED_SPLIT")] {
-        until_status(&home, "node1", tx_id, |ballot| ballot["state"] == state);
-    }
-    let text = here("node1.toml");
-    let id = text.split("cluster_id = \"").nth(1).expect("an id");
-    let verify = ["verify", "paid-1.proof", "--cluster-id", &id[..64]];
-    home.run(&verify).expect(0);
-    let four = ["--node", "node1,node2,node3,node4", "--wait", "confirmed"];
-    // First without waiting: else three would wait for one that is still starting.
-    for flags in [&four[..2], &four] {
-        home.vote(&[&["vote", "new", "--value", "5"][..], flags].concat());
-    }
-    let mut audit = home.command();
-    audit.args(["audit", "verify", "--config", "cluster/keys/node1.toml"]);
-    audit.env("ETCD_ENDPOINTS", etcd.endpoint(0));
-    audit.env("POSTGRES_URL", database.url_as("quorate_node"));
-    let audited = audit.output().expect("it runs");
-    assert!(audited.status.success(), "{audited:?}");
 }
