@@ -204,9 +204,18 @@ $(OLD_QUORATE):
 	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --target-dir target -p quorate-cli
 
 .PHONY: upgrade-test
-upgrade-test: $(OLD_QUORATE) ## Build an earlier version from git, let its first payment get stuck, and test the upgrade of that cluster
+upgrade-test: $(OLD_QUORATE) ## Build an earlier version from git, and upgrade clusters of it, one node at a time under load and all at once
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture after_the_upgrade
+
+.PHONY: bench-against
+bench-against: ## Compare CPU time, throughput and disk use with the earlier version, in alternating runs
+	@tools/setup cluster
+	mkdir -p $(TARGET)/$(OLD_COMMIT)
+	git archive $(OLD_COMMIT) | tar -x -C $(TARGET)/$(OLD_COMMIT)
+	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --profile measure --target-dir target -p quorate-cli
+	cargo build --locked --profile measure -p quorate-cli
+	tools/bench-against $(TARGET)/$(OLD_COMMIT)/target/measure/quorate $(TARGET)/measure/quorate
 
 .PHONY: descriptor
 descriptor: ## Write the protobuf descriptor set of the API to target/quorate.binpb

@@ -1,0 +1,28 @@
+"""Reads how much CPU time the processes of a cluster of tools/cluster have used. Linux only."""
+
+import os
+from pathlib import Path
+
+TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+
+
+def seconds(state: Path) -> dict[str, float]:
+    """The CPU seconds of each part so far. PostgreSQL's figure includes its child processes."""
+    parts = {int(file.read_text().split()[0]): file.name for file in sorted((state / "run").iterdir())}
+    used = dict.fromkeys(parts.values(), 0.0)
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        try:
+            # The fields after the process's name, which may contain spaces. See proc_pid_stat(5).
+            fields = stat.read_text().rpartition(") ")[2].split()
+        except OSError:
+            continue
+        part = parts.get(int(stat.parent.name)) or parts.get(int(fields[1]))
+        if part:
+            used[part] += sum(map(int, fields[11:15])) / TICKS_PER_SECOND
+    own = os.times()
+    return {**used, "client": own.children_user + own.children_system}
+
+
+def ms_per_ballot(state: Path, before: dict[str, float], ballots: int) -> dict[str, float]:
+    """What each part has used since `before`, in milliseconds for each ballot."""
+    return {part: (used - before[part]) * 1000 / ballots for part, used in seconds(state).items()}
