@@ -11,7 +11,8 @@ use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
     Ballot, GetCertificateRequest, GetCertificateResponse, GetRulesRequest, GetRulesResponse,
     ListRequest, ListResponse, PayloadEncoding, SimulateRequest, SimulateResponse, StatusRequest,
-    SubmitRequest, SubmitResponse, WatchRequest, WatchResponse,
+    SubmitRequest, SubmitResponse, SubmitStreamRequest, SubmitStreamResponse, WatchRequest,
+    WatchResponse,
 };
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
@@ -24,7 +25,7 @@ use crate::remote::Target;
 const MAX_ANSWER_LEN: usize = 64 * 1024 * 1024;
 
 /// How long to wait beyond a call's deadline, so that the node can report the timeout itself.
-const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 
 /// A client of one node.
 #[derive(Clone, Debug)]
@@ -54,6 +55,19 @@ impl Client {
         let mut inner = self.inner.clone();
         self.call(request, async |request| inner.submit(request).await)
             .await
+    }
+
+    /// Opens a stream of votes. Each request must carry [`Self::timeout`].
+    pub(crate) async fn submit_stream(
+        &self,
+        votes: impl futures_util::Stream<Item = SubmitStreamRequest> + Send + 'static,
+    ) -> Result<Streaming<SubmitStreamResponse>, Status> {
+        Ok(self.inner.clone().submit_stream(votes).await?.into_inner())
+    }
+
+    /// How long one call may take.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// The ballot of a transaction.

@@ -139,7 +139,7 @@ impl Failure {
                 let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
                 format!(
                     "repeat the same command in about {}",
-                    crate::output::span(ms)
+                    quorate_protocol::words::duration(ms)
                 )
             });
         failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));

@@ -49,7 +49,7 @@ impl<A> Round<A> {
 
     /// Prints each node's result, and returns the same outcome as [`Round::end`].
     pub(crate) fn shown(self, out: Out, told: impl Fn(&A) -> String) -> Outcome {
-        let mut table = out.table(&["node", "what came of it"]);
+        let mut table = out.table(&["node", "result"]);
         for (name, answer) in &self.answers {
             let (tone, text) = match answer {
                 Ok(answer) => (Tone::Good, told(answer)),

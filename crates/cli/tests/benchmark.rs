@@ -8,7 +8,9 @@ fn ballots_are_confirmed_and_counted() {
     let home = Home::new();
     let _dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
     let closed = ["benchmark", "--ballots", "20", "--in-flight", "8", "--json"];
-    let told = home.run(&closed).expect(0).json();
+    let run = home.run(&closed).expect(0);
+    assert!(!run.stderr.contains("single calls"), "{}", run.stderr);
+    let told = run.json();
     assert_eq!(
         [&told["ballots"], &told["failed"], &told["nodes"]],
         [20, 0, 3]

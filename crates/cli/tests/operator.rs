@@ -68,6 +68,8 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
             "log_level",
             "ballots",
             "queues",
+            "warnings",
+            "lacks_revocation_list",
         ],
     );
     fields(
@@ -273,6 +275,7 @@ fn one_bans_for_its_node_and_all_for_the_cluster_and_all_lift_it() {
             "act",
             "pardoned",
             "acts_by",
+            "undelivered",
             "threshold",
             "lifted",
         ],

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 188] = messages![
+const MESSAGES: [(&str, Again); 191] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -199,6 +199,9 @@ const MESSAGES: [(&str, Again); 188] = messages![
     Submission,
     SubmitRequest,
     SubmitResponse,
+    SubmitError,
+    SubmitStreamRequest,
+    SubmitStreamResponse,
     SupersedeOp,
     Tally,
     TracedVote,

@@ -24,7 +24,8 @@ pub enum StoreError {
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
     /// It cannot be reached at the moment.
-    #[error("the store is unavailable: {0}")]
+    // A store that wraps another passes that store's error on as text.
+    #[error("the store is unavailable: {}", .0.trim_start_matches("the store is unavailable: "))]
     Unavailable(String),
     /// It belongs to another cluster.
     #[error("the store belongs to cluster {found}, not to {expected}: use another data directory")]

@@ -143,7 +143,7 @@ async fn a_full_disk_refuses_votes_loses_nothing_and_passes() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     });
-    assert!(told.await.contains("make room"));
+    assert!(told.await.contains("Free some space"));
     let status = StatusRequest {
         tx_id: "before".into(),
     };

@@ -30,4 +30,5 @@ mod restart;
 mod roles;
 mod snapshots;
 mod streams;
+mod submit_stream;
 mod traces;

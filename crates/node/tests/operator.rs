@@ -298,14 +298,11 @@ async fn one_bans_for_its_own_node_and_t_for_the_cluster_and_t_lift_it() {
         (one.acts_by, one.pardoned),
         (vec!["node1".to_owned()], vec![ban.proof_digest])
     );
-    // The banned trustee's operator counts, when its act is carried to the others.
+    // The banned trustee's operator counts too. Its node relays the act, and learns of the others.
     let two = unban(&cluster, 3, of(&cluster, 3)).await;
-    assert_eq!(two.acts_by, ["node4"]);
-    let with_hers = UnbanRequest {
-        acts: vec![two.act.expect("an act")],
-        ..of(&cluster, 3)
-    };
-    let three = unban(&cluster, 1, with_hers).await;
+    assert_eq!(two.acts_by, ["node1", "node4"]);
+    assert!(!two.undelivered);
+    let three = unban(&cluster, 1, of(&cluster, 3)).await;
     assert!(three.lifted, "{three:?}");
     for node in &nodes {
         let whom = whom.clone();

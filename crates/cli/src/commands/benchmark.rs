@@ -3,6 +3,7 @@
 
 mod load;
 mod serialisation;
+mod voter;
 
 use clap::{Args, value_parser};
 

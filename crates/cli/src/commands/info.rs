@@ -48,11 +48,18 @@ fn print(info: &InfoResponse, out: Out) {
     let ballots: Vec<_> = ballots.collect();
     let mut rows = vec![
         ("node", Tone::Plain, info.node_id.clone()),
-        ("it is", tone, how),
+        ("state", tone, how),
     ];
     for cause in &info.causes {
         let text = format!("{}: {}. {}", cause.cause, cause.detail, cause.advice);
         rows.push(("cause", Tone::Bad, text));
+    }
+    for warning in &info.warnings {
+        rows.push((
+            "warning",
+            Tone::Bad,
+            format!("{}: {}", warning.cause, warning.detail),
+        ));
     }
     rows.extend([
         ("version", Tone::Plain, version(info)),
@@ -202,7 +209,7 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
 
 fn print_all(round: &Round<InfoResponse>, out: Out) {
     let headings = [
-        "node", "it is", "version", "log", "record", "streams", "clock",
+        "node", "state", "version", "log", "record", "streams", "clock",
     ];
     let mut table = out.table(&headings);
     let now = clock_ms();

@@ -43,7 +43,7 @@ pub(crate) async fn run(args: ReputationArgs, out: Out) -> Outcome {
         "votes",
         "violations",
         "absent",
-        "stands",
+        "standing",
     ];
     let mut table = out.table(&headings);
     for trustee in &said.trustees {

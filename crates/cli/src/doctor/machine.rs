@@ -43,6 +43,8 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
     let rules = rules(&config, findings);
     keys(&config, rules.as_deref(), findings);
     certificate(&config, rules.as_deref(), findings);
+    // A start would only fail on the same files again.
+    let usable = rules.filter(|_| findings.count(super::Level::Bad) == 0);
     for why in config.mtls.paths().ignored_revocations() {
         findings.bad(
             "certificate",
@@ -50,7 +52,7 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
             "do what the finding says",
         );
     }
-    for (part, error) in rules.iter().flat_map(|rules| rehearse(&config, rules)) {
+    for (part, error) in usable.iter().flat_map(|rules| rehearse(&config, rules)) {
         if let Some(error) = error {
             findings.bad(
                 "start",
@@ -360,7 +362,16 @@ async fn stores(config: &Config, findings: &mut Findings) {
     if embedded && fresh("board.db") || is_new_member {
         findings.good("board", config.storage.coordinator.name(), later);
     } else {
-        match look_at_log(config.clone()).await {
+        // Looking at the log opens the audit store, which does not exist before the first start.
+        let (mut looking, scratch) = (config.clone(), tempfile::tempdir());
+        if let Some(scratch) = scratch
+            .as_ref()
+            .ok()
+            .filter(|_| !embedded && fresh("audit.db"))
+        {
+            looking.storage.embedded_dir = scratch.path().to_owned();
+        }
+        match look_at_log(looking).await {
             Err(error) => findings.bad(
                 "board",
                 ("storage.coordinator", error),

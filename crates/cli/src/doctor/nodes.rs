@@ -87,8 +87,8 @@ async fn ask(target: &Target) -> Outcome<Seen> {
 fn one(node: &Seen, findings: &mut Findings) {
     let (name, info) = (&node.name, &node.info);
     if !info.signing_stopped.is_empty() {
-        let advice = "if this is a quarantine, wait, because it ends by itself. For any other \
-             cause, see docs/alerts.md";
+        let advice = "a quarantine ends by itself, and a restart would make it begin again. For any \
+             other cause, see docs/alerts.md";
         findings.bad("signing", (name, &info.signing_stopped), advice);
     }
     for cause in &info.causes {
@@ -111,18 +111,13 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     for warning in &info.warnings {
         let level = match warning.cause.as_str() {
-            "revocations_ignored" => Level::Bad,
+            "revocations_ignored" | "trustee_banned" => Level::Bad,
             "transactions_unrecorded" | "vote_requests_unrecorded" => Level::Warn,
             // The checks of the chain and of the trustees report the other warnings.
             _ => continue,
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
-        findings.add(
-            level,
-            "ready",
-            (name, found),
-            "do what the finding says on the node's machine",
-        );
+        findings.add(level, "ready", (name, found), "do what the finding says");
     }
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),
@@ -147,10 +142,13 @@ fn one(node: &Seen, findings: &mut Findings) {
              cluster with the same name, or the context is outdated";
         findings.bad("cluster", (name, found), advice);
     }
+    let is_banned = info.warnings.iter().any(|it| it.cause == "trustee_banned");
     for peer in &node.peers {
         let (word, _) = crate::output::stream_word(peer);
         let advice = match (peer.banned, peer.refused, peer.connected) {
             (_, false, true) => continue,
+            // The ban explains the missing stream.
+            (false, false, false) if is_banned => continue,
             (true, ..) => {
                 "see the reason with `quorate violations`. If the ban is justified, do nothing. \
                  Otherwise t trustees must run `quorate unban`"

@@ -76,7 +76,7 @@ fn facts(out: Out, ballot: &Ballot, now: u64) -> Vec<(&'static str, String)> {
         facts.push((
             "rules",
             format!(
-                "epoch {}, N = {}, t = {}, f = {}, dissent = {dissent}, digest {}",
+                "epoch {}, N = {}, t = {}, liars tolerated = {}, dissent = {dissent}, digest {}",
                 rules.epoch,
                 rules.total_nodes,
                 rules.threshold,

@@ -20,7 +20,7 @@ pub(crate) use json::{message_json, message_json_as};
 pub(crate) use ledger::path_text;
 pub(crate) use ledger::print_ballot;
 pub(crate) use words::{
-    ago, choice_text, clock, clock_ms, encoding_of, short_hex, span, standing_word, state_word,
+    ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
     stream_word,
 };
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::cluster::ETHER;
 use super::hosts::{Host, set_up};
-use crate::common::{Running, until};
+use crate::common::{Running, signal, until};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
@@ -23,7 +23,7 @@ fn trustees_with_only_their_own_files_can_run_every_joint_command() {
     let nodes = start(&hosts);
     pay_and_find_the_missing_vote(&hosts);
     lock_out_and_lift_the_bans(&hosts);
-    ban_by_hand_and_lift_that(&hosts);
+    ban_by_hand_and_lift_that(&hosts, &nodes);
     give_up_a_payment_that_no_node_can_send(&hosts, &anvil, nodes);
     let _nodes = start(&hosts);
     change_the_rules_and_move_the_log(&hosts);
@@ -105,7 +105,20 @@ fn lock_out_and_lift_the_bans(hosts: &[Host; 5]) {
     );
     vote([dave], "first", "9gwei");
     alice.until_ready_says("no_trustee_to_spare");
-    assert!(alice.home.run(&["doctor"]).stdout.contains("to spare"));
+    assert!(
+        alice
+            .home
+            .run(&["doctor"])
+            .stdout
+            .contains("needs all of their votes")
+    );
+    dave.until_ready_says("trustee_banned");
+    let own = dave.home.run(&["doctor"]).expect(1).stdout;
+    assert!(
+        own.contains("quorate unban dave") && !own.contains("reach each other"),
+        "{own}"
+    );
+    assert!(dave.home.run(&["info"]).stdout.contains("trustee_banned"));
     vote([erin], "second", "9gwei");
     until_banned(hosts, "dave", true);
     until_banned(hosts, "erin", true);
@@ -149,15 +162,26 @@ fn lock_out_and_lift_the_bans(hosts: &[Host; 5]) {
     until_state(hosts, "third", "CONFIRMED");
 }
 
-/// An act can also be passed on by hand, for a node that reaches no other node.
-fn ban_by_hand_and_lift_that(hosts: &[Host; 5]) {
+fn ban_by_hand_and_lift_that(hosts: &[Host; 5], nodes: &[Running; 5]) {
     let [alice, bob, carol, _, erin] = hosts;
     for host in &hosts[..4] {
         host.run("ban erin");
     }
     until_banned(hosts, "erin", true);
+
+    // A banned node that reaches nobody prints a command with which a colleague passes its act on.
+    let others = |name| {
+        nodes[..4]
+            .iter()
+            .for_each(|it| signal(it.0.id().into(), name))
+    };
+    others("STOP");
+    let alone = erin.run("unban erin");
+    others("CONT");
+    let command = alone["hand_on"][0].as_str().expect("a command");
     bob.home.run(&["unban", "erin", "--act", "zz"]).expect(2);
-    for host in [erin, alice, bob, carol] {
+    bob.run(&command["quorate ".len()..]);
+    for host in [alice, carol] {
         host.run("unban erin");
     }
     until_banned(hosts, "erin", false);

@@ -374,7 +374,7 @@ impl Engine {
                 (left_ms > 0).then(|| {
                     format!(
                         "this node will not vote for another {}, because its journal was lost or \
-                         is out of date",
+                         is out of date (quarantine)",
                         quorate_protocol::words::duration(left_ms)
                     )
                 })

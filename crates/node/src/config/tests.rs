@@ -670,7 +670,9 @@ fn values_are_read_as_people_write_them() {
     }
     let wrong = failure(with("[node]", "listen_addr = \"node1:9001\""));
     assert!(wrong.contains("like 0.0.0.0:9000"), "{wrong}");
-    for peer in ["https://node2:9000", "2001:db8::5", "a:1 b:2"] {
+    let two = with("[network]", "bootstrap_peers = [\"a:1 b:2\"]").unwrap();
+    assert_eq!(two.network.bootstrap_peers.len(), 2);
+    for peer in ["https://node2:9000", "2001:db8::5"] {
         let wrong = failure(with("[network]", &format!("bootstrap_peers = [{peer:?}]")));
         assert!(wrong.contains("must be host:port"), "{wrong}");
     }

@@ -340,16 +340,18 @@ pub(crate) fn refine<B: Default>(response: http::Response<B>) -> http::Response<
     let Some(status) = Status::from_header_map(response.headers()) else {
         return response;
     };
-    if !status.details().is_empty() {
-        return response;
-    }
+    unreadable(&status).map_or(response, Status::into_http)
+}
+
+/// The typed error for a request that tonic could not decode, if that is what `status` means.
+pub(crate) fn unreadable(status: &Status) -> Option<Status> {
     let why = format!("the request cannot be read: {}", status.message());
-    let refined = match status.code() {
-        Code::Internal => ApiError::Malformed(why),
-        Code::OutOfRange | Code::ResourceExhausted => ApiError::TooLarge(why),
-        _ => return response,
-    };
-    Status::from(refined).into_http()
+    match status.code() {
+        _ if !status.details().is_empty() => None,
+        Code::Internal => Some(ApiError::Malformed(why).into()),
+        Code::OutOfRange | Code::ResourceExhausted => Some(ApiError::TooLarge(why).into()),
+        _ => None,
+    }
 }
 
 /// The refusal that clients get while the journal's disk is full.

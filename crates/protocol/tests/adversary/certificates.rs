@@ -62,13 +62,13 @@ fn good_reservation(cluster: &Cluster) -> Reservation {
 #[test]
 fn votes_without_decisions() {
     let why = broken(|_, proof| proof.decisions.clear());
-    assert!(why.contains("0 decisions where 3"), "{why}");
+    assert!(why.contains("0 decisions, but exactly 3"), "{why}");
 }
 
 #[test]
 fn decisions_without_votes() {
     let why = broken(|_, proof| proof.votes.clear());
-    assert!(why.contains("0 votes where 3"), "{why}");
+    assert!(why.contains("0 votes, but exactly 3"), "{why}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ use quorate_wire::v1::{BallotState, PayloadEncoding, SubmitRequest, WaitFor};
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::voter::Voter;
 use super::{BenchmarkArgs, Wait};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -25,7 +26,7 @@ pub(super) const MOST_IN_FLIGHT: u32 = 1_024;
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
-    let clients = &connect(args).await?;
+    let clients = &connect(args, out).await?;
     let name = SystemTime::now().duration_since(UNIX_EPOCH);
     let name = name.unwrap_or_default().as_micros();
     let began = Instant::now();
@@ -64,7 +65,7 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
 
 /// Connects to the nodes, and checks that they are enough trustees of one cluster that does not pay
 /// real money.
-async fn connect(args: &BenchmarkArgs) -> Outcome<Vec<Client>> {
+async fn connect(args: &BenchmarkArgs, out: Out) -> Outcome<Vec<Voter>> {
     let targets = args.remote.cluster()?;
     let clients = targets.iter().map(Client::connect);
     let clients = clients.collect::<Outcome<Vec<_>>>()?;
@@ -89,19 +90,21 @@ async fn connect(args: &BenchmarkArgs) -> Outcome<Vec<Client>> {
              `quorate dev`";
         return Err(Failure::usage(why).hint(hint));
     }
-    Ok(clients)
+    let voters = clients.into_iter().zip(&all);
+    Ok(voters
+        .map(|(client, rules)| Voter::start(client, rules.node_id.clone(), out))
+        .collect())
 }
 
 /// One vote at each node. An error is its reason, or the state that the ballot ended in.
-async fn ballot(clients: &[Client], tx_id: String, wait: Wait) -> Result<(), String> {
+async fn ballot(clients: &[Voter], tx_id: String, wait: Wait) -> Result<(), String> {
     let request = SubmitRequest {
         tx_id,
         vote: Some(Vote::Number(42)),
         wait: WaitFor::from(wait).into(),
     };
     for answer in join_all(clients.iter().map(|client| client.submit(request.clone()))).await {
-        let answer = answer.map_err(|why| why.reason().unwrap_or(why.message()).to_owned())?;
-        match (wait, answer.ballot.unwrap_or_default().state()) {
+        match (wait, answer?.ballot.unwrap_or_default().state()) {
             (Wait::Recorded, _)
             | (Wait::Decided, BallotState::Submitted)
             | (_, BallotState::Confirmed) => {}

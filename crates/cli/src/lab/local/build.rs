@@ -307,6 +307,14 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
         validity: Validity::authority(),
     };
     pki::init_cluster_ca(&init).map_err(|e| cannot(&e))?;
+    let empty_list = pki::Revoke {
+        ca_cert: layout.ca_dir().join("ca.crt"),
+        ca_key: layout.ca_dir().join("ca.key"),
+        serials: Vec::new(),
+        crl: layout.ca_dir().join("ca.crl"),
+        validity: Validity::authority(),
+    };
+    pki::revoke(&empty_list).map_err(|e| cannot(&e))?;
     let chain_key = match &plan.seed {
         Some(seed) => Ok(ChainKey::from_bytes(seeded(seed, "chain"))),
         None => ChainKey::generate(),
@@ -502,6 +510,9 @@ fn config(
             ),
         ),
     };
+    // A cluster that an earlier version created has no revocation list.
+    let crl = Some(layout.ca_dir().join("ca.crl")).filter(|file| file.exists());
+    let crl = crl.map_or_else(String::new, |file| format!("crl_path = {}\n", path(file)));
     format!(
         "# Written by `quorate dev`. Start this node alone with\n\
          #   quorate run --config {}\n\n\
@@ -509,7 +520,7 @@ fn config(
          advertise_addr = \"127.0.0.1:{port}\"\nhealth_addr = \"127.0.0.1:{health}\"\ndata_dir = {}\n\n\
          [keys]\nvote_key_path = {}\nnode_key_path = {}\n{keys}\n\
          [mtls]\nca_cert_path = {}\nclients_ca_path = {}\nnode_cert_path = {}\n\
-         node_key_path = {}\n\n\
+         node_key_path = {}\n{crl}\n\
          [network]\nbootstrap_peers = [{}]\n\n\
          [storage]\n{log_store}\nembedded_dir = {}\n\n\
          [consensus]\ncluster_id = \"{}\"\nrules_path = {}\ntotal_nodes = {}\nthreshold = {}\n\n\

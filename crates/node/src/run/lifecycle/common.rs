@@ -269,7 +269,8 @@ impl Common {
         readiness: &watch::Receiver<Readiness>,
     ) -> CancellationToken {
         let api = Arc::new(Api {
-            history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()),
+            history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
+            streams: Arc::default(),
             rules: self.rules.clone(),
             own: self.node_id.clone(),
             mailbox: self.mailbox.clone(),

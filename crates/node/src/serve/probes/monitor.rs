@@ -161,7 +161,7 @@ impl Monitor {
         if let Some(off) = self.clocks.off() {
             findings.push(Finding::new(Cause::ClockOff, off.to_string()));
         }
-        let (stores, (signing, has_none_to_spare)) = tokio::join!(self.stores(), self.engine());
+        let (stores, (signing, bans)) = tokio::join!(self.stores(), self.engine());
         findings.extend(signing);
         for (which, late) in self.beats.stalled() {
             let detail = format!(
@@ -176,10 +176,7 @@ impl Monitor {
         warnings.extend(self.requests.warning());
         let ignored = self.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
-        if has_none_to_spare {
-            let detail = "exactly t trustees are not banned, so every one of them must vote";
-            warnings.push(("no_trustee_to_spare", detail.into()));
-        }
+        warnings.extend(bans);
         Readiness {
             looked: true,
             findings,
@@ -189,28 +186,26 @@ impl Monitor {
 
     /// Returns why nothing is signed or decided, and whether bans have left exactly t trustees.
     /// An unresponsive driver is detected by its missing heartbeats instead.
-    async fn engine(&self) -> (Vec<Finding>, bool) {
+    async fn engine(&self) -> (Vec<Finding>, Vec<(&'static str, String)>) {
         let look = self.mailbox.look(|engine, now| {
             let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
-            let (able, rules) = (engine.able_trustees(), engine.state().rules());
-            let has_none_to_spare = able == rules.threshold() && able < rules.total();
             (
                 engine.signing_stopped(now),
                 ahead,
                 engine.too_few_trustees(),
-                has_none_to_spare,
+                ban_warnings(engine),
             )
         });
         let answered = tokio::time::timeout(self.limits.answer, look).await;
-        let Ok(Ok((stopped, ahead, too_few, has_none_to_spare))) = answered else {
-            return (Vec::new(), false);
+        let Ok(Ok((stopped, ahead, too_few, bans))) = answered else {
+            return (Vec::new(), Vec::new());
         };
         let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
         let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));
         let too_few = too_few.map(|why| Finding::new(Cause::TooFewTrustees, why));
         (
             stopped.into_iter().chain(ahead).chain(too_few).collect(),
-            has_none_to_spare,
+            bans,
         )
     }
 
@@ -323,6 +318,30 @@ impl Monitor {
                 .set(of(counts.archived));
         }
     }
+}
+
+/// What bans mean for this node, without making it unready.
+fn ban_warnings(engine: &quorate_engine::Engine) -> Vec<(&'static str, String)> {
+    let (able, rules, own) = (
+        engine.able_trustees(),
+        engine.state().rules(),
+        engine.node_id(),
+    );
+    let mut warnings = Vec::new();
+    if engine.state().is_banned(own) {
+        let detail = format!(
+            "this trustee is banned, so its votes do not count and other nodes refuse its \
+             connections. `quorate violations` says why. The ban ends when {} trustees have run \
+             `quorate unban {own}`",
+            rules.threshold()
+        );
+        warnings.push(("trustee_banned", detail));
+    }
+    if able == rules.threshold() && able < rules.total() {
+        let detail = "exactly t trustees are not banned, so every one of them must vote";
+        warnings.push(("no_trustee_to_spare", detail.to_owned()));
+    }
+    warnings
 }
 
 async fn answered<T, E: std::fmt::Display>(

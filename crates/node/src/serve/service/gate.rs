@@ -161,7 +161,8 @@ impl Rules {
         }
     }
 
-    fn limit(&self, caller: &Identity) -> Result<(), ApiError> {
+    /// Counts one call, or one vote on a stream, against the caller's rate limit.
+    pub(super) fn limit(&self, caller: &Identity) -> Result<(), ApiError> {
         if self.calls.fetch_add(1, Ordering::Relaxed) % FORGET_EVERY == FORGET_EVERY - 1 {
             self.limiter.retain_recent();
         }
@@ -177,7 +178,7 @@ impl Rules {
 
 /// How long the refusal of a rate-limited call is delayed. A badly behaved caller retries
 /// immediately, and a timer costs less than its next refusal.
-const REFUSED_AFTER: Duration = Duration::from_millis(100);
+pub(super) const REFUSED_AFTER: Duration = Duration::from_millis(100);
 
 /// Puts the gate before a service.
 #[derive(Clone)]
@@ -239,7 +240,10 @@ where
             });
         }
         let began = Instant::now();
-        let request = patience::within(self.rules.patience, request);
+        let mut request = patience::within(self.rules.patience, request);
+        if method == "SubmitStream" {
+            request.extensions_mut().insert(self.rules.clone());
+        }
         let answer = self.inner.call(request);
         let rules = self.rules.clone();
         let call = async move {
@@ -264,13 +268,14 @@ where
 }
 
 /// The methods that have their own metric label. All other paths share the label `other`.
-const METHODS: [&str; 24] = [
+const METHODS: [&str; 25] = [
     "Replicate",
     "MoveLog",
     "Exchange",
     "ReadLog",
     "RelayUnban",
     "Submit",
+    "SubmitStream",
     "Status",
     "Watch",
     "List",

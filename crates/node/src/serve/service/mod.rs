@@ -8,6 +8,7 @@ mod patience;
 mod quota;
 mod route;
 mod simulate;
+mod stream;
 mod unban;
 mod watch;
 
@@ -59,12 +60,13 @@ pub(crate) const MAX_REQUEST: usize = 256 * 1024;
 pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 
 /// What the methods need.
+#[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) rules: InForce,
     pub(crate) own: quorate_protocol::NodeId,
     pub(crate) mailbox: Mailbox,
     pub(crate) feed: Arc<Feed>,
-    pub(crate) history: serve::History,
+    pub(crate) history: Arc<serve::History>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) clock: Clock,
@@ -81,6 +83,7 @@ pub(crate) struct Api {
     pub(crate) messages: broadcast::Sender<MessageReceived>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) requests: Arc<VoteRequests>,
+    pub(crate) streams: Arc<stream::OpenStreams>,
 }
 
 impl From<Gone> for ApiError {
@@ -119,6 +122,34 @@ impl Drop for Abandon {
 }
 
 impl Api {
+    /// Casts one vote, whether it came by `Submit` or on a `SubmitStream`.
+    async fn cast(
+        &self,
+        client: Option<&PeerInfo>,
+        request: SubmitRequest,
+        deadline: Duration,
+        link: Option<TraceContext>,
+    ) -> Result<SubmitResponse, ApiError> {
+        let arrived = Instant::now();
+        let submit = read_submit(request).inspect_err(|_| {
+            self.meter.client_votes.of(["refused"]).inc();
+        })?;
+        if let Some((client, tx_id)) = client.zip(named(&submit)) {
+            self.requests
+                .note(client, tx_id, &submit.handed, self.clock.wall_ms());
+        }
+        let client = client.map(|peer| &peer.identity);
+        let mut answer = self
+            .submit_vote(client, submit, deadline, (arrived, link))
+            .await?;
+        self.payments.add_transaction(&mut answer.ballot).await;
+        Ok(SubmitResponse {
+            ballot: Some(answer.ballot),
+            vote: Some(answer.vote),
+            repeated: answer.repeated,
+        })
+    }
+
     async fn submit_vote(
         &self,
         client: Option<&Identity>,
@@ -393,38 +424,39 @@ impl VoteService for Api {
         &self,
         request: Request<SubmitRequest>,
     ) -> Result<Response<SubmitResponse>, Status> {
-        let arrived = Instant::now();
         let deadline = deadline(request.metadata());
         // The caller's trace is only linked, because the transaction has its own trace.
         let link = request.metadata().get(trace::HEADER);
         let link = link.and_then(|text| text.to_str().ok()?.parse().ok());
         let client = request.extensions().get::<PeerInfo>();
         let client = client.cloned();
-        let submit = read_submit(request.into_inner()).inspect_err(|_| {
-            self.meter.client_votes.of(["refused"]).inc();
-        })?;
-        if let Some((client, tx_id)) = client.as_ref().zip(named(&submit)) {
-            self.requests
-                .note(client, tx_id, &submit.handed, self.clock.wall_ms());
-        }
-        let client = client.as_ref().map(|peer| &peer.identity);
-        let mut answer = self
-            .submit_vote(client, submit, deadline, (arrived, link))
+        let answer = self
+            .cast(client.as_ref(), request.into_inner(), deadline, link)
             .await?;
-        self.payments.add_transaction(&mut answer.ballot).await;
-        let context = TxId::new(&answer.ballot.tx_id)
-            .ok()
-            .map(|tx_id| TraceContext::decision(&self.rules.get().cluster_id(), &tx_id));
-        let mut response = Response::new(SubmitResponse {
-            ballot: Some(answer.ballot),
-            vote: Some(answer.vote),
-            repeated: answer.repeated,
-        });
+        let context = answer
+            .ballot
+            .as_ref()
+            .and_then(|it| TxId::new(&it.tx_id).ok());
+        let context =
+            context.map(|tx_id| TraceContext::decision(&self.rules.get().cluster_id(), &tx_id));
+        let mut response = Response::new(answer);
         // Where the caller finds its transaction's trace.
         if let Some(value) = context.and_then(|c| c.to_string().parse().ok()) {
             response.metadata_mut().insert(trace::HEADER, value);
         }
         Ok(response)
+    }
+
+    type SubmitStreamStream = stream::Results;
+
+    async fn submit_stream(
+        &self,
+        request: Request<Streaming<wire::SubmitStreamRequest>>,
+    ) -> Result<Response<Self::SubmitStreamStream>, Status> {
+        Ok(Response::new(stream::open(
+            Arc::new(self.clone()),
+            request,
+        )?))
     }
 
     async fn status(

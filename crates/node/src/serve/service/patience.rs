@@ -11,7 +11,12 @@ use tonic::body::Body;
 use crate::shared::status::ApiError;
 
 /// The streaming methods, whose requests may stay open.
-const STREAMS: [&str; 3] = ["Exchange", "Replicate", "ServerReflectionInfo"];
+const STREAMS: [&str; 4] = [
+    "Exchange",
+    "SubmitStream",
+    "Replicate",
+    "ServerReflectionInfo",
+];
 
 /// Fails the request if it has not arrived completely in time.
 pub(super) fn within(patience: Duration, request: http::Request<Body>) -> http::Request<Body> {
