@@ -1,4 +1,5 @@
-//! What `make bench` holds a cluster against, on the same etcd and PostgreSQL:
+//! Measures the two baselines that `make bench` compares a cluster with, on the same etcd and
+//! PostgreSQL:
 //!
 //! - plain puts of 200 bytes;
 //! - the textbook way: for each of five votes a get, a compare-and-swap of the count, and an

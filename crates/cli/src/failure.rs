@@ -142,6 +142,8 @@ impl Failure {
                     quorate_protocol::words::duration(ms)
                 )
             });
+        // Waiting alone does not end a ban.
+        let retry = retry.filter(|_| failure.reason() != Some("TOO_FEW_TRUSTEES"));
         failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));
         failure
     }
@@ -301,6 +303,10 @@ fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
              payment has been made or may still be made, so never vote for it again. If it was \
              aborted, you may try again under a new tx_id once `quorate certificate` finds its \
              abort proof"
+        }
+        (_, Some("TOO_FEW_TRUSTEES")) => {
+            "see who is banned with `quorate reputation`. After a ban has been lifted, repeat \
+             this vote with the same tx_id"
         }
         (Code::NotFound, _) => "list the known transactions with `quorate list`",
         (_, Some("BANNED")) => {

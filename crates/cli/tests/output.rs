@@ -108,3 +108,24 @@ fn output_that_cannot_be_written_stops_no_work_and_hides_no_failure() {
     );
     assert_eq!(reader.join().expect("a reader"), proof);
 }
+
+#[test]
+fn a_dumb_terminal_gets_no_colours() {
+    let home = Home::new();
+    // `script` gives a command a terminal.
+    let line = format!("{} status first", env!("CARGO_BIN_EXE_quorate"));
+    for (terminal, has_colours) in [("xterm", true), ("dumb", false)] {
+        let mut script = home.command_of("script");
+        script
+            .args(["-qec", &line, "typescript"])
+            .env("TERM", terminal);
+        let shown = script
+            .env_remove("NO_COLOR")
+            .output()
+            .expect("script runs")
+            .stdout;
+        let shown = String::from_utf8_lossy(&shown);
+        assert!(shown.contains("error"), "{shown}");
+        assert_eq!(shown.contains('\u{1b}'), has_colours, "{terminal}: {shown}");
+    }
+}

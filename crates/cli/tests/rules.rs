@@ -90,3 +90,23 @@ fn nothing_is_paid_while_the_account_is_handed_over() {
         assert_eq!(dev.terminate(), 0);
     }
 }
+
+#[test]
+fn a_long_vote_timeout_is_announced_as_a_long_quarantine() {
+    let home = Home::enrolled();
+    for (timeout_ms, is_announced) in [("86400000", true), ("300000", false)] {
+        let init = format!(
+            "rules init --cluster solo --threshold 1 --members certs -o {timeout_ms}.rules \
+             --vote-timeout-ms {timeout_ms}"
+        );
+        let said = home
+            .run(&init.split(' ').collect::<Vec<_>>())
+            .expect(0)
+            .stderr;
+        assert_eq!(
+            said.contains("loses its disk") && said.contains("24 h"),
+            is_announced,
+            "{said}"
+        );
+    }
+}

@@ -1,9 +1,9 @@
-//! As much of `protoc` as `prost-build` calls: reads proto files with protox and writes
-//! their `FileDescriptorSet`.
+//! Implements the part of `protoc` that `prost-build` calls. It reads proto files with protox and
+//! writes their `FileDescriptorSet`.
 //!
-//! It takes `-I DIR`, `-o FILE`, `--include_imports`, `--include_source_info` and
-//! `--version`, and refuses all else: a flag that it passed over would give other code
-//! than the flag's caller wanted.
+//! It accepts `-I DIR`, `-o FILE`, `--include_imports`, `--include_source_info` and `--version`.
+//! It refuses every other flag, because ignoring one would generate code that the caller did not
+//! ask for.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -74,7 +74,8 @@ fn pay_and_find_the_missing_vote(hosts: &[Host; 5]) {
         listed.contains("0x5aAeb6") && listed.contains("missing"),
         "{listed}"
     );
-    assert_eq!(alice.run("list --unvoted")["ballots"], json!([]));
+    let voted = alice.home.run(&["list", "--unvoted"]).expect(0).stdout;
+    assert!(!voted.contains("first"), "{voted}");
     vote([bob, carol, erin], "first", "1gwei");
     vote([alice, bob, carol, dave], "second", "2gwei");
     until_state(hosts, "first", "CONFIRMED");

@@ -54,3 +54,41 @@ pub(super) fn anchor(file: &Path, settings: &mut Settings) {
         settings.insert(DATA_DIR, (anchored(Path::new(DATA)), place));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The node key's path and the data directory that result from a file in `dir`.
+    fn anchored(dir: &Path, lines: &str) -> [Option<Raw>; 2] {
+        let (file, mut settings) = (dir.join("node.toml"), Settings::new());
+        crate::config::source::read_file("node.toml", lines, &mut settings).unwrap();
+        anchor(&file, &mut settings);
+        [("keys", "node_key_path"), DATA_DIR].map(|key| Some(settings.get(&key)?.0.clone()))
+    }
+
+    #[test]
+    fn all_relative_paths_move_together_or_none_does() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = |path: &str| Some(Raw::Text(path.to_owned()));
+        let beside = |name: &str| text(&dir.path().join(name).display().to_string());
+        for name in ["node.key", "Cargo.toml"] {
+            std::fs::write(dir.path().join(name), "").unwrap();
+        }
+        let with = |key: &str, more: &str| {
+            anchored(dir.path(), &format!("keys.node_key_path = {key:?}\n{more}"))
+        };
+        assert_eq!(with("node.key", ""), [beside("node.key"), beside("data")]);
+        // Tests run in the crate's directory, which has `Cargo.toml` and `src`.
+        assert_eq!(with("Cargo.toml", ""), [text("Cargo.toml"), None]);
+        assert_eq!(
+            with("node.key", "node.data_dir = 'src'"),
+            [beside("node.key"), beside("src")]
+        );
+        assert_eq!(with("missing.key", ""), [text("missing.key"), None]);
+        // A journal beside the file is not abandoned for an empty directory.
+        assert_eq!(with("/node.key", ""), [text("/node.key"), None]);
+        std::fs::create_dir(dir.path().join("data")).unwrap();
+        assert_eq!(with("/node.key", ""), [text("/node.key"), beside("data")]);
+    }
+}

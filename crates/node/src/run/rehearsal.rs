@@ -19,14 +19,12 @@ use crate::run::stores::{open_audit, outward};
 /// Tries each part of a start. Returns the part's name, and why it failed if it did. Opening a
 /// keystore takes about a second.
 pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Option<StartError>)> {
-    let parts: [(_, fn(&Config, &Arc<Rules>) -> _); 4] = [
-        ("the signing keys", signing_keys),
-        ("the TLS certificates", certificates),
-        ("the chain's keys and settings", chain),
-        ("the stores' settings", stores),
-    ];
-    let tried = parts.map(|(name, part)| (name, part(config, rules).err()));
-    tried.into()
+    vec![
+        ("the signing keys", signing_keys(config, rules).err()),
+        ("the TLS certificates", certificates(config, rules).err()),
+        ("the chain's keys and settings", chain(config, rules).err()),
+        ("the stores' settings", stores(config, rules).err()),
+    ]
 }
 
 fn signing_keys(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
