@@ -142,7 +142,9 @@ impl PostgresAudit {
         link.run_within(link::LIMIT, async |client: &mut Client| {
             let all = client.transaction().await.map_err(away)?;
             let version = schema::migrate(&all).await?;
-            schema::add_unversioned(&all).await?;
+            for table in ["chain_transactions", "vote_requests"] {
+                schema::need_unversioned(&all, table).await?;
+            }
             schema::grant_again(&all).await?;
             if let Some(role) = node_role {
                 schema::grant(&all, role).await?;

@@ -92,7 +92,7 @@ async fn apply(all: &Transaction<'_>, migrations: &[&str]) -> Result<u32, AuditE
 }
 
 /// Creates the tables that have no schema version, where they are missing.
-pub(super) async fn add_unversioned(all: &Transaction<'_>) -> Result<(), AuditError> {
+async fn add_unversioned(all: &Transaction<'_>) -> Result<(), AuditError> {
     all.execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
         .await
         .map_err(away)?;
@@ -101,7 +101,7 @@ pub(super) async fn add_unversioned(all: &Transaction<'_>) -> Result<(), AuditEr
         .map_err(away)
 }
 
-/// Makes sure that one of those tables exists, before a node writes to it.
+/// Makes sure that one of those tables exists. Only the owner of the other tables may add it.
 pub(super) async fn need_unversioned(all: &Transaction<'_>, table: &str) -> Result<(), AuditError> {
     let sql = "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_class
                    WHERE relname = $1 AND pg_table_is_visible(oid)),

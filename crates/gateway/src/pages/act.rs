@@ -287,8 +287,16 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
                 node_id,
                 ..UnbanRequest::default()
             };
-            node.ask::<UnbanResponse>("OperatorService/Unban", request)
-                .await?;
+            let done: UnbanResponse = node.ask("OperatorService/Unban", request).await?;
+            if done.undelivered {
+                let main = html! {
+                    p .notice.warn {
+                        "This trustee is banned, and its node could not reach any other node, so its act does not count yet. "
+                        "Try again later, or run " code { "quorate unban " (done.node_id) } ", which prints a command for a colleague."
+                    }
+                };
+                return Ok(view.show("Not delivered", &main).into_response());
+            }
             "./trustees".to_owned()
         }
         Act::GiveUp { tx_id } => {

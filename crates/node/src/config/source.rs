@@ -342,7 +342,10 @@ fn of_text(key: &Key, text: &str) -> Option<Raw> {
         Kind::Number => text.parse().ok().map(Raw::Number),
         Kind::Flag => text.parse().ok().map(Raw::Flag),
         Kind::Ratio => ratio(text),
-        Kind::List => Some(Raw::List(items(key, text))),
+        // Here a comma always separates, so that an item that is not a URL is reported.
+        Kind::List => Some(Raw::List(
+            text.split(',').flat_map(|part| items(key, part)).collect(),
+        )),
     }
 }
 
