@@ -231,6 +231,10 @@ fn with_a_cluster(home: &Home, seen: &mut Seen) {
     let lie = ["--test-type", "double-vote", "--node", "node5"];
     let told = seen.run(home, "test-byzantine", &[&lie[..], &here].concat());
     let tx_id = told["tx_id"].as_str().expect("an id").to_owned();
+    until("the abort proof", || {
+        let run = home.run(&["certificate", &tx_id, "-o", "aborted.proof"]);
+        (run.code == 0).then_some(())
+    });
     let evidence = [&*tx_id, "--evidence-dir", "lies"];
     let saved = seen.run(home, "certificate", &evidence);
     let file = saved["files"][0].as_str().expect("a file");

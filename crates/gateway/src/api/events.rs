@@ -81,7 +81,7 @@ pub(crate) async fn serve(
             .unwrap_or_default();
         Ok::<_, Infallible>(event.data(json.to_string()))
     });
-    // An id without data is no event, but a browser resumes from it if it is cut off early.
+    // An id without data is not an event, but a browser resumes from it if it is cut off early.
     let start = start.map(|revision| Ok(Event::default().id(format!("{revision}.0"))));
     let events = stream::iter(start).chain(events);
     let events = Sse::new(events).keep_alive(KeepAlive::new().interval(ALIVE));
