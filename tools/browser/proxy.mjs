@@ -30,10 +30,18 @@ async function freePort() {
   return port;
 }
 
-test("behind nginx, under a prefix, and with nginx's own Host header", { timeout: 300_000 }, async (t) => {
+test("behind nginx, under a prefix", { timeout: 300_000 }, (t) => usePages(t, true));
+test("the same with nginx's own Host header", { timeout: 300_000 }, (t) => usePages(t, false));
+
+async function usePages(t, passesHost) {
   const [home, browser, troubles] = [new Home(), await chromium(), []];
   const put = (name, text) => writeFileSync(join(home.dir, name), text, { mode: 0o600 });
-  t.after(() => browser.close().then(() => home.end()));
+  let nginx;
+  t.after(async () => {
+    await browser.close();
+    if (nginx?.kill()) await once(nginx, "exit");
+    await home.end();
+  });
   await home.start("dev --base-port 0 --nodes 1 --threshold 1");
   const request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout gateway.key -out gateway.crt";
   execFileSync("openssl", request.split(" "), { cwd: home.dir, stdio: "ignore" });
@@ -43,11 +51,11 @@ test("behind nginx, under a prefix, and with nginx's own Host header", { timeout
   const gateway = new URL((await home.start("gateway --config gateway.toml")).url);
   const port = await freePort();
   const ports = { 8001: port, 8443: gateway.port };
-  put("quorate.conf", written("quorate.conf").replaceAll(/8001|8443/g, (it) => ports[it]).replace(/.*header Host.*/, ""));
+  const conf = written("quorate.conf").replaceAll(/8001|8443/g, (it) => ports[it]);
+  put("quorate.conf", passesHost ? conf : conf.replace(/.*header Host.*/, ""));
   execFileSync("sh", ["-c", `cat > nginx.conf <<END\n${written("nginx.conf")}END`], { cwd: home.dir });
   const env = { PATH: `${resolve(process.argv[3], "bin")}:${process.env.PATH}` };
-  const nginx = spawn("nginx", ["-p", home.dir, "-c", "nginx.conf", "-e", "stderr"], { env, stdio: "inherit" });
-  t.after(() => nginx.kill());
+  nginx = spawn("nginx", ["-p", home.dir, "-c", "nginx.conf", "-e", "stderr"], { env, stdio: "inherit" });
 
   const site = `https://localhost:${port}/quorate/`;
   const page = await browser.newPage({ ignoreHTTPSErrors: true });
@@ -67,7 +75,8 @@ test("behind nginx, under a prefix, and with nginx's own Host header", { timeout
   const link = page.getByRole("link", { name: "Download the certificate" });
   const proof = await page.request.get(await link.evaluate((it) => it.href));
   assert.equal(proof.status(), 200);
-  for (const way of ["EventSource", "WebSocket"]) {
+  // Chromium does not send Sec-Fetch-Site when it opens a WebSocket.
+  for (const way of passesHost ? ["EventSource", "WebSocket"] : ["EventSource"]) {
     const first = await page.evaluate((way) => new Promise((done, fail) => {
       const source = new window[way]("./v1/events?tx_id=..");
       source.onerror = fail;
@@ -80,4 +89,4 @@ test("behind nginx, under a prefix, and with nginx's own Host header", { timeout
     await page.locator("nav [aria-current]", { hasText: name }).waitFor();
   }
   assert.deepEqual(troubles, []);
-});
+}

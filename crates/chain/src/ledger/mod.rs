@@ -5,7 +5,7 @@
 //!
 //! A transaction goes into a block immediately if it has the account's next nonce, and waits
 //! otherwise. To give transactions depth without a clock, [`LedgerOptions::auto_blocks`] empty
-//! blocks follow each block with transactions. [`Ledger::tick`] adds one more block.
+//! blocks follow each block with transactions.
 //!
 //! Readers trust the file. [`Ledger::verify_integrity`] detects edits, but cannot detect that
 //! blocks were removed from the end.
