@@ -117,7 +117,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             _ => continue,
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
-        findings.add(level, "ready", (name, found), "do what the finding says");
+        findings.add(level, "ready", (name, found), "docs/operations.md has the procedure");
     }
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),

@@ -76,11 +76,10 @@ fn facts(out: Out, ballot: &Ballot, now: u64) -> Vec<(&'static str, String)> {
         facts.push((
             "rules",
             format!(
-                "epoch {}, N = {}, t = {}, liars tolerated = {}, dissent = {dissent}, digest {}",
+                "epoch {}, N = {}, t = {}, dissent = {dissent}, digest {}",
                 rules.epoch,
                 rules.total_nodes,
                 rules.threshold,
-                rules.tolerated,
                 short_hex(&rules.digest)
             ),
         ));
