@@ -117,7 +117,12 @@ fn one(node: &Seen, findings: &mut Findings) {
             _ => continue,
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
-        findings.add(level, "ready", (name, found), "docs/operations.md has the procedure");
+        findings.add(
+            level,
+            "ready",
+            (name, found),
+            "docs/operations.md has the procedure",
+        );
     }
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),
