@@ -194,6 +194,11 @@ invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of th
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_invoices
 
+.PHONY: load-test
+load-test: ## Run 1,000 ballots on ten nodes with t = 7 and three liars, and check that each liar is banned and nothing is paid twice
+	@tools/setup build
+	cargo test --workspace --locked --test cli -- --ignored --nocapture three_liars_among_ten
+
 # The commit that `make upgrade-test` upgrades from. Set OLD_QUORATE to use an existing binary instead.
 OLD_COMMIT := 8165bff
 export OLD_QUORATE ?= $(TARGET)/$(OLD_COMMIT)/target/debug/quorate
@@ -216,6 +221,12 @@ bench-against: ## Compare CPU time, throughput and disk use with the earlier ver
 	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --profile measure --target-dir target -p quorate-cli
 	cargo build --locked --profile measure -p quorate-cli
 	tools/bench-against $(TARGET)/$(OLD_COMMIT)/target/measure/quorate $(TARGET)/measure/quorate
+
+.PHONY: bench-sizes
+bench-sizes: ## Measure the CPU time that one node needs for a ballot in clusters of 5, 10 and 20 nodes
+	@tools/setup build
+	cargo build --locked --profile measure -p quorate-cli
+	tools/bench-sizes $(TARGET)/measure/quorate
 
 .PHONY: descriptor
 descriptor: ## Write the protobuf descriptor set of the API to target/quorate.binpb

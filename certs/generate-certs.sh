@@ -4,7 +4,7 @@
 # on (docs/setup.md says what each is). Calls `quorate certs`, which does the work.
 #
 #   certs/generate-certs.sh [--cluster NAME] [--nodes N] [--threshold T]
-#                           [--dir DIR] [--san HOST]...
+#                           [--chain none] [--dir DIR] [--san HOST]...
 #
 # Real trustees do not do this: each makes its own keys on its own machine, see
 # docs/setup.md. What is there already is kept, so a second run changes nothing.
@@ -23,6 +23,7 @@ usage() {
   --cluster NAME   the cluster's name, a-z 0-9 -     [quorate]
   --nodes N        trustees, named node1, node2 ...  [5]
   --threshold T    votes that decide                 [two thirds of N, rounded up]
+  --chain none     only issue certificates           [pay on the embedded ledger]
   --dir DIR        where the files go                [certs]
   --san HOST       another name or address of every node; may be repeated
 The binary is \$QUORATE, else target/debug/quorate, else \`quorate\` on the PATH.
@@ -34,18 +35,20 @@ die() {
     exit 2
 }
 
+chain=
 while [ $# -gt 0 ]; do
     case $1 in
     -h | --help)
         usage
         exit 0
         ;;
-    --cluster | --nodes | --threshold | --dir | --san)
+    --cluster | --nodes | --threshold | --chain | --dir | --san)
         [ $# -ge 2 ] || die "$1 needs a value"
         case $1 in
         --cluster) cluster=$2 ;;
         --nodes) nodes=$2 ;;
         --threshold) threshold=$2 ;;
+        --chain) chain=$2 ;;
         --dir) dir=$2 ;;
         --san) sans+=(--san "$2") ;;
         esac
@@ -87,6 +90,6 @@ for number in $(seq 1 "$nodes"); do
     members+=("$dir/$id.member")
 done
 once "$dir/genesis.rules" "$quorate" rules init --cluster "$cluster" --threshold "$threshold" \
-    --members "${members[@]}" --output "$dir/genesis.rules"
+    --members "${members[@]}" ${chain:+--chain "$chain"} --output "$dir/genesis.rules"
 
 "$quorate" rules show "$dir/genesis.rules"

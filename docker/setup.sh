@@ -8,6 +8,7 @@
 #
 #   NODES            the number of trustees                    [5]
 #   THRESHOLD        the number of votes that decide           [4]
+#   CHAIN            "none" for a cluster without a chain      [the embedded ledger]
 #   HOST_PATTERN     the address at which a node is reached    [node%d:9000]
 #   LISTEN_PATTERN   the address on which a node listens       [0.0.0.0:9000]
 #   HEALTH_PATTERN   the address for health and metrics        [0.0.0.0:8080]
@@ -32,7 +33,7 @@ filled() {
 
 QUORATE=${QUORATE:-quorate}
 export QUORATE
-"$generate" --dir "$dir" --nodes "$nodes" --threshold "$threshold"
+"$generate" --dir "$dir" --nodes "$nodes" --threshold "$threshold" ${CHAIN:+--chain "$CHAIN"}
 cluster_id=$("$QUORATE" --json rules show "$dir/genesis.rules" |
     sed -n 's/.*"cluster_id": *"\([0-9a-f]\{64\}\)".*/\1/p' | head -n 1)
 [ -n "$cluster_id" ] || {
@@ -45,6 +46,9 @@ if [ ! -e "$dir/chain.key" ]; then
     (umask 077 && od -An -v -tx1 -N32 /dev/urandom | tr -d ' \n' >"$dir/chain.key.new")
     mv "$dir/chain.key.new" "$dir/chain.key"
 fi
+
+ledger_key=
+[ "${CHAIN:-}" = none ] || ledger_key="key_path = \"$dir/chain.key\""
 
 for number in $(seq 1 "$nodes"); do
     id=node$number
@@ -83,7 +87,7 @@ cluster_id = "$cluster_id"
 rules_path = "$dir/genesis.rules"
 
 [chain]
-key_path = "$dir/chain.key"
+$ledger_key
 END
 done
 echo "cluster id: $cluster_id"

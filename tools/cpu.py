@@ -6,6 +6,12 @@ from pathlib import Path
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
+def of_process(pid: int) -> float:
+    """The CPU seconds that one process has used so far."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
+    return sum(map(int, fields[11:13])) / TICKS_PER_SECOND
+
+
 def seconds(state: Path) -> dict[str, float]:
     """The CPU seconds of each part so far. PostgreSQL's figure includes its child processes."""
     parts = {int(file.read_text().split()[0]): file.name for file in sorted((state / "run").iterdir())}

@@ -14,6 +14,7 @@ import collections
 import json
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -299,13 +300,9 @@ def recovery(run):
         return None
 
     trace_id = until("the trace of demo-6", found)
-    # Its last moments died with it: it is not said that it ever sent anything. But the
-    # board knows who had the lease, and another node brought the end into the log.
+    # The crashed node's last spans died with it, and another node wrote the result to the log.
     trace = run.trace_of(trace_id, lambda t: has(t, VOTING | {"decision.closed", "board.conclude"}))
-    closed = trace.named("decision.closed")[0]
-    leases = [log for log in closed["logs"] if tags(log)["event"] == "lease taken"]
-    check(leases, closed)
-    dead = f"quorate-{tags(leases[0])['quorate.submitter']}"
+    dead = "quorate-" + re.search(r"(node\d+): Crash", json.dumps(told))[1]
     check(dead not in map(trace.service, trace.named("submission.submit")), f"{dead} lives")
     concluded = [
         trace.service(span) for span in trace.named("board.conclude")

@@ -1,5 +1,5 @@
 //! Measures the throughput of each audit store: how many entries of the replicated log it projects
-//! per second, in batches like those of a node, and how many engine requests it answers.
+//! per second, in batches like those of a node.
 //!
 //! ```text
 //! cargo run --release -p quorate-audit --example throughput [seconds per line]
@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use quorate_audit::postgres::{Options, PostgresAudit};
 use quorate_audit::{AuditStore, Mark, SqliteAudit};
-use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::Rules;
 use quorate_protocol::wire::{BoardEntry, BoardEvent, VoteRecorded, board_event::Event};
 use quorate_testkit::servers::{Durability, Postgres};
@@ -19,9 +18,6 @@ use quorate_testkit::{Cluster, NOW, number, tx};
 
 /// Entries in one batch.
 const BATCH: u64 = 256;
-
-/// Engines that ask at once.
-const ASKING: u64 = 8;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -39,11 +35,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let rate = projected(store.as_ref(), &cluster, each).await?;
         println!(
             "{:<9} votes projected       {rate:>8.0} /s",
-            store.backend()
-        );
-        let rate = asked(&store, &cluster, each).await;
-        println!(
-            "{:<9} PENDING rows, 8 at once {rate:>6.0} /s",
             store.backend()
         );
     }
@@ -86,35 +77,4 @@ fn vote(cluster: &Cluster, revision: u64) -> BoardEntry {
             event: Some(event),
         }],
     }
-}
-
-async fn asked(store: &Arc<dyn AuditStore>, cluster: &Cluster, each: Duration) -> f64 {
-    let begun = Instant::now();
-    let mut asking = tokio::task::JoinSet::new();
-    for engine in 0..ASKING {
-        let store = Arc::clone(store);
-        let rules = Arc::clone(cluster.rules());
-        asking.spawn(async move {
-            let mut done = 0;
-            while begun.elapsed() < each {
-                let nonce = done * ASKING + engine;
-                let (tx_id, value) = (tx(&format!("asked{nonce}")), number(nonce));
-                let reservation = quorate_protocol::wire::Reservation {
-                    account: rules.chain().account.clone(),
-                    nonce,
-                    payload: rules.payload(&tx_id, &value),
-                };
-                let ask = AuditAsk::Pending {
-                    tx_id,
-                    value,
-                    reservation,
-                };
-                assert_eq!(store.ask(ask).await, AuditAnswer::Done);
-                done += 1;
-            }
-            done
-        });
-    }
-    let sum: u64 = asking.join_all().await.into_iter().sum();
-    sum as f64 / begun.elapsed().as_secs_f64()
 }

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::TxId;
-use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{BoardEntry, Reservation};
+use quorate_protocol::wire::BoardEntry;
 
 use crate::VerifyError;
 use crate::batch::Batch;
-use crate::fork::{Contradicted, Divergence};
+use crate::fork::Divergence;
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::page::Page;
@@ -37,12 +35,11 @@ where
     let Some(last) = last_common(store, store.lineage(), &found, &mut log).await? else {
         return Ok(None);
     };
-    let (page, ahead) = given(store.lineage(), &last, &mut log).await?;
+    let page = given(store.lineage(), &last, &mut log).await?;
     Ok(Some(Divergence {
         found,
         last,
         page,
-        ahead,
         contradicted: None,
     }))
 }
@@ -70,27 +67,21 @@ where
         return Ok(None);
     }
     let batch = Batch::new(found.revision, next, lineage)?;
-    let first = store.digests(0, 1).await?;
-    let (page, ahead) = given(lineage, &found, &mut log).await?;
+    let page = given(lineage, &found, &mut log).await?;
     Ok(Some(Divergence {
         found,
         last: found,
         page,
-        ahead,
-        contradicted: Some(Contradicted {
-            tx_ids: batch.tx_ids(),
-            knows_all: found.revision == 0 || first.first().is_some_and(|(at, _)| *at == 1),
-        }),
+        contradicted: Some(batch.tx_ids()),
     }))
 }
 
-/// Returns the rows derived from the log up to `last`, and the first reservation of each
-/// transaction after `last`.
+/// Returns the rows derived from the log up to `last`.
 async fn given<Read>(
     lineage: &Lineage,
     last: &Mark,
     log: &mut impl FnMut(u64) -> Read,
-) -> Result<(Page, BTreeMap<TxId, Reservation>), VerifyError>
+) -> Result<Page, VerifyError>
 where
     Read: Future<Output = Result<Vec<BoardEntry>, String>>,
 {
@@ -99,34 +90,15 @@ where
         let row = ReputationRow::new(member.peer_id, member.node_id);
         page.members.load(member.peer_id, row);
     }
-    let mut ahead = BTreeMap::new();
     let mut after = 0;
-    loop {
+    while after < last.revision {
         let mut entries = log(after).await.map_err(VerifyError::Log)?;
-        let common = entries.partition_point(|entry| entry.revision <= last.revision);
-        let rest = entries.split_off(common);
-        if let Some(end) = entries.last() {
-            let batch = Batch::new(after, &entries, lineage)?;
-            after = end.revision;
-            batch.carry_out(&mut page)?;
-        }
-        let Some(end) = rest.last() else {
-            if common == 0 {
-                break;
-            }
-            continue;
-        };
+        entries.retain(|entry| entry.revision <= last.revision);
+        let Some(end) = entries.last() else { break };
+        Batch::new(after, &entries, lineage)?.carry_out(&mut page)?;
         after = end.revision;
-        for event in rest.iter().flat_map(|entry| &entry.events) {
-            if let (Some(Event::Reserved(reserved)), Ok(tx_id)) =
-                (&event.event, TxId::new(&event.tx_id))
-                && let Some(reservation) = &reserved.reservation
-            {
-                ahead.entry(tx_id).or_insert_with(|| reservation.clone());
-            }
-        }
     }
-    Ok((page, ahead))
+    Ok(page)
 }
 
 /// Returns the last revision that the store's fork and the log share. Returns `None` if they agree

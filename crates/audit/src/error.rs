@@ -30,9 +30,8 @@ pub enum AuditError {
         /// The revision of the entry.
         found: u64,
     },
-    /// The log and the stored rows contradict each other, so nothing was written. Either somebody
-    /// wrote to the database directly, or an engine wrote a row for a reservation that the log has
-    /// since lost. See [`contradicted`](crate::divergence::contradicted).
+    /// The log and the stored rows contradict each other, so nothing was written. Somebody has
+    /// written to the database directly. See [`contradicted`](crate::divergence::contradicted).
     #[error(
         "the audit record contradicts the log: {0}; run `quorate audit verify` to list the \
          affected rows"

@@ -4,14 +4,10 @@
 //! The log loses a fork when it is restored from an older copy and the nodes continue from there
 //! (`quorate reconcile --accept-loss`). Rows projected from the lost fork are quarantined, never
 //! deleted. The projection then resumes at the revision where the two forks diverge.
-//!
-//! Quarantined rows still count for the uniqueness constraints on submissions, because a
-//! transaction that was reserved in the lost fork may already have been sent to the chain.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use quorate_protocol::TxId;
-use quorate_protocol::wire::Reservation;
 
 use crate::mark::Mark;
 use crate::page::Page;
@@ -54,7 +50,7 @@ pub struct LostRow {
     pub tx_id: Option<TxId>,
     /// The state that it shows: of a submission, or how a transaction ended.
     pub state: Option<SubmissionState>,
-    /// Account and nonce of a reservation that the log does not have.
+    /// The account and nonce of a submission.
     pub place: Option<(String, u64)>,
     /// The row's former content, with bytes in hexadecimal. `None` if the row is still in its
     /// table.
@@ -73,20 +69,9 @@ pub struct Divergence {
     pub(crate) last: Mark,
     /// The rows that the log gives up to there.
     pub(crate) page: Page,
-    /// What the log reserves after it: the first reservation of each transaction.
-    pub(crate) ahead: BTreeMap<TxId, Reservation>,
-    /// Set when nothing that was projected is lost.
-    pub(crate) contradicted: Option<Contradicted>,
-}
-
-/// Entries that rows of the store contradict.
-#[derive(Debug)]
-pub(crate) struct Contradicted {
-    /// The transactions that they are about.
-    pub(crate) tx_ids: BTreeSet<TxId>,
-    /// The store was projected from the log's first entry onwards. Only a projection writes final
-    /// states, so in that case no final state can come from a different log.
-    pub(crate) knows_all: bool,
+    /// The transactions of the entries that stored rows contradict. It is set only when nothing
+    /// that was projected is lost.
+    pub(crate) contradicted: Option<BTreeSet<TxId>>,
 }
 
 impl Divergence {
@@ -165,22 +150,6 @@ pub(crate) fn all_but_lost(table: &str) -> String {
     format!(
         "SELECT * FROM {table} WHERE NOT {} ORDER BY id",
         is_lost(table)
-    )
-}
-
-/// Returns an SQL query for a transaction's submissions in lost forks. `tx_id` names the SQL
-/// parameter that holds the transaction's ID.
-pub(crate) fn submissions_of(tx_id: &str) -> String {
-    format!(
-        "SELECT state, account, nonce, EXISTS (
-             SELECT 1 FROM blockchain_submissions AS now WHERE now.account = lost.account
-                 AND now.nonce = lost.nonce AND now.state = 'CONFIRMED'
-             UNION ALL SELECT 1 FROM blockchain_submissions_archive AS now
-             WHERE now.account = lost.account AND now.nonce = lost.nonce
-                 AND now.state = 'CONFIRMED') AS taken, tx_id
-         FROM lost_rows AS lost
-         WHERE tx_id = {tx_id} AND of_table = '{SUBMISSIONS}'
-             AND (account IS NOT NULL OR state LIKE 'ABORTED_%')"
     )
 }
 

@@ -1,13 +1,9 @@
 //! The audit store keeps a durable SQL record of what the cluster did, in SQLite ([`SqliteAudit`])
 //! or PostgreSQL ([`PostgresAudit`]).
 //!
-//! The store is written in two main ways:
-//!
-//! - [`AuditStore::project`] turns entries of the replicated log into rows. The rows and the
-//!   revision reached are committed in one SQL transaction, so a database outage loses nothing and
-//!   a restart repeats nothing.
-//! - [`AuditStore::ask`] lets an engine record a submission before sending it to the ledger.
-//!   Uniqueness constraints on these rows guard against a second payment.
+//! The store is a projection of the replicated log. [`AuditStore::project`] turns entries into
+//! rows. The rows and the revision reached are committed in one SQL transaction, so a database
+//! outage loses nothing and a restart repeats nothing.
 
 pub mod archive;
 mod batch;
@@ -15,7 +11,6 @@ mod change;
 pub mod divergence;
 mod error;
 mod evidence;
-mod fence;
 pub mod fork;
 mod lineage;
 pub mod mark;

@@ -5,7 +5,7 @@
 //! whole log to an empty page gives the rows that `quorate audit verify` expects.
 //!
 //! Nothing else may change the rows between loading and writing. SQLite has a single writer, and
-//! the PostgreSQL backend takes advisory locks in a fixed order.
+//! the PostgreSQL backend locks the cursor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -189,6 +189,13 @@ impl Page {
         self.votes.values().flat_map(Table::written)
     }
 
+    /// The changed submissions whose transaction is in a block, for `submission_variants`.
+    pub(crate) fn sent(&self) -> impl Iterator<Item = &SubmissionRow> {
+        self.submissions.written().filter(|row| {
+            row.block_number.is_some() && row.tx_hash.as_ref().is_some_and(|it| !it.is_empty())
+        })
+    }
+
     /// A vote as it was read.
     pub(crate) fn load_vote(&mut self, vote: VoteRow) {
         let votes = self.votes.entry(vote.tx_id.clone()).or_default();
@@ -225,6 +232,7 @@ impl Page {
                 block_number,
             } => {
                 if let Some(row) = self.submissions.change(&tx_id) {
+                    row.attempts = row.attempts.max(1);
                     row.tx_hash = Some(tx_hash);
                     row.block_number = Some(block_number);
                 }
@@ -367,7 +375,7 @@ impl Page {
         self.decisions.put(tx_id.clone(), row);
     }
 
-    /// The row may be there already: an engine writes it before it sends.
+    /// The row may be there already, because nodes of earlier versions write it before they send.
     fn reserved(&mut self, change: Change, at: u64) -> Result<(), Wrong> {
         let Change::Reserved {
             tx_id,
@@ -423,7 +431,7 @@ impl Page {
                 row.state = state;
                 row.confirmed_at_ms = (state == SubmissionState::Confirmed).then_some(at);
             }
-            // On the ledger a change of rules has no submission.
+            // A change of rules that hands no account over has no submission.
             None if tx_id.is_rules() => {}
             None => {
                 let state = state.as_str();

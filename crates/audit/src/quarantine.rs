@@ -1,22 +1,21 @@
-//! Works out which of a store's rows belong to a lost fork, and restores the rows to their earlier
-//! values.
+//! Copies the rows that differ from the replicated log to `lost_rows`, and replaces them with the
+//! rows that the log gives up to the fork. The projection then continues from there.
 //!
-//! Rows do not record which entry wrote them, so entries cannot be undone one by one. Instead, the
-//! rows are compared with a page built from the log up to the fork. This module does no I/O and is
-//! shared by all backends. A backend reads the rows and writes those that changed.
+//! This module does no I/O and is shared by all backends. A backend reads the rows, and writes
+//! those that changed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost::Message;
-use quorate_protocol::wire::{Reservation, SignedStatement};
+use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Choice, TxId, Value};
 use serde_json::{Value as Json, json};
 
 use crate::fork::{
-    ACCUSATIONS, BANS, Contradicted, DECISIONS, Divergence, KEYS, LostFork, LostRow, MEMBERS,
-    SUBMISSIONS, VIOLATIONS, VOTES,
+    ACCUSATIONS, BANS, DECISIONS, Divergence, KEYS, LostFork, LostRow, MEMBERS, SUBMISSIONS,
+    VIOLATIONS, VOTES,
 };
-use crate::page::{KeyRow, Page};
+use crate::page::{KeyRow, Page, Table};
 use crate::rows::{
     AccusationRow, BanRow, DecisionRow, ReputationRow, SubmissionRow, SubmissionState,
     ViolationRow, VoteRow,
@@ -36,41 +35,45 @@ pub(crate) struct Shown {
     pub(crate) accusations: Vec<(u64, AccusationRow)>,
 }
 
-/// The state of the submissions that [`touched`] wants to see; none for all.
-pub(crate) fn looked_at(divergence: &Divergence) -> Option<SubmissionState> {
-    let lost = divergence.contradicted.is_none();
-    lost.then_some(SubmissionState::Pending)
-}
-
-/// Returns the transactions that a lost fork may have changed. These are the transactions of its
-/// entries (separated by spaces, as in `projected_entries`), and those that engines wrote ahead of
-/// the projection.
-///
-/// If no fork was lost and rows only contradict the log, returns the transactions of the rejected
-/// entries and every transaction whose submission differs from the log. Such a row may occupy the
-/// account and nonce of another transaction.
+/// Returns the transactions whose rows may differ from the log. These are the transactions of the
+/// lost `entries` (separated by spaces, as in `projected_entries`) or of the entries that could not
+/// be projected. Every submission that differs is added, because it may occupy the account and
+/// nonce of another transaction.
 pub(crate) fn touched(
     divergence: &Divergence,
     entries: &[String],
     submissions: Vec<SubmissionRow>,
 ) -> BTreeSet<TxId> {
-    if let Some(Contradicted { tx_ids, .. }) = &divergence.contradicted {
-        let expected = &divergence.page.submissions;
-        let is_right = |row: &SubmissionRow| {
-            let expected = expected.row(&row.tx_id);
-            expected.is_some_and(|expected| says_the_same(row, expected))
-        };
-        let wrong = submissions.into_iter().filter(|row| !is_right(row));
-        let wrong = wrong.map(|row| row.tx_id);
-        return wrong.chain(tx_ids.iter().cloned()).collect();
+    let lost = entries.iter().flat_map(|ids| ids.split_ascii_whitespace());
+    let lost = lost.filter_map(|text| TxId::new(text).ok());
+    let differs = |row: &SubmissionRow| {
+        let expected = divergence.page.submissions.row(&row.tx_id);
+        expected.is_none_or(|expected| !says_the_same(row, expected))
+    };
+    let wrong = submissions.into_iter().filter(differs).map(|row| row.tx_id);
+    let refused = divergence.contradicted.iter().flatten().cloned();
+    lost.chain(wrong).chain(refused).collect()
+}
+
+/// Makes one row of a table equal to the `expected` row. Returns the row that was there, if that
+/// differed.
+fn renew<K: Ord + Clone, V: Clone>(
+    table: &mut Table<K, V>,
+    key: &K,
+    expected: Option<&V>,
+    is_same: impl Fn(&V, &V) -> bool,
+) -> Option<V> {
+    match (table.row(key), expected) {
+        (None, None) => None,
+        (Some(found), Some(expected)) if is_same(found, expected) => None,
+        (_, expected) => {
+            let found = table.remove(key.clone());
+            if let Some(expected) = expected {
+                table.put(key.clone(), expected.clone());
+            }
+            found
+        }
     }
-    let named = entries
-        .iter()
-        .flat_map(|tx_ids| tx_ids.split_ascii_whitespace());
-    let named = named.filter_map(|text| TxId::new(text).ok());
-    named
-        .chain(submissions.into_iter().map(|row| row.tx_id))
-        .collect()
 }
 
 /// What is quarantined, beside what changes on the page.
@@ -86,11 +89,17 @@ impl Shown {
     /// that belong to the lost `fork`.
     pub(crate) fn quarantine(&mut self, divergence: &Divergence, fork: &LostFork) -> Quarantined {
         let mut quarantined = Quarantined::default();
-        self.submissions(divergence, &mut quarantined);
-        self.keys(divergence, &mut quarantined);
-        self.votes(&divergence.page, &mut quarantined);
-        self.decisions(&divergence.page, &mut quarantined);
-        self.members(&divergence.page, &mut quarantined);
+        for tx_id in std::mem::take(&mut self.tx_ids) {
+            self.transaction(&tx_id, divergence, &mut quarantined.rows);
+        }
+        for expected in divergence.page.members.rows() {
+            let (members, peer_id) = (&mut self.page.members, &expected.peer_id);
+            let found = renew(members, peer_id, Some(expected), PartialEq::eq);
+            quarantined.rows.extend(found.map(|found| LostRow {
+                key: peer_id.to_string(),
+                ..lost(MEMBERS, Some(member_json(&found)))
+            }));
+        }
         match divergence.contradicted {
             None => self.in_their_tables(&divergence.page, &mut quarantined),
             Some(_) => self.in_the_way(&mut quarantined),
@@ -102,155 +111,58 @@ impl Shown {
         quarantined
     }
 
-    /// Keeps each row that the log explains, before or after the divergence. The columns that an
-    /// engine writes (the attempts and the hash of what it signed) stay with the reservation.
-    fn submissions(&mut self, divergence: &Divergence, quarantined: &mut Quarantined) {
-        let page = &mut self.page;
-        let live = page.submissions.rows().map(|row| (row.clone(), true));
-        let archived = page.archive.rows().map(|row| (row.clone(), false));
-        let found: Vec<_> = live.chain(archived).collect();
-        for (found, live) in found {
-            let tx_id = found.tx_id.clone();
-            let ahead = divergence.ahead.get(&tx_id);
-            let expected = divergence.page.submissions.row(&tx_id);
-            let is_right = |row: &SubmissionRow| expected.is_some_and(|it| says_the_same(row, it));
-            // A live row is a duplicate if the archive has the correct row.
-            let doubled = live && page.archive.row(&tx_id).is_some_and(is_right);
-            if is_right(&found) && !doubled {
-                continue;
-            }
-            let reserved_ahead = ahead.is_some_and(|ahead| is_at(&found, ahead));
-            let pending = found.state == SubmissionState::Pending;
-            if expected.is_none() && reserved_ahead && pending {
-                continue;
-            }
-            let same_place =
-                expected.is_some_and(|e| (&e.account, e.nonce, &e.payload) == place_of(&found));
-            let lost = found.account.clone().zip(found.nonce);
-            let counts = divergence
-                .contradicted
-                .as_ref()
-                .is_none_or(|it| it.counts(&found));
-            quarantined.rows.push(LostRow {
-                state: Some(found.state).filter(|_| counts),
-                place: lost.filter(|_| counts && !same_place && !reserved_ahead),
-                ..of_tx(SUBMISSIONS, &tx_id, submission_json(&found))
-            });
-            if !live {
-                page.archive.remove(tx_id.clone());
-            }
-            match expected.filter(|_| !doubled) {
-                // The other one is looked at by itself.
-                Some(_) if !live && page.submissions.row(&tx_id).is_some() => {}
-                Some(expected) => {
-                    let mut row = expected.clone();
-                    row.attempts = found.attempts;
-                    if same_place && row.tx_hash.is_none() {
-                        row.tx_hash = found.tx_hash;
-                    }
-                    page.submissions.put(tx_id, row);
-                }
-                None if live => {
-                    page.submissions.remove(tx_id);
-                }
-                None => {}
-            }
+    /// Renews all rows of one transaction.
+    fn transaction(&mut self, tx_id: &TxId, divergence: &Divergence, lost: &mut Vec<LostRow>) {
+        let (page, log) = (&mut self.page, &divergence.page);
+        // A submission stays in the archive if it is correct there. Otherwise it is a live row.
+        let expected = log.submissions.row(tx_id);
+        let archived = page.archive.row(tx_id);
+        let archived = expected.filter(|it| archived.is_some_and(|row| says_the_same(row, it)));
+        let live = expected.filter(|_| archived.is_none());
+        for (table, expected) in [(&mut page.submissions, live), (&mut page.archive, archived)] {
+            let found = renew(table, tx_id, expected, says_the_same);
+            lost.extend(found.map(|found| LostRow {
+                state: Some(found.state),
+                place: found.account.clone().zip(found.nonce),
+                ..of_tx(SUBMISSIONS, tx_id, submission_json(&found))
+            }));
         }
-        // Restore rows that somebody deleted.
-        for tx_id in &self.tx_ids {
-            let there = page.submissions.row(tx_id).or(page.archive.row(tx_id));
-            if let (None, Some(expected)) = (there, divergence.page.submissions.row(tx_id)) {
-                page.submissions.put(tx_id.clone(), expected.clone());
-            }
-        }
-    }
-
-    /// A final state is never deleted. It is only replaced if the log gives a different one.
-    fn keys(&mut self, divergence: &Divergence, quarantined: &mut Quarantined) {
-        let expected = &divergence.page;
-        let found: Vec<_> = self.page.keys.rows().cloned().collect();
-        for found in found {
-            let expected = expected.keys.row(&found.tx_id);
-            if expected.is_some_and(|expected| expected.final_state == found.final_state) {
-                continue;
-            }
-            // No lost fork explains this row. It stays, and verification will report it.
-            if expected.is_none() && divergence.contradicted.is_some() {
-                continue;
-            }
-            quarantined.rows.push(LostRow {
-                state: Some(found.final_state),
-                ..of_tx(KEYS, &found.tx_id, key_json(&found))
-            });
-            if let Some(expected) = expected {
-                self.page.keys.put(found.tx_id, expected.clone());
-            }
-        }
-        // An end that the lost fork undid.
-        for tx_id in &self.tx_ids {
-            if let (None, Some(expected)) = (self.page.keys.row(tx_id), expected.keys.row(tx_id)) {
-                self.page.keys.put(tx_id.clone(), expected.clone());
-            }
-        }
-    }
-
-    fn votes(&mut self, expected: &Page, quarantined: &mut Quarantined) {
-        for (tx_id, votes) in &mut self.page.votes {
-            let found: Vec<_> = votes.rows().cloned().collect();
-            for found in found {
-                let node_id = found.node_id.clone();
-                let expected = expected.votes.get(tx_id).and_then(|all| all.row(&node_id));
-                if expected.is_some_and(|expected| is_same_vote(&found, expected)) {
-                    continue;
-                }
-                quarantined.rows.push(LostRow {
+        // A final state is never deleted. If the log has none, the row of a lost fork is listed,
+        // and any other row is left for verification to report.
+        let found = match log.keys.row(tx_id) {
+            None if divergence.contradicted.is_some() => None,
+            None => page.keys.row(tx_id).cloned(),
+            expected => renew(&mut page.keys, tx_id, expected, |a, b| {
+                a.final_state == b.final_state
+            }),
+        };
+        lost.extend(found.map(|found| LostRow {
+            state: Some(found.final_state),
+            ..of_tx(KEYS, tx_id, key_json(&found))
+        }));
+        let (votes, expected) = (
+            page.votes.entry(tx_id.clone()).or_default(),
+            log.votes.get(tx_id),
+        );
+        let all = votes
+            .rows()
+            .chain(expected.into_iter().flat_map(Table::rows));
+        for node_id in all.map(|row| row.node_id.clone()).collect::<BTreeSet<_>>() {
+            let expected = expected.and_then(|votes| votes.row(&node_id));
+            lost.extend(
+                renew(votes, &node_id, expected, is_same_vote).map(|found| LostRow {
                     key: format!("{tx_id} {node_id}"),
                     ..of_tx(VOTES, tx_id, vote_json(&found))
-                });
-                match expected {
-                    Some(expected) => votes.put(node_id, expected.clone()),
-                    None => {
-                        votes.remove(node_id);
-                    }
-                }
-            }
+                }),
+            );
         }
-    }
-
-    fn decisions(&mut self, expected: &Page, quarantined: &mut Quarantined) {
-        for tx_id in &self.tx_ids {
-            let expected = expected.decisions.row(tx_id);
-            let found = self.page.decisions.row(tx_id).cloned();
-            if found.as_ref() == expected {
-                continue;
-            }
-            if let Some(found) = &found {
-                let row = of_tx(DECISIONS, tx_id, decision_json(found));
-                quarantined.rows.push(row);
-            }
-            match expected {
-                Some(expected) => self.page.decisions.put(tx_id.clone(), expected.clone()),
-                None => {
-                    self.page.decisions.remove(tx_id.clone());
-                }
-            }
-        }
-    }
-
-    fn members(&mut self, expected: &Page, quarantined: &mut Quarantined) {
-        let found: Vec<_> = self.page.members.rows().cloned().collect();
-        for found in found {
-            let Some(expected) = expected.members.row(&found.peer_id) else {
-                continue;
-            };
-            if *expected != found {
-                quarantined.rows.push(LostRow {
-                    key: found.peer_id.to_string(),
-                    ..lost(MEMBERS, Some(member_json(&found)))
-                });
-                self.page.members.put(found.peer_id, expected.clone());
-            }
-        }
+        let found = renew(
+            &mut page.decisions,
+            tx_id,
+            log.decisions.row(tx_id),
+            PartialEq::eq,
+        );
+        lost.extend(found.map(|found| of_tx(DECISIONS, tx_id, decision_json(&found))));
     }
 
     /// Skips inserted violations that occupy the next numbers. Nodes may not delete them, so new
@@ -329,18 +241,6 @@ impl<K: Ord, V> Wanted<K, V> {
     }
 }
 
-impl Contradicted {
-    /// Returns whether a row that contradicts the log may describe a transaction that was sent, and
-    /// must therefore still count for the uniqueness constraints. An engine writes a PENDING row,
-    /// and adds a hash before it sends.
-    fn counts(&self, row: &SubmissionRow) -> bool {
-        match row.state {
-            SubmissionState::Pending => row.tx_hash.is_some(),
-            _ => !self.knows_all,
-        }
-    }
-}
-
 fn lost(table: &str, row: Option<Json>) -> LostRow {
     LostRow {
         fork: 0,
@@ -361,20 +261,8 @@ fn of_tx(table: &str, tx_id: &TxId, row: Json) -> LostRow {
     }
 }
 
-type ReservedColumns<'a> = (&'a Option<String>, Option<u64>, &'a Option<Vec<u8>>);
-
-fn place_of(row: &SubmissionRow) -> ReservedColumns<'_> {
-    (&row.account, row.nonce, &row.payload)
-}
-
-fn is_at(row: &SubmissionRow, reservation: &Reservation) -> bool {
-    row.account.as_ref() == Some(&reservation.account)
-        && row.nonce == Some(reservation.nonce)
-        && row.payload.as_ref() == Some(&reservation.payload)
-}
-
-/// Returns whether a row matches the log's submission. Ignores the columns that an engine writes
-/// outside the log: the attempts, and the hash while the submission is pending.
+/// Returns whether a row matches the log's submission. Ignores the columns that earlier versions
+/// wrote outside the log: the attempts, and the hash while the submission is pending.
 pub(crate) fn says_the_same(found: &SubmissionRow, expected: &SubmissionRow) -> bool {
     let pending = expected.state == SubmissionState::Pending;
     let told = SubmissionRow {

@@ -91,12 +91,11 @@ pub struct SubmissionRow {
     pub nonce: Option<u64>,
     /// What is sent; none for an aborted ballot.
     pub payload: Option<Vec<u8>>,
-    /// Hash of the last variant signed, and once concluded of the one that the chain
-    /// has.
+    /// The hash of the transaction on the chain, once concluded.
     pub tx_hash: Option<Vec<u8>>,
     /// Height of its block, once concluded.
     pub block_number: Option<u64>,
-    /// How often it was sent.
+    /// 1 once the transaction was in a block. Earlier versions counted how often it was sent.
     pub attempts: u32,
     /// When it was reserved, or aborted: milliseconds since the Unix epoch.
     pub submitted_at_ms: u64,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
@@ -24,23 +23,6 @@ use crate::seal::Head;
 /// handles (in many processes) may share one store.
 #[async_trait]
 pub trait AuditStore: Send + Sync + 'static {
-    /// Answers an engine's request about a submission, and enforces the uniqueness constraints. A
-    /// write is durable before [`AuditAnswer::Done`] is returned.
-    ///
-    /// A request for a PENDING row gets [`AuditAnswer::Unavailable`] if the tx_id already has a row
-    /// with a *different* nonce of the same account. If the stored nonce is lower, the new
-    /// reservation takes effect only when it is projected from the log. If the stored nonce is
-    /// higher, the caller has not caught up with the log yet.
-    async fn ask(&self, ask: AuditAsk) -> AuditAnswer {
-        let answer = self.ask_all(vec![ask]).await.pop();
-        answer.unwrap_or_else(|| {
-            AuditAnswer::Unavailable("the audit store returned no answer".into())
-        })
-    }
-
-    /// [`Self::ask`] for each in turn, with one commit for all where that is possible.
-    async fn ask_all(&self, asks: Vec<AuditAsk>) -> Vec<AuditAnswer>;
-
     /// Returns the position that the projection has reached. The revision is 0 before the first
     /// entry.
     ///
@@ -93,14 +75,21 @@ pub trait AuditStore: Send + Sync + 'static {
     /// Quarantines the rows of a lost fork, or rows that contradict the log, in one SQL
     /// transaction. Afterwards the cursor is at the revision where the forks diverge.
     ///
-    /// Nothing is deleted. Rows are moved to `lost_rows` or listed there. Final states, signed
-    /// variants and violations stay in their tables. The call may take minutes.
+    /// Nothing is deleted. Rows are moved to `lost_rows` or listed there. Final states, sent
+    /// transactions and violations stay in their tables. The call may take minutes.
     ///
     /// # Errors
     /// [`AuditError::CursorMoved`] if the cursor has moved since [`find`](crate::divergence::find)
     /// or [`contradicted`](crate::divergence::contradicted) read it, or
     /// [`AuditError::Unavailable`].
     async fn quarantine(&self, divergence: Arc<Divergence>) -> Result<LostFork, AuditError>;
+
+    /// Raises the schema version without changing a table, so that versions of Quorate from before
+    /// protocol 4 refuse to open the store.
+    ///
+    /// # Errors
+    /// [`AuditError::Unavailable`], or [`AuditError::Refused`] if the role may not do that.
+    async fn exclude_older(&self) -> Result<(), AuditError>;
 
     /// What was quarantined.
     ///

@@ -178,9 +178,8 @@ pub async fn verify(
     }
 }
 
-/// What follows in the log: its last revision, and what was reserved. An engine writes
-/// a PENDING row when its reservation is in the log, which may be before the
-/// projection comes to it.
+/// What follows in the log: its last revision, and what was reserved. A node of an earlier version
+/// writes a PENDING row before the projection comes to its reservation.
 async fn rest(
     mut after: u64,
     log: &mut impl AsyncFnMut(u64) -> Result<Vec<BoardEntry>, String>,
@@ -493,8 +492,8 @@ impl Findings {
         self.columns(DECISIONS, tx_id, &wrong);
     }
 
-    /// Compares a submission with the log. Ignores the columns that an engine writes outside the
-    /// log: the attempts, and the hash while the submission is pending.
+    /// Compares a submission with the log. Ignores the columns that earlier versions wrote
+    /// outside the log: the attempts, and the hash while the submission is pending.
     fn submission(
         &mut self,
         tx_id: &TxId,

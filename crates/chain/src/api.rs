@@ -165,9 +165,8 @@ pub enum TroubleKind {
 /// A chain, through one endpoint. Every handle may be used by many tasks at once.
 #[async_trait]
 pub trait Chain: Send + Sync + 'static {
-    /// Answers an engine's request. The engine can look up the transaction at an account and nonce,
-    /// with its depth (1 is the latest block), sign without sending, or send. A lookup needs no
-    /// key. Neither a lookup nor signing changes anything.
+    /// Answers an engine's request, which is to look up the transaction at an account and nonce,
+    /// or to deliver one. A lookup needs no key and changes nothing.
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer;
 
     /// Runs [`Self::ask`] for each request, in any order. The answers are in the order of the
@@ -233,7 +232,7 @@ pub trait Chain: Send + Sync + 'static {
     /// Says who must own the paying account from now on.
     fn expect_owners(&self, _owners: Ownership) {}
 
-    /// Which kind this is: "ledger", "ethereum".
+    /// Which kind this is: "ledger", "ethereum", "none".
     fn kind(&self) -> &'static str;
 }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
+use quorate_engine::{ChainAnswer, ChainAsk};
 
 use crate::api::{Block, Chain, ChainError};
 
@@ -38,7 +38,7 @@ pub trait Faults: Send + Sync {
     /// Somebody else who holds the account's key uses a nonce.
     ///
     /// # Errors
-    /// [`ChainError::Unavailable`], also when the nonce cannot be had.
+    /// [`ChainError::Unavailable`].
     async fn take_nonce(&self, account: &str, nonce: u64, payload: &[u8])
     -> Result<(), ChainError>;
 
@@ -111,10 +111,10 @@ impl<C: Chain> Chain for FaultyChain<C> {
         if self.away.load(Ordering::SeqCst) {
             return ChainAnswer::Unavailable("away for a test".into());
         }
-        if !matches!(ask, ChainAsk::Send { .. }) {
+        if !matches!(ask, ChainAsk::Deliver(_)) {
             return self.inner.ask(ask).await;
         }
-        let lost = || ChainAnswer::Sent(SendOutcome::Unknown("lost for a test".into()));
+        let lost = || ChainAnswer::Unavailable("lost for a test".into());
         if Self::take(&self.lost_requests) {
             return lost();
         }

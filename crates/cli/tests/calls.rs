@@ -62,7 +62,7 @@ fn a_cluster_without_ethereum_takes_no_calls() {
         &home,
         &pay,
         "NO_CALLS_HERE",
-        "does not support Ethereum payments or calls",
+        "cannot make Ethereum payments or calls",
     );
     // A key in an endpoint's URL is in no error.
     let url = "http://ethereum.example/SECRET";

@@ -81,8 +81,8 @@ async fn until_ballot(
     }
 }
 
-/// Waits until all nodes tell the same of a confirmed ballot, and gives that: what comes
-/// into the log after its end, as the return of a lease, reaches each in its own time.
+/// Waits until all nodes tell the same of a confirmed ballot, and returns that. What comes
+/// into the log after the ballot's end, such as a late vote, reaches each node in its own time.
 async fn agreed(dev: &Dev, tx_id: &str) -> Ballot {
     let mut told = Vec::new();
     let all_alike = tokio::time::timeout(PATIENCE, async {

@@ -2,6 +2,9 @@
 //! test runs every command and compares its fields with `json_fields.txt`. Removing or renaming a
 //! field is a breaking change. To add new fields to the file, run the test with
 //! `QUORATE_REWRITE=1`.
+//!
+//! Only the logs of earlier versions have the event `lease_changed`, so `ethereum/answers.rs` checks
+//! its fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};

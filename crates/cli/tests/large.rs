@@ -65,13 +65,14 @@ fn twenty_five_nodes_decide_over_a_mesh() {
     }
     let confirmed_after = begun.elapsed();
 
-    // The votes of t, and what all sign: decisions, observations, and how far they hold the
-    // log when the nonce is given and when a look is due.
+    // The mesh carries the votes of t, and how far each node holds the log when the nonce is
+    // given and when a look is due. Decisions take the mesh only if the writer is late, and reports
+    // are never relayed.
     let after = all_metrics(&dev);
     let more = |series: &str| sum(&after, series) - sum(&before, series);
     let frames = more("quorate_gossip_messages_total{direction=\"sent\"}");
     let pushed = more("quorate_gossip_statements_total{what=\"pushed\"}");
-    let statements = (T + 4 * N) as f64;
+    let statements = (T + 3 * N) as f64;
     println!(
         "ready after {ready_after:.1?}, {T} votes recorded after {recorded_after:.1?}, \
          confirmed after {confirmed_after:.1?}; {frames} frames, {pushed} copies of at most \

@@ -18,6 +18,7 @@ mod gateway;
 mod hostile;
 mod json_fields;
 mod large;
+mod load;
 mod manual;
 mod operator;
 mod output;

@@ -52,6 +52,8 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
             "generation",
             "protocol_min",
             "protocol_max",
+            "protocol",
+            "holding_back",
             "in_service",
             "signing_stopped",
             "ready",
@@ -92,6 +94,12 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
     );
     assert_eq!(info["cluster_id"], dev.ready()["cluster_id"]);
     assert_eq!(info["log_level"], "error");
+    // A new cluster switches to the newest protocol version as soon as all its nodes have started.
+    let switched = until("every node's announcement", || {
+        let info = json(&home, &["info"])["nodes"][0]["answer"].take();
+        (info["holding_back"] == serde_json::json!([])).then_some(info)
+    });
+    assert_eq!(switched["protocol"], switched["protocol_max"]);
     let all = json(&home, &["info", "--all"]);
     let nodes = all["nodes"].as_array().expect("a list").iter();
     let names: Vec<_> = nodes.map(|node| node["node"].clone()).collect();

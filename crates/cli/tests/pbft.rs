@@ -77,9 +77,12 @@ impl Network {
             DialOptions::default(),
         );
         let (mut client, mut refused) = (NoteServiceClient::new(channel.unwrap()), 0);
+        // The write-ahead log is compressed, so only a random note takes its full size there.
+        let mut note = vec![0; size];
+        getrandom::fill(&mut note).unwrap();
         loop {
             let answer = client.add_notes(AddNotesRequest {
-                notes: vec![vec![7; size].into()],
+                notes: vec![note.clone().into()],
             });
             match tokio::time::timeout(std::time::Duration::from_secs(120), answer)
                 .await

@@ -1,4 +1,5 @@
-//! Tests unusual changes of the rules. The usual ones are tested by running docs/rules.md.
+//! Tests unusual rules and changes of the rules. The usual ones are tested by running
+//! docs/rules.md.
 
 use crate::common::chain::Chain;
 use crate::common::{Dev, Home, change_rules, metrics, until, until_status};
@@ -109,4 +110,33 @@ fn a_long_vote_timeout_is_announced_as_a_long_quarantine() {
             "{said}"
         );
     }
+}
+
+#[test]
+fn the_chain_must_fit_the_other_flags() {
+    let home = Home::enrolled();
+    let init = |output: &str, more: &[&str]| {
+        let solo = ["--cluster", "solo", "-t", "1", "--members", "certs"];
+        home.run(&[&["rules", "init", "-o", output][..], &solo, more].concat())
+    };
+    let ethereum = ["--chain-id", "31337", "--endpoint", "none"];
+    for (chain, more, words) in [
+        ("none", &ethereum[..], "only to --chain ethereum"),
+        ("ledger", &ethereum[..], "only to --chain ethereum"),
+        ("none", &["--confirmations", "3"][..], "--confirmations"),
+        ("ethereum", &[][..], "--chain-id"),
+    ] {
+        let flags = [&["--chain", chain][..], more].concat();
+        let said = init("refused.rules", &flags).expect(2).stderr;
+        assert!(said.contains(words), "{flags:?}: {said}");
+        assert!(!home.path().join("refused.rules").exists(), "{flags:?}");
+    }
+    let default = init("default.rules", &["--json"]).expect(0).json();
+    let ledger = init("ledger.rules", &["--chain", "ledger", "--json"]);
+    assert_eq!(ledger.expect(0).json(), default);
+    let none = init("none.rules", &["--chain", "none", "--json"])
+        .expect(0)
+        .json();
+    assert_eq!(default["chain"]["kind"], "LEDGER");
+    assert_eq!(none["chain"]["kind"], "NONE");
 }

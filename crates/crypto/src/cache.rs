@@ -2,6 +2,7 @@
 //! parts of one node verify it.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_protocol::evm::ChainAddress;
@@ -26,6 +27,8 @@ pub struct CachedVerifier {
     shards: Vec<Mutex<Shard>>,
     /// Entries in one generation of one shard.
     generation: usize,
+    /// The first bytes of recent valid signatures. See [`Self::has_seen`].
+    recent: Vec<AtomicU64>,
 }
 
 /// A cache with two generations. New entries go to the young generation. When that is full it
@@ -49,7 +52,28 @@ impl CachedVerifier {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             generation: (capacity / (2 * SHARDS)).max(1),
+            recent: (0..=capacity / 4).map(|_| AtomicU64::new(0)).collect(),
         }
+    }
+
+    /// Whether a signature was probably found valid a short time ago. This is only a hint that
+    /// [`Self::prewarm`] would be wasted. It says nothing about the statement that comes with the
+    /// signature now.
+    pub fn has_seen(&self, signature: &[u8]) -> bool {
+        self.slot(signature)
+            .is_some_and(|(slot, mark)| slot.load(Ordering::Relaxed) == mark)
+    }
+
+    fn note_seen(&self, signature: &[u8]) {
+        if let Some((slot, mark)) = self.slot(signature) {
+            slot.store(mark, Ordering::Relaxed);
+        }
+    }
+
+    fn slot(&self, signature: &[u8]) -> Option<(&AtomicU64, u64)> {
+        let mark = u64::from_le_bytes(*signature.first_chunk()?);
+        let index = usize::try_from(mark % self.recent.len() as u64).ok()?;
+        Some((&self.recent[index], mark))
     }
 
     /// Checks those items that are not yet known to be good, as one batch, and
@@ -66,6 +90,7 @@ impl CachedVerifier {
             answers[index] = good;
             if good {
                 self.remember(digests[index]);
+                self.note_seen(&items[index].signature);
             }
         }
         answers
@@ -75,6 +100,7 @@ impl CachedVerifier {
     pub fn sign(&self, key: &SigningKey, domain: Domain, statement: &[u8]) -> Vec<u8> {
         let signature = key.sign(domain, statement);
         self.remember(digest(&key.public_key(), domain, statement, &signature));
+        self.note_seen(&signature);
         signature
     }
 
@@ -175,13 +201,14 @@ fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
 /// Each part goes in with its length before it, so that no two different quadruples
 /// feed the same bytes to the hash.
 fn digest_of(scheme: i32, parts: [&[u8]; 4]) -> Digest {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&scheme.to_le_bytes());
+    // One buffer hashes faster than nine small updates.
+    let mut bytes = Vec::with_capacity(36 + parts.iter().map(|part| part.len()).sum::<usize>());
+    bytes.extend(scheme.to_le_bytes());
     for part in parts {
-        hasher.update(&(part.len() as u64).to_le_bytes());
-        hasher.update(part);
+        bytes.extend((part.len() as u64).to_le_bytes());
+        bytes.extend(part);
     }
-    *hasher.finalize().as_bytes()
+    *blake3::hash(&bytes).as_bytes()
 }
 
 fn digest(key: &PublicKey, domain: Domain, statement: &[u8], signature: &[u8]) -> Digest {

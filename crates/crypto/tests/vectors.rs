@@ -45,6 +45,7 @@ fn domain(tag: &str) -> Domain {
         Domain::Decision,
         Domain::Abort,
         Domain::Observation,
+        Domain::Report,
         Domain::Accusation,
         Domain::Boot,
         Domain::Hello,

@@ -15,10 +15,8 @@ mod stores;
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use journal::{Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
-pub use stores::{
-    AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Delivery, LookHint, Prepared, SendOutcome,
-    Sighting, Written,
-};
+pub use quorate_protocol::delivery::Delivery;
+pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
 /// The two clocks, read by the driver with each event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,13 +164,6 @@ pub enum Event {
         /// The answer.
         answer: ChainAnswer,
     },
-    /// Answer to [`Effect::Audit`].
-    Audit {
-        /// Names the question.
-        ticket: Ticket,
-        /// The answer.
-        answer: AuditAnswer,
-    },
 }
 
 /// A condition that an operator must be told about.
@@ -296,13 +287,6 @@ pub enum Effect {
         ticket: Ticket,
         /// The question.
         ask: ChainAsk,
-    },
-    /// Ask the audit store; answered by [`Event::Audit`].
-    Audit {
-        /// Names the question.
-        ticket: Ticket,
-        /// The question.
-        ask: AuditAsk,
     },
     /// Send a frame.
     Send {

@@ -59,10 +59,6 @@ fn nonce(world: &ByHand, id: &TxId) -> u64 {
 #[test]
 fn all_hand_the_same_approvals_over_once() {
     let mut world = four();
-    world.meddle(|_, effect| {
-        assert!(!matches!(effect, Effect::Audit { .. }), "nothing is stored");
-        Fate::Done
-    });
     let id = decide(&mut world);
     world.run(60_000);
     let delivered = &world.seen().delivered;
@@ -72,7 +68,6 @@ fn all_hand_the_same_approvals_over_once() {
             .iter()
             .all(|(_, delivery)| *delivery == delivered[0].1)
     );
-    assert!(world.audit().variants().is_empty());
     assert_eq!(world.state(&id), Some(BallotState::Submitted));
     // A process that starts again hands it over again: it keeps nothing.
     world.restart(2);

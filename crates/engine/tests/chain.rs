@@ -1,11 +1,11 @@
 //! Tests failures on the way to the chain: lost answers, foreign transactions, reorganisations and
-//! an idle lease holder.
+//! a deliverer that dies.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use crate::{UNDO_ALL, signs};
-use quorate_engine::{Alert, AuditAsk, ChainAsk, Effect, Wait};
+use quorate_engine::{Alert, ChainAsk, Effect, Wait};
 use quorate_protocol::Domain;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::frame::Body;
@@ -54,7 +54,7 @@ fn a_chain_that_takes_nothing_is_waited_for() {
         matches!(
             effect,
             Effect::Chain {
-                ask: ChainAsk::Send { .. },
+                ask: ChainAsk::Deliver(_),
                 ..
             }
         )
@@ -74,16 +74,27 @@ fn a_chain_that_takes_nothing_is_waited_for() {
 }
 
 #[test]
-fn a_fee_that_is_too_low_is_raised_five_times_and_then_rests() {
+fn a_transaction_that_the_chain_drops_is_delivered_again() {
     let mut world = four();
-    world.act(Act::Fee { attempt: 7 });
     let id = decide(&mut world, "tx_001");
-    let stored = |w: &ByHand| w.audit().variants().values().flatten().count();
-    world.until(|w| stored(w) > 0);
-    world.run(10_000);
-    assert_eq!(stored(&world), 5);
+    // Each node's first delivery is accepted and then dropped.
+    while world.seen().delivered.len() < 4 {
+        world.run(1);
+        world.act(Act::Fee { attempt: 1 });
+    }
+    assert_eq!(world.mined().count(), 0);
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert_eq!(stored(&world), 8);
+    assert_eq!(world.mined().count(), 1);
+}
+
+#[test]
+fn one_node_delivers_when_nothing_fails() {
+    let mut world = four();
+    let id = decide(&mut world, "tx_001");
+    world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
+    world.run(60_000);
+    assert_eq!(world.seen().delivered.len(), 1);
+    assert_eq!(world.log().ballot(&id).unwrap().lease, None);
 }
 
 #[test]
@@ -105,7 +116,14 @@ fn a_taken_nonce_is_an_alarm_and_reserved_anew() {
 
 #[test]
 fn what_was_said_of_a_replaced_nonce_pushes_out_nothing() {
-    let mut world = four();
+    // Single observations are used as long as one member has not been upgraded.
+    let options = Options::default().times(60_000, 100, 1_000);
+    let mut world = ByHand::silent(Cluster::with(4, 3, options));
+    world.speak(3, (3, 3));
+    (0..4).for_each(|i| world.start(i));
+    world.until(|w| (0..4).all(|i| w.engine(i).is_in_service()));
+    world.connect_all();
+    world.run(50);
     // A liar that says nothing of its own, so that the other three must all be heard.
     world.kill(3);
     let streams: Vec<_> = (0..3).map(|i| world.tap_as_member(i, 3)).collect();
@@ -190,15 +208,15 @@ fn a_reverted_transaction_fails_the_ballot() {
 }
 
 #[test]
-fn another_submits_at_once_when_the_holder_of_the_lease_dies() {
+fn the_next_node_in_turn_delivers_when_the_first_dies() {
     let mut world = four();
     let id = tx("tx_001");
     let walkers = Rc::new(RefCell::new(Vec::new()));
     let seen = walkers.clone();
-    // Who has the lease dies over its first step.
+    // The first node that delivers dies before the chain gets anything.
     world.meddle(move |node, effect| {
-        let Effect::Audit {
-            ask: AuditAsk::Pending { .. },
+        let Effect::Chain {
+            ask: ChainAsk::Deliver(_),
             ..
         } = effect
         else {
@@ -211,14 +229,9 @@ fn another_submits_at_once_when_the_holder_of_the_lease_dies() {
         world.submit(i, &id, number(42), Wait::Recorded);
     }
     world.until(|_| !walkers.borrow().is_empty());
-    let dead = world.cluster.node_id(walkers.borrow()[0]);
-    let lease = world.log().ballot(&id).unwrap().lease.clone().unwrap();
-    assert_eq!(lease.holder, dead);
+    let died = world.wall();
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
-    assert!(
-        world.wall() + 55_000 < lease.until_ms,
-        "somebody has waited"
-    );
+    assert!(world.wall() < died + 3_000, "somebody has waited");
     assert_eq!(world.mined().count(), 1);
 }
 
@@ -240,10 +253,7 @@ fn nothing_is_sent_without_t_decisions() {
     world.run(200_000);
     assert_eq!(world.state(&id), Some(BallotState::Submitted));
     assert!(world.mined().next().is_none());
-    assert!(
-        world.audit().variants().is_empty(),
-        "nothing is even signed"
-    );
+    assert!(world.seen().delivered.is_empty());
     for i in 0..4 {
         if !world.runs(i) {
             world.restart(i);

@@ -106,7 +106,6 @@ fn run_with_crash(at: Option<u64>) -> u64 {
     world.run(2_000);
     check_signatures(&world);
     assert_eq!(world.mined().count(), 1, "crash at {at:?}");
-    assert_eq!(world.audit().rows().len(), 1);
     let ballot = world.log().ballot(&id).unwrap();
     assert!(
         ballot.violations.is_empty(),
@@ -235,56 +234,20 @@ fn kill_submitters_at(step: &'static str, is_step: fn(&Effect) -> bool) {
 }
 
 #[test]
-fn submitters_killed_at_each_numbered_step_are_recovered() {
-    use quorate_engine::{AuditAsk, ChainAsk};
+fn submitters_killed_at_each_step_are_recovered() {
+    use quorate_engine::ChainAsk;
     kill_submitters_at("write", |e| matches!(e, Effect::Write { .. }));
     kill_submitters_at("decide", |e| signs(e, Domain::Decision));
-    kill_submitters_at("pending row", |e| {
-        matches!(
-            e,
-            Effect::Audit {
-                ask: AuditAsk::Pending { .. },
-                ..
-            }
-        )
-    });
-    kill_submitters_at("sign", |e| {
-        matches!(
-            e,
-            Effect::Chain {
-                ask: ChainAsk::Prepare { .. },
-                ..
-            }
-        )
-    });
-    kill_submitters_at("store the variant", |e| {
-        matches!(
-            e,
-            Effect::Audit {
-                ask: AuditAsk::Variant { .. },
-                ..
-            }
-        )
-    });
-    kill_submitters_at("read the head", |e| matches!(e, Effect::ReadHead { .. }));
     kill_submitters_at("send", |e| {
         matches!(
             e,
             Effect::Chain {
-                ask: ChainAsk::Send { .. },
+                ask: ChainAsk::Deliver(_),
                 ..
             }
         )
     });
-    kill_submitters_at("after sending", |e| {
-        matches!(
-            e,
-            Effect::Audit {
-                ask: AuditAsk::Attempted { .. },
-                ..
-            }
-        )
-    });
+    kill_submitters_at("report", |e| signs(e, Domain::Report));
 }
 
 #[test]

@@ -88,21 +88,20 @@ fn what_one_says_reaches_the_other_end_of_a_line() {
     all_vote(&mut world, "tx_001");
     world.until(|w| w.state(&tx("tx_001")) == Some(BallotState::Confirmed));
     let twelve = world.engine(12).load().mesh;
-    // Its own vote, decision and observation, and how far it holds the log since it has a
-    // stream.
+    // It pushes its vote, its decision and its heads. Reports do not use the mesh.
     let heads = |i| {
         let signed = world.seen().signed.iter();
         signed
             .filter(|it| it.0 == i && it.1 == Domain::Head)
             .count() as u64
     };
-    let most = 3 + heads(12);
-    assert!((3..=most).contains(&twelve.pushed), "{}", twelve.pushed);
-    // Each statement went over each stream once at most: votes and decisions of thirteen,
-    // the observations that were of use, and heads until a later one came.
+    let most = 2 + heads(12);
+    assert!((2..=most).contains(&twelve.pushed), "{}", twelve.pushed);
+    // Each statement went over each stream once at most: the votes and decisions of thirteen,
+    // and heads until a later one came.
     let pushed: u64 = (0..13).map(|i| world.engine(i).load().mesh.pushed).sum();
     let heads: u64 = (0..13).map(heads).sum();
-    let most = 12 * (3 * 13 + heads);
+    let most = 12 * (2 * 13 + heads);
     assert!((2 * 13 * 12..=most).contains(&pushed), "{pushed}");
 }
 

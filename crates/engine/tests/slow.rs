@@ -182,13 +182,12 @@ fn an_undone_submission_is_told_to_whoever_was_cut_off() {
         for_ms: 15_000,
     });
     let undone = world.mined().next().unwrap().clone();
-    world.act(UNDO_ALL);
-    world.run(15_000);
-    assert_eq!(world.state(&id), Some(BallotState::Confirmed));
-
     let passed = |w: &ByHand| w.log().ballot(&id).unwrap().path.len();
-    let before = passed(&world);
+    let (before, cut) = (passed(&world), world.wall());
+    world.act(UNDO_ALL);
+    // Neither side has t members, but the log adds up the reports of both sides.
     world.until(|w| passed(w) > before);
+    assert!(world.wall() < cut + 15_000);
     world.run(10);
     for alerts in (0..4).map(|i| world.alerts(i)) {
         let told = |alert: &Alert| matches!(alert, Alert::Submission { .. });
@@ -326,27 +325,6 @@ fn a_look_from_before_a_reorganisation_confirms_nothing_after_it() {
     let after =
         |(outcome, round): &(ChainOutcome, u32)| *outcome == ChainOutcome::Confirmed && *round > 0;
     assert!(!said.iter().any(after), "{said:?}");
-}
-
-#[test]
-fn an_answer_that_was_given_up_is_not_taken_for_the_one_asked_again() {
-    let mut world = four();
-    let id = tx("tx_001");
-    let slow_store = |ms| {
-        move |_, effect: &Effect| Fate::Late(ms).when(matches!(effect, Effect::ReadHead { .. }))
-    };
-    world.meddle(slow_store(12_000));
-    for i in 0..3 {
-        world.submit(i, &id, number(1), Wait::Recorded);
-    }
-    world.until(|w| !w.audit().variants().is_empty());
-    world.run(5_000);
-    // The second question, after 10 s; its answer comes at 15 s.
-    world.meddle(slow_store(5_000));
-    world.run(8_000);
-    assert!(world.mined().next().is_none(), "sent on an old answer");
-    world.run(3_000);
-    assert_eq!(world.mined().count(), 1);
 }
 
 #[test]

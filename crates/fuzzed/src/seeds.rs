@@ -166,7 +166,22 @@ impl Material {
             evidence: vec![self.double_vote(), self.minority_vote()],
             operator_acts: self.acts.clone(),
             heads: Vec::new(),
+            reports: vec![self.report()],
+            direct: false,
         }
+    }
+
+    fn report(&self) -> SignedStatement {
+        let seen = self.cluster.seen(
+            &quorate_testkit::tx("tx"),
+            &self.reservation,
+            ChainOutcome::Confirmed,
+        );
+        let body = quorate_protocol::statement::ReportBody {
+            time_ms: NOW,
+            observations: vec![seen],
+        };
+        self.cluster.say(1, &body)
     }
 
     fn decoders(&self, seeds: &mut Vec<Seed>) {

@@ -8,7 +8,7 @@ use quorate_protocol::proof::{self, verify_rules};
 use quorate_protocol::state::subject;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, Body, BootBody, CheckpointBody, DecisionBody,
-    HelloBody, ObservationBody, OperatorActBody, VoteBody, parse,
+    HelloBody, ObservationBody, OperatorActBody, ReportBody, VoteBody, parse,
 };
 use quorate_protocol::{ClusterId, Rules, rules as ruling, wire};
 use quorate_testkit::{Cluster, FakeVerifier};
@@ -72,7 +72,7 @@ pub fn statements(bytes: &[u8]) {
     let Some((which, bytes)) = bytes.split_first() else {
         return;
     };
-    match which % 10 {
+    match which % 11 {
         0 => one::<VoteBody>(bytes),
         1 => one::<DecisionBody>(bytes),
         2 => one::<AbortBody>(bytes),
@@ -82,6 +82,7 @@ pub fn statements(bytes: &[u8]) {
         6 => one::<HelloBody>(bytes),
         7 => one::<OperatorActBody>(bytes),
         8 => one::<AddressBody>(bytes),
+        10 => one::<ReportBody>(bytes),
         _ => one::<CheckpointBody>(bytes),
     }
 }

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 191] = messages![
+const MESSAGES: [(&str, Again); 194] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -164,6 +164,9 @@ const MESSAGES: [(&str, Again); 191] = messages![
     RelayUnbanRequest,
     RelayUnbanResponse,
     ReleaseOp,
+    ReportStatement,
+    ReportedObservation,
+    Supports,
     ReputationChanged,
     ReputationRequest,
     ReputationResponse,

@@ -12,9 +12,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use quorate_chain::{Chain as _, ChainKey, Ledger, LedgerOptions};
-use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
+use quorate_engine::{ChainAnswer, ChainAsk};
 use quorate_node::{NodeHandle, Parts};
-use quorate_protocol::wire::{BallotState, Reservation};
+use quorate_protocol::wire::BallotState;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -200,25 +200,17 @@ async fn from_detection_to_the_webhook() {
 
 /// Somebody with the chain's key sends past the cluster: the next transaction of the
 /// account.
-async fn send_past(cluster: &Cluster, ledger: &Ledger, nonce: u64) {
-    let target = cluster.rules.chain();
-    let reservation = Reservation {
-        account: target.account.clone(),
+async fn send_past(ledger: &Ledger, nonce: u64) {
+    let delivery = quorate_engine::Delivery {
         nonce,
-        payload: b"mine".to_vec(),
+        call: b"mine".to_vec(),
+        gas: 0,
+        changes_owners: false,
     };
-    let attempt = 0;
-    let prepared = ledger
-        .ask(ChainAsk::Prepare {
-            reservation,
-            attempt,
-        })
-        .await;
-    let ChainAnswer::Prepared(prepared) = prepared else {
-        panic!("{prepared:?}");
-    };
-    let sent = ledger.ask(ChainAsk::Send { raw: prepared.raw }).await;
-    assert_eq!(sent, ChainAnswer::Sent(SendOutcome::Accepted));
+    assert_eq!(
+        ledger.ask(ChainAsk::Deliver(delivery)).await,
+        ChainAnswer::Delivered
+    );
 }
 
 /// Waits until the node has read blocks so many times more.
@@ -256,7 +248,7 @@ async fn a_transaction_that_no_reservation_explains_is_told() {
     let target = cluster.rules.chain();
     let options = LedgerOptions::for_target(target, Some(key));
     let ledger = Ledger::open(cluster.shared().join("ledger.db"), options).unwrap();
-    send_past(&cluster, &ledger, target.first_nonce + 1).await;
+    send_past(&ledger, target.first_nonce + 1).await;
     let alert = soon("the unexpected transaction is found", arrived.recv())
         .await
         .unwrap();

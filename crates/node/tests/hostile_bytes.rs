@@ -254,6 +254,7 @@ fn frames(cluster: &Cluster) -> Vec<Vec<u8>> {
             decisions: vec![vote.clone()],
             aborts: vec![vote.clone()],
             observations: vec![vote.clone()],
+            reports: vec![vote.clone()],
             accusations: vec![vote],
             ..wire::Batch::default()
         }),

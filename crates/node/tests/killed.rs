@@ -14,7 +14,7 @@ use crate::common::paying::{self, ETHER, payee, payment};
 use crate::common::*;
 use quorate_audit::rows::SubmissionState;
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
-use quorate_engine::{AuditAsk, ChainAsk, Effect, Record};
+use quorate_engine::{ChainAsk, Effect, Record};
 use quorate_node::{Config, Faults, Node, Parts};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::log_message::Said;
@@ -31,7 +31,7 @@ const STEP: &str = "QUORATE_TEST_STEP";
 type IsStep = fn(&Effect) -> bool;
 
 /// The steps, each as the effect that begins it: the process dies before it.
-const STEPS: [(&str, IsStep); 14] = [
+const STEPS: [(&str, IsStep); 9] = [
     // First: later starts look at what is confirmed already.
     ("look", |e| {
         asks_chain(e, |ask| matches!(ask, ChainAsk::Look { .. }))
@@ -51,35 +51,17 @@ const STEPS: [(&str, IsStep); 14] = [
     ("certify", |e| {
         writes(e, |said| matches!(said, Said::Decision(_)))
     }),
-    ("pending", |e| {
-        asks_audit(e, |ask| matches!(ask, AuditAsk::Pending { .. }))
-    }),
-    ("prepare", |e| {
-        asks_chain(e, |ask| matches!(ask, ChainAsk::Prepare { .. }))
-    }),
-    ("variant", |e| {
-        asks_audit(e, |ask| matches!(ask, AuditAsk::Variant { .. }))
-    }),
-    ("send", |e| {
-        asks_chain(e, |ask| matches!(ask, ChainAsk::Send { .. }))
-    }),
     ("deliver", |e| {
         asks_chain(e, |ask| matches!(ask, ChainAsk::Deliver(_)))
     }),
-    ("attempted", |e| {
-        asks_audit(e, |ask| matches!(ask, AuditAsk::Attempted { .. }))
-    }),
     ("conclude", |e| {
-        writes(e, |said| matches!(said, Said::Observation(_)))
+        writes(e, |said| {
+            matches!(said, Said::Observation(_) | Said::Report(_))
+        })
     }),
     ("final", |e| {
         matches!(e, Effect::Persist(Record::Final { .. }))
     }),
-];
-
-/// The steps of a payment on Ethereum, in `STEPS`.
-const PAYS: [&str; 9] = [
-    "look", "guard", "vote", "segment", "verdict", "certify", "deliver", "conclude", "final",
 ];
 
 /// What has become of the wallet's transaction when the process is killed.
@@ -107,10 +89,6 @@ fn has_a_vote(segment: &[u8]) -> bool {
 
 fn asks_chain(effect: &Effect, is_it: fn(&ChainAsk) -> bool) -> bool {
     matches!(effect, Effect::Chain { ask, .. } if is_it(ask))
-}
-
-fn asks_audit(effect: &Effect, is_it: fn(&AuditAsk) -> bool) -> bool {
-    matches!(effect, Effect::Audit { ask, .. } if is_it(ask))
 }
 
 /// Not a test: what the child process runs. It does nothing in the parent.
@@ -222,11 +200,11 @@ async fn a_process_killed_at_any_step_pays_exactly_once() {
     let anvil = Arc::new(paying::chain());
     // Side by side: each waits for blocks most of the time.
     let mut clusters = JoinSet::new();
-    for steps in PAYS.chunks(2) {
+    for steps in STEPS.chunks(2) {
         let anvil = anvil.clone();
         let (cluster, config, _endpoint) = alone(&anvil);
         clusters.spawn(async move {
-            for step in steps {
+            for (step, _) in steps {
                 let request = payment(step, payee(step), ETHER);
                 killed_at(&cluster, &config, step, &request).await;
                 assert_eq!(anvil.balance(payee(step)), ETHER, "{step}");

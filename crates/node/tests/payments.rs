@@ -9,7 +9,7 @@ use crate::common::scrape::{Samples, get};
 use crate::common::*;
 use quorate_chain::{Block, Chain, ChainError, Report, Trouble, TroubleKind, Wallet};
 use quorate_crypto::EthereumKey;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, SendOutcome, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::{Cause, NodeHandle};
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
@@ -52,9 +52,8 @@ impl Chain for Played {
             }
             ChainAsk::Deliver(delivery) => {
                 world.delivered.push(delivery);
-                ChainAnswer::Sent(SendOutcome::Accepted)
+                ChainAnswer::Delivered
             }
-            other => panic!("{other:?}"),
         }
     }
 

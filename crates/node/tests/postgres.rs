@@ -5,14 +5,16 @@ use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;
 use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain as _, Ledger, LedgerOptions};
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::offline::audit::check_record;
 use quorate_node::{NodeHandle, StartError};
 use quorate_protocol::TxId;
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::{BallotState, InfoRequest, SubmitRequest, WaitFor};
 use quorate_testkit::servers::{Database, Durability, Postgres};
 
+use crate::common::paying::{self, ETHER, payee, payment};
 use crate::common::scrape::Samples;
-use crate::common::{Cluster, ballot_in, connected, soon, vote_at};
+use crate::common::{Cluster, again_while, ballot_in, connected, number, soon, submit_at, vote_at};
 
 /// A cluster of four, three of whom decide, on a database.
 fn cluster_on(database: &Database) -> Cluster {
@@ -35,14 +37,18 @@ async fn confirmed(audit: &dyn AuditStore, tx_id: &str) {
     .await;
 }
 
-/// As many transactions on the ledger as rows CONFIRMED in the record, each with its
-/// certificate.
-async fn all_there_once(cluster: &Cluster, audit: &dyn AuditStore, count: usize) {
+/// The number of transactions on the ledger.
+async fn on_the_ledger(cluster: &Cluster) -> usize {
     let options = LedgerOptions::for_target(cluster.rules.chain(), None);
     let ledger = Ledger::open(cluster.shared().join("ledger.db"), options).unwrap();
     let blocks = ledger.recent_blocks(100).await.unwrap();
-    let sent: Vec<_> = blocks.iter().flat_map(|b| &b.transactions).collect();
-    assert_eq!(sent.len(), count);
+    blocks.iter().map(|block| block.transactions.len()).sum()
+}
+
+/// As many transactions on the ledger as rows CONFIRMED in the record, each with its
+/// certificate.
+async fn all_there_once(cluster: &Cluster, audit: &dyn AuditStore, count: usize) {
+    assert_eq!(on_the_ledger(cluster).await, count);
     let state = Some(SubmissionState::Confirmed);
     let rows = audit.submissions(state, 100).await.unwrap();
     assert_eq!(rows.len(), count);
@@ -92,7 +98,7 @@ async fn votes_are_taken_while_the_server_is_away_and_submitted_once_when_it_is_
             false => server.kill(),
         }
         vote_at(&cluster, 0..4, tx_id, 2).await;
-        // The log goes on; the way to the chain waits for its fence.
+        // The log goes on, but the payment waits for its audit row.
         ballot_in(&nodes[0], tx_id, &[BallotState::Submitted]).await;
         server.start_again();
         confirmed(&*audit, tx_id).await;
@@ -100,6 +106,104 @@ async fn votes_are_taken_while_the_server_is_away_and_submitted_once_when_it_is_
     }
     all_there_once(&cluster, &*audit, 3).await;
     shut_down(nodes).await;
+}
+
+/// Waits until node `i` alerts that it cannot send a payment because of `chain.audit_first`.
+async fn alerts_of_the_wait(cluster: &Cluster, i: usize) {
+    let channel = cluster.channel(i, &cluster.person(i, "operator"));
+    let mut operator = OperatorServiceClient::new(channel);
+    let look = async || {
+        let alerts = operator
+            .info(InfoRequest {})
+            .await
+            .unwrap()
+            .into_inner()
+            .alerts;
+        let is_told = alerts.iter().any(|alert| {
+            alert.name == "QuorateSubmissionFailed"
+                && alert.detail.contains("audit store (chain.audit_first)")
+        });
+        if is_told { Ok(()) } else { Err(alerts) }
+    };
+    again_while(|_| true, look).await.unwrap();
+}
+
+/// What becomes of a payment while the audit store is unavailable.
+#[derive(Clone, Copy, PartialEq)]
+enum Meanwhile {
+    Waits,
+    IsPaid,
+}
+
+/// Decides one payment while PostgreSQL is stopped, and then starts PostgreSQL again.
+async fn pay_during_an_outage(
+    mut cluster: Cluster,
+    audit_first: Option<bool>,
+    meanwhile: Meanwhile,
+) {
+    let server = Postgres::start(Durability::Kept);
+    let database = server.database();
+    cluster.postgres_url = Some(database.url());
+    let setting = audit_first.map(|is_on| ("chain.audit_first".to_owned(), is_on.to_string()));
+    cluster.settings.extend(setting);
+    let anvil = cluster.rules.safe().map(|_| paying::chain());
+    let _endpoint = anvil.as_ref().map(|it| paying::open(&mut cluster, it));
+    let nodes = cluster.start_all().await;
+    let audit = cluster.audit();
+    let payments = async || match &anvil {
+        Some(anvil) => usize::try_from(anvil.balance(payee("rent")) / ETHER).unwrap(),
+        None => on_the_ledger(&cluster).await,
+    };
+    let request = match &anvil {
+        Some(_) => SubmitRequest {
+            wait: WaitFor::Recorded.into(),
+            ..payment("rent", payee("rent"), ETHER)
+        },
+        None => number("rent", 1),
+    };
+
+    server.stop();
+    submit_at(&cluster, 0..nodes.len(), request).await;
+    if meanwhile == Meanwhile::Waits {
+        // A node raises the alert after five attempts, so every node has had its turn to send.
+        for i in 0..nodes.len() {
+            alerts_of_the_wait(&cluster, i).await;
+        }
+    } else {
+        ballot_in(&nodes[0], "rent", &[BallotState::Confirmed]).await;
+    }
+    assert_eq!(
+        payments().await,
+        usize::from(meanwhile == Meanwhile::IsPaid)
+    );
+
+    server.start_again();
+    confirmed(&*audit, "rent").await;
+    for node in &nodes {
+        ballot_in(node, "rent", &[BallotState::Confirmed]).await;
+    }
+    shut_down(nodes).await;
+    assert_eq!(payments().await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_the_ledger_a_payment_waits_for_its_audit_row_by_default() {
+    pay_during_an_outage(Cluster::new(3, 2), None, Meanwhile::Waits).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_the_ledger_a_payment_does_not_wait_without_audit_first() {
+    pay_during_an_outage(Cluster::new(3, 2), Some(false), Meanwhile::IsPaid).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_ethereum_a_payment_does_not_wait_by_default() {
+    pay_during_an_outage(Cluster::paying(3, 2), None, Meanwhile::IsPaid).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_ethereum_a_payment_waits_for_its_audit_row_with_audit_first() {
+    pay_during_an_outage(Cluster::paying(3, 2), Some(true), Meanwhile::Waits).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

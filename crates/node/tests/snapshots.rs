@@ -12,8 +12,8 @@ use tonic::Code;
 use crate::common::scrape::Samples;
 use crate::common::*;
 
-/// Enough for a snapshot.
-const BALLOTS: usize = 1_000;
+/// A ballot of one trustee takes five entries, and a snapshot is due after 6,000.
+const BALLOTS: usize = 1_400;
 
 async fn listed(cluster: &Cluster) -> Vec<Ballot> {
     let (mut all, mut request) = (Vec::new(), ListRequest::default());
@@ -54,7 +54,7 @@ async fn a_node_answers_the_same_from_its_snapshot() {
     let before = listed(&cluster).await;
     assert_eq!(before.len(), BALLOTS);
     let resident = node.look(|engine| engine.state().ballots().count()).await;
-    assert!(resident.unwrap() < 700, "{resident:?}");
+    assert!(resident.unwrap() < BALLOTS - 300, "{resident:?}");
     node.kill().await;
 
     // It does not read what lies before the snapshot.

@@ -160,9 +160,13 @@ async fn a_decision_of_five_nodes_is_one_trace_without_orphans() {
         ("threshold.check", 20),
         ("submission.lock", 1),
         ("submission.submit", 1),
-        ("submission.persist", 4),
+        ("submission.persist", 1),
+        ("board.conclude", 1),
     ];
-    let trace = trace_with(&collector, &cluster, "tx_001", &wanted);
+    // Several nodes may deliver, and a late one may see the ballot end before the chain answers.
+    let has_sent = |span: &&Received| span.name == "submission.submit" && !span.events.is_empty();
+    let is_sent = |trace: &[&Received]| trace.iter().any(has_sent);
+    let trace = trace_and(&collector, &cluster, "tx_001", &wanted, is_sent);
     assert_whole(&trace);
     let services: BTreeSet<_> = trace.iter().map(Received::service).collect();
     let names = ["quorate", "quorate-node1", "quorate-node2", "quorate-node3"];
@@ -205,22 +209,27 @@ async fn a_decision_of_five_nodes_is_one_trace_without_orphans() {
             "SUBMITTED",
             "reserved",
             "certified",
-            "lease taken",
             "CONFIRMED",
         ];
         let expected = all.iter().filter(|name| path.contains(name));
         assert_eq!(expected.count(), all.len(), "{path:?}");
+        assert!(!path.contains(&"lease taken"), "{path:?}");
         assert_eq!(closed.error, None);
     }
-    let submit = named(&trace, "submission.submit")[0];
-    assert_eq!(submit.attribute("quorate.attempt"), "1");
-    assert_eq!(submit.attribute("quorate.recovered"), "false");
+    for submit in named(&trace, "submission.submit") {
+        let sent = submit
+            .events
+            .iter()
+            .filter(|(name, _)| name == "chain.sent");
+        assert_eq!(
+            submit.attribute("quorate.attempt"),
+            sent.count().to_string()
+        );
+        assert_eq!(submit.attribute("quorate.recovered"), "false");
+    }
     let steps = named(&trace, "submission.persist");
     let steps: BTreeSet<_> = steps.iter().map(|s| s.attribute("quorate.step")).collect();
-    assert_eq!(
-        steps,
-        ["attempted", "pending", "projected", "variant"].into()
-    );
+    assert_eq!(steps, ["projected"].into());
     // The client's trace is linked, and nobody joins it.
     let linked = receives.iter().filter(|span| {
         let link = span.links.first();

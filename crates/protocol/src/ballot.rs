@@ -90,6 +90,8 @@ pub struct Ballot {
     /// How often the submission was concluded or undone. Observations include the round, so old
     /// observations cannot be replayed.
     pub round: u32,
+    /// Each member's latest report for the current nonce and round, with the report's time.
+    pub reports: LiteMap<NodeId, (u64, ObservationBody)>,
     /// Whether t operators gave up the submission.
     pub given_up: bool,
     /// The acts of those operators. If the trustees own the paying account, these acts also approve
@@ -288,37 +290,53 @@ impl Ballot {
 
     /// Whether t observations like this one would change the ballot.
     pub fn awaits_observation(&self, seen: &ObservationBody) -> bool {
-        let Some(reservation) = &self.reservation else {
-            return false;
-        };
-        if seen.round != self.round
-            || seen.account != reservation.account
-            || seen.nonce != reservation.nonce
-        {
+        if !self.is_in_round(seen) {
             return false;
         }
         match (self.state, seen.outcome) {
             (BallotState::Submitted, ChainOutcome::Confirmed) => self.certificate.is_some(),
             (BallotState::Submitted, ChainOutcome::Reverted | ChainOutcome::NonceTaken) => true,
             (BallotState::Submitted, ChainOutcome::Cancelled) => {
-                self.given_up || self.rules.safe().is_some()
+                self.given_up || self.rules.settlement().has_owners()
             }
             (BallotState::Confirmed | BallotState::Failed, ChainOutcome::Undone) => true,
             _ => false,
         }
     }
 
+    /// Whether an observation is of this ballot's current reservation and round.
+    pub fn is_in_round(&self, seen: &ObservationBody) -> bool {
+        let is_reserved =
+            |it: &wire::Reservation| seen.account == it.account && seen.nonce == it.nonce;
+        seen.round == self.round
+            && self.reservation.as_ref().is_some_and(is_reserved)
+            && self.rules.settlement().is_observed()
+    }
+
+    /// An observation that t members have reported, and that would conclude this ballot now.
+    pub(crate) fn reported(&self) -> Option<&ObservationBody> {
+        let threshold = self.rules.threshold();
+        let all = || self.reports.values().map(|(_, seen)| seen);
+        // A group of t has a member outside the last t − 1.
+        all()
+            .take((self.reports.len() + 1).saturating_sub(threshold))
+            .find(|seen| {
+                all().filter(|other| other == seen).count() >= threshold
+                    && self.awaits_observation(seen)
+            })
+    }
+
     /// Whether t acts like this one would give up the submission.
     pub fn is_given_up_by(&self, act: &OperatorActBody) -> bool {
-        let nonce = match (self.rules.safe(), &self.reservation) {
-            (Some(_), Some(reservation)) => reservation.nonce,
-            _ => 0,
-        };
+        let nonce = self
+            .rules
+            .settlement()
+            .nonce_to_give_up(self.reservation.as_ref());
         self.state == BallotState::Submitted
             && !self.given_up
             && act.kind == OperatorActKind::GiveUp
             && act.subject == self.tx_id.as_str()
-            && act.nonce == nonce
+            && Some(act.nonce) == nonce
     }
 
     /// Whether the ballot is open but has not started. A trustee may have at most

@@ -23,11 +23,13 @@ pub enum Said {
     OperatorAct(SignedStatement),
     /// How far a member holds the log.
     Head(SignedStatement),
+    /// What a member saw on the chain of several ballots.
+    Report(SignedStatement),
 }
 
 impl Said {
     /// All items of a batch, in the order in which a receiver processes them: votes, evidence,
-    /// decisions, aborts, observations, accusations, operators' acts, heads. Items of one kind keep
+    /// decisions, aborts, observations, accusations, operators' acts, heads, reports. Items of one kind keep
     /// their order.
     pub fn all_of(batch: Batch) -> impl Iterator<Item = Self> {
         // List every field, so that the compiler reports a new field that is not handled.
@@ -40,6 +42,8 @@ impl Said {
             evidence,
             operator_acts,
             heads,
+            reports,
+            direct: _,
         } = batch;
         let votes = votes.into_iter().map(Self::Vote);
         votes
@@ -50,6 +54,7 @@ impl Said {
             .chain(accusations.into_iter().map(Self::Accusation))
             .chain(operator_acts.into_iter().map(Self::OperatorAct))
             .chain(heads.into_iter().map(Self::Head))
+            .chain(reports.into_iter().map(Self::Report))
     }
 
     /// The signed statement of this item. Returns `None` for evidence, which consists of several
@@ -63,7 +68,8 @@ impl Said {
             | Self::Observation(signed)
             | Self::Accusation(signed)
             | Self::OperatorAct(signed)
-            | Self::Head(signed) => Some(signed),
+            | Self::Head(signed)
+            | Self::Report(signed) => Some(signed),
         }
     }
 
@@ -78,6 +84,7 @@ impl Said {
             Self::Accusation(signed) => batch.accusations.push(signed),
             Self::OperatorAct(signed) => batch.operator_acts.push(signed),
             Self::Head(signed) => batch.heads.push(signed),
+            Self::Report(signed) => batch.reports.push(signed),
         }
     }
 }
@@ -129,6 +136,8 @@ mod tests {
             evidence: vec![evidence(11), evidence(12)],
             operator_acts: vec![signed(13), signed(14)],
             heads: vec![signed(15), signed(16)],
+            reports: vec![signed(17), signed(18)],
+            direct: false,
         }
     }
 
@@ -154,6 +163,7 @@ mod tests {
         twice.evidence.extend(full().evidence);
         twice.operator_acts.extend(full().operator_acts);
         twice.heads.extend(full().heads);
+        twice.reports.extend(full().reports);
         assert_eq!(whole, twice);
     }
 
@@ -176,6 +186,8 @@ mod tests {
             Said::OperatorAct(signed(14)),
             Said::Head(signed(15)),
             Said::Head(signed(16)),
+            Said::Report(signed(17)),
+            Said::Report(signed(18)),
         ];
         assert_eq!(Said::all_of(full()).collect::<Vec<_>>(), expected);
     }
@@ -187,7 +199,7 @@ mod tests {
             .collect();
         let statements = [1, 2].into_iter().map(Some);
         let expected = statements.chain([None, None]);
-        let expected = expected.chain((3..=10).chain(13..=16).map(Some));
+        let expected = expected.chain((3..=10).chain(13..=18).map(Some));
         assert_eq!(numbers, expected.collect::<Vec<_>>());
         assert_eq!(Said::Vote(TracedVote::default()).signed(), None);
     }

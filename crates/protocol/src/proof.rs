@@ -21,6 +21,7 @@ use crate::detector::{Conviction, DetectorError, convict};
 use crate::evm::Safe;
 use crate::ids::{ClusterId, NodeId, RulesDigest, TxId};
 use crate::rules::{Rules, RulesError, digest_of};
+use crate::settlement::Settlement;
 use crate::statement::{
     AbortBody, AccusationBody, Body, Decision, DecisionBody, ObservationBody, Signed,
     StatementError, Vote, VoteBody, open,
@@ -347,11 +348,13 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
             it.account == rules.chain().account
                 && it.payload.starts_with(&safe.handover(next, &digest.0, &[]))
         };
-        return match (rules.safe(), reservation) {
-            (None, None) => Ok(()),
-            (None, Some(_)) => incomplete("a change of rules on the ledger needs no reservation"),
-            (Some(safe), Some(it)) if hands_over(safe, it) => Ok(()),
-            (Some(_), _) => {
+        return match (rules.settlement(), reservation) {
+            (Settlement::Ledger | Settlement::Certificate, None) => Ok(()),
+            (Settlement::Ledger | Settlement::Certificate, Some(_)) => {
+                incomplete("a change of rules on the ledger needs no reservation")
+            }
+            (Settlement::Ethereum(safe), Some(it)) if hands_over(safe, it) => Ok(()),
+            (Settlement::Ethereum(_), _) => {
                 incomplete("a change of rules on Ethereum must hand over the paying account")
             }
         };

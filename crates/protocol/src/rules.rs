@@ -14,11 +14,12 @@ use prost::Message;
 use crate::choice::Value;
 use crate::evm::{ChainAddress, Creation, Safe};
 use crate::ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
+use crate::settlement::Settlement;
 use crate::verifier::{Domain, PublicKey, Verifier};
 use crate::wire::{self, ChainKind, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
 
 pub use change::{Change, MAX_CHANGES};
-use read::{read_chain, read_members, read_owners, read_safe};
+use read::{read_chain, read_members};
 
 /// The gas that the rules can promise to each payee.
 pub const CALL_GAS: std::ops::RangeInclusive<u64> = 100_000..=10_000_000;
@@ -182,7 +183,7 @@ pub struct Rules {
     settle_window_ms: u64,
     clock_skew_ms: u64,
     chain: wire::ChainTarget,
-    safe: Option<Safe>,
+    settlement: Settlement,
 }
 
 /// Comparing digests is enough, because a digest covers the document and all earlier ones.
@@ -204,7 +205,7 @@ impl Rules {
         within("epoch", rules.epoch, 1, 1)?;
         // The creator of an account can hide extra owners in it, so only the derived address is
         // accepted.
-        if let (Some(safe), Some(creation)) = (&rules.safe, rules.account()) {
+        if let (Some(safe), Some(creation)) = (rules.safe(), rules.account()) {
             let account = creation.address();
             if safe.account != account {
                 let why = format!(
@@ -235,10 +236,8 @@ impl Rules {
             return wrong("cluster_name", "must not change");
         }
         let pays = |rules: &Self| {
-            rules
-                .safe
-                .as_ref()
-                .map(|safe| (safe.chain_id, safe.account))
+            let safe = rules.safe().map(|safe| (safe.chain_id, safe.account));
+            (rules.chain.kind, safe)
         };
         if pays(&next) != pays(self) {
             return wrong("chain", "the chain and the paying account must not change");
@@ -330,11 +329,7 @@ impl Rules {
             return wrong("silence", "unknown or unspecified");
         }
         let digest = digest_of(document);
-        let chain = read_chain(wire.chain.as_ref())?;
-        let own = chain.kind() == ChainKind::Ethereum;
-        // Check the owners first, because the account is derived from them.
-        read_owners(&members, own)?;
-        let safe = own.then(|| read_safe(&chain)).transpose()?;
+        let (chain, settlement) = read_chain(wire.chain.as_ref(), &members)?;
         Ok(Self {
             cluster_id: cluster_id.unwrap_or(ClusterId(digest.0)),
             digest,
@@ -353,7 +348,7 @@ impl Rules {
             settle_window_ms: within("settle_window_ms", wire.settle_window_ms, 0, 60_000)?,
             clock_skew_ms: within("clock_skew_ms", wire.clock_skew_ms, 100, 300_000)?,
             chain,
-            safe,
+            settlement,
             cluster_name: wire.cluster_name,
         })
     }
@@ -455,14 +450,23 @@ impl Rules {
         &self.chain
     }
 
-    /// The paying account, where the trustees own it.
+    /// How decided values take effect.
+    pub fn settlement(&self) -> &Settlement {
+        &self.settlement
+    }
+
+    /// The Safe, for code that works on Ethereum alone. `None` does not say which other kind of
+    /// chain this is, so code that serves every chain uses [`Rules::settlement`].
     pub fn safe(&self) -> Option<&Safe> {
-        self.safe.as_ref()
+        match &self.settlement {
+            Settlement::Ethereum(safe) => Some(safe),
+            Settlement::Ledger | Settlement::Certificate => None,
+        }
     }
 
     /// The creation parameters of the paying account, or `None` if the trustees do not own one.
     pub fn account(&self) -> Option<Creation> {
-        self.safe.as_ref()?;
+        self.safe()?;
         let genesis = self.previous().map_or(self, |previous| previous.first());
         Creation::of(&RulesDocument::decode(genesis.document()).ok()?)
     }
@@ -470,23 +474,15 @@ impl Rules {
     /// A human-readable form of a value. A call is described by what it does. This text is part of
     /// a ballot's stored reason, so it must not change between versions.
     pub fn words(&self, value: &Value) -> String {
-        let call = self.safe.as_ref().and_then(|safe| safe.call(value).ok());
-        call.map_or_else(|| value.to_string(), |call| call.to_string())
+        self.settlement.words(value)
     }
 
     /// The exact bytes that are sent for a decided value. They are empty for a value that the chain
     /// cannot use, but votes for such a value are refused.
     pub fn payload(&self, tx_id: &TxId, value: &Value) -> Vec<u8> {
-        if let Some(safe) = &self.safe {
-            return safe.payload(tx_id, value).unwrap_or_default();
-        }
-        wire::Payload {
-            cluster_id: self.cluster_id.0.to_vec(),
-            tx_id: tx_id.to_string(),
-            destination: self.chain.destination.clone(),
-            value: Some(value.into()),
-        }
-        .encode_to_vec()
+        let destination = &self.chain().destination;
+        self.settlement
+            .payload(self.cluster_id(), destination, tx_id, value)
     }
 
     /// A summary of these rules for clients.

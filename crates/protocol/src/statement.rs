@@ -18,6 +18,7 @@ mod bodies;
 mod checkpoint;
 mod fields;
 mod log;
+mod report;
 
 pub use address::AddressBody;
 pub use bodies::{
@@ -26,6 +27,7 @@ pub use bodies::{
 };
 pub use checkpoint::CheckpointBody;
 pub use log::{BatchBody, HeadBody, PbftVoteBody};
+pub use report::{MAX_REPORTED, ReportBody};
 
 /// The most bytes a statement may have: a payload of a value of 1 KiB fits well.
 pub const MAX_STATEMENT_LEN: usize = 16 * 1024;

@@ -17,6 +17,8 @@ pub enum Domain {
     Abort,
     /// A chain observation, by a node key.
     Observation,
+    /// A report of several observations.
+    Report,
     /// An accusation, by a node key.
     Accusation,
     /// A boot generation, by a node key.
@@ -51,6 +53,7 @@ impl Domain {
             Self::Decision => b"quorate.decision.v1\0",
             Self::Abort => b"quorate.abort.v1\0",
             Self::Observation => b"quorate.observation.v1\0",
+            Self::Report => b"quorate.report.v1\0",
             Self::Accusation => b"quorate.accusation.v1\0",
             Self::Boot => b"quorate.boot.v1\0",
             Self::Hello => b"quorate.hello.v1\0",

@@ -8,7 +8,7 @@ use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, BatchBody, Body, BootBody, CheckpointBody,
     DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, PbftVoteBody,
-    VoteBody, bytes_to_sign, parse,
+    ReportBody, VoteBody, bytes_to_sign, parse,
 };
 use quorate_protocol::wire::{
     AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, Reservation,
@@ -193,6 +193,19 @@ fn every_statement() {
         round: 0,
     };
     walk.next("alice", &confirmed);
+    let second = "bb9c77ca93ca2de992e7ef3654825ad98bf5dd5d08e3dbe1772c3caef31ce006";
+    let second = ObservationBody {
+        tx_id: tx("tx_002"),
+        nonce: 8,
+        tx_hash: bytes(&serde_json::json!({ "hash": second }), "hash"),
+        round: 2,
+        ..confirmed.clone()
+    };
+    let report = ReportBody {
+        time_ms: 1_795_000_000_000,
+        observations: vec![confirmed.clone(), second],
+    };
+    walk.next("alice", &report);
     let taken = ObservationBody {
         outcome: ChainOutcome::NonceTaken,
         tx_hash: Vec::new(),

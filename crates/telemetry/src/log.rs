@@ -151,7 +151,8 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, InitError> {
     let writer = NonBlockingBuilder::default()
         .buffered_lines_limit(WAITING_LINES)
         .thread_name("log");
-    let (writer, worker) = writer.finish(io::stderr());
+    // The thread flushes whenever no more lines are waiting.
+    let (writer, worker) = writer.finish(io::BufWriter::new(io::stderr()));
     let lines = tracing_subscriber::fmt::layer().with_writer(writer.clone());
     let lines = match settings.format {
         Format::Human => lines

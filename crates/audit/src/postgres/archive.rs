@@ -50,16 +50,15 @@ pub(super) async fn archive(
         };
         let of_submissions = submissions.tx_ids(&all, limit).await?;
         let of_votes = votes.tx_ids(&all, limit).await?;
-        let tx_ids = of_submissions.iter().chain(&of_votes);
-        let tx_ids: Vec<_> = tx_ids.map(String::as_str).collect();
-        // Wait for other writers of these rows. The move then checks again that each row is old.
-        lock(&all, &tx_ids).await?;
+        // Wait for other writers. The move then checks again that each row is old.
+        super::query::cursor(&all, true).await?;
+        lock(&all).await?;
         let archived = Archived {
             submissions: submissions.moved(&all, &of_submissions).await?,
             votes: votes.moved(&all, &of_votes).await?,
         };
         all.commit().await.map_err(away)?;
-        if tx_ids.is_empty() || archived != Archived::default() {
+        if of_submissions.is_empty() && of_votes.is_empty() || archived != Archived::default() {
             return Ok(archived);
         }
     }

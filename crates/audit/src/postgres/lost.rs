@@ -8,15 +8,13 @@ use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 
 use super::columns::{Utc, Wide};
-use super::write::{self, Done, begin, column, lock_all, run};
+use super::write::{self, Done, begin, column, run};
 use super::{away, link, query};
 use crate::error::AuditError;
-use crate::fence::LostSubmission;
 use crate::fork::{
     ACCUSATIONS, BANS, Divergence, Losses, LostFork, LostRow, VIOLATIONS, all_but_lost,
-    submissions_of,
 };
-use crate::quarantine::{Quarantined, Shown, looked_at, touched};
+use crate::quarantine::{Quarantined, Shown, touched};
 use crate::rows::SubmissionState;
 use crate::seal::Head;
 
@@ -75,12 +73,12 @@ async fn shown(
     head: Head,
     divergence: &Divergence,
 ) -> Result<Shown, AuditError> {
-    lock_all(all).await?;
+    write::lock(all).await?;
     let after = divergence.last.revision;
     let sql = "SELECT tx_ids FROM projected_entries WHERE revision > $1";
     let entries: Vec<String> =
         query::many(all, sql, &[&Wide(after)], |row| query::get(row, "tx_ids")).await?;
-    let submissions = query::submissions(all, looked_at(divergence), i32::MAX as u32).await?;
+    let submissions = query::submissions(all, None, i32::MAX as u32).await?;
     let tx_ids = touched(divergence, &entries, submissions);
     let names: Vec<_> = tx_ids.iter().map(TxId::as_str).collect();
     let mut page = query::page(all, head, &names).await?;
@@ -144,23 +142,6 @@ async fn write(
     }
     let sql = "DELETE FROM projected_entries WHERE revision > $1";
     run(all, sql, &[&Wide(fork.parted_at)]).await
-}
-
-/// What lost forks say of these transactions' submissions.
-pub(super) async fn submissions(
-    client: &impl GenericClient,
-    tx_ids: &[&str],
-) -> Result<Vec<(String, LostSubmission)>, AuditError> {
-    let sql = submissions_of("ANY($1)");
-    query::many(client, &sql, &[&tx_ids], |row| {
-        let lost = LostSubmission {
-            state: query::named(row, "state", SubmissionState::parse)?,
-            place: place(row)?,
-            taken: query::get(row, "taken")?,
-        };
-        Ok((query::get(row, "tx_id")?, lost))
-    })
-    .await
 }
 
 fn place(row: &Row) -> Result<Option<(String, u64)>, AuditError> {

@@ -12,7 +12,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use deadpool_postgres::Client;
-use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
@@ -34,7 +33,6 @@ use crate::store::AuditStore;
 mod archive;
 mod breaker;
 mod columns;
-mod fences;
 mod link;
 mod lost;
 #[cfg(test)]
@@ -250,12 +248,6 @@ fn now_ms() -> u64 {
 
 #[async_trait]
 impl AuditStore for PostgresAudit {
-    async fn ask_all(&self, asks: Vec<AuditAsk>) -> Vec<AuditAnswer> {
-        let answers = self.run(async |client| fences::answer_all(client, &asks, now_ms()).await);
-        let answers = answers.await;
-        answers.unwrap_or_else(|e| vec![AuditAnswer::Unavailable(e.to_string()); asks.len()])
-    }
-
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         self.run(async |client| write::transactions(client, found).await)
             .await
@@ -302,6 +294,11 @@ impl AuditStore for PostgresAudit {
             lost::quarantine(client, &divergence, now_ms()).await
         })
         .await
+    }
+
+    async fn exclude_older(&self) -> Result<(), AuditError> {
+        self.run(async |client| schema::exclude_older(client).await)
+            .await
     }
 
     async fn losses(&self) -> Result<Losses, AuditError> {

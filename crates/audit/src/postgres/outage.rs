@@ -1,10 +1,9 @@
-//! Stops and kills the server while one task projects the log and another records submissions. The
-//! test checks that every row exists exactly once in the end.
+//! Stops and kills the server while one task projects the log and another records requests for
+//! votes. The test checks that every row exists exactly once in the end.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
 use quorate_protocol::Value;
 use quorate_protocol::wire::ChainOutcome;
 use quorate_testkit::servers::{Durability, Postgres};
@@ -14,12 +13,15 @@ use tokio::sync::watch;
 use super::{BreakerState, Options, PostgresAudit};
 use crate::error::AuditError;
 use crate::mark::Mark;
-use crate::rows::{Filter, SubmissionState};
+use crate::rows::{Filter, SubmissionState, VoteRequest};
 use crate::store::AuditStore;
 use crate::suite::script::Script;
 
-/// Ballots in the log, and submissions asked for beside it.
+/// The number of ballots in the log.
 const BALLOTS: u64 = 60;
+
+/// The number of requests for a vote that are recorded for each ballot.
+const REQUESTS: u64 = 3;
 
 /// What a call may take: the limit of one, and some room for a slow machine.
 const BOUND: Duration = Duration::from_secs(20);
@@ -73,35 +75,24 @@ async fn project_all(store: PostgresAudit, script: Arc<Script>, at: watch::Sende
     longest
 }
 
-/// Asks as engines do, each question until it is answered.
-async fn ask_all(store: PostgresAudit, script: Arc<Script>, at: watch::Sender<u64>) -> Longest {
+/// Records requests for votes as a node does, and repeats each write until it succeeds.
+async fn record_all(store: PostgresAudit, script: Arc<Script>, at: watch::Sender<u64>) -> Longest {
     let mut longest = Longest::default();
     for number in 0..BALLOTS {
-        let (tx_id, value) = (tx(&format!("asked{number}")), Value::Number(number));
-        let reservation = script.reservation(&tx_id, &value, 1000 + number);
-        let prepared = Prepared {
-            tx_hash: number.to_be_bytes().to_vec(),
-            raw: vec![7; 100],
-        };
-        for ask in [
-            AuditAsk::Pending {
-                tx_id: tx_id.clone(),
-                value,
-                reservation,
-            },
-            AuditAsk::Variant {
-                tx_id: tx_id.clone(),
-                nonce: 1000 + number,
-                attempt: 0,
-                prepared,
-            },
-            AuditAsk::Attempted { tx_id, attempts: 1 },
-        ] {
+        for member in 0..REQUESTS {
+            let rows = [VoteRequest {
+                tx_id: tx(&format!("t{number:02}")),
+                node_id: script.cluster.node_id(member as usize),
+                client: "app".into(),
+                serial: "4f".into(),
+                choice: number.to_string(),
+                requested_ms: number,
+            }];
             loop {
-                match longest.of(store.ask(ask.clone())).await {
-                    AuditAnswer::Done => break,
-                    AuditAnswer::Unavailable(_) => a_moment().await,
-                    answer => panic!("{ask:?}: {answer:?}"),
+                match longest.of(store.record_vote_requests(&rows)).await {
+                    Ok(()) => break,
+                    Err(AuditError::Unavailable(_)) => a_moment().await,
+                    Err(error) => panic!("{rows:?}: {error}"),
                 }
             }
         }
@@ -132,15 +123,15 @@ async fn after_stops_and_kills_everything_is_there_once() {
     let open = || PostgresAudit::new(&url, Arc::clone(&rules), &Options::default()).unwrap();
     let (store, other) = (open(), open());
     let (projected, mut reached) = watch::channel(0);
-    let (asked, mut answered) = watch::channel(0);
+    let (recorded, mut written) = watch::channel(0);
     let projecting = tokio::spawn(project_all(store.clone(), Arc::clone(&script), projected));
-    let asking = tokio::spawn(ask_all(other, Arc::clone(&script), asked));
+    let recording = tokio::spawn(record_all(other, Arc::clone(&script), recorded));
 
     for (number, stopped) in [true, false, true, false, false].into_iter().enumerate() {
         // Somewhere in the middle of what both do.
         let goal = 10 * (number as u64 + 1);
-        let far = answered.wait_for(|count| *count >= goal).await;
-        drop(far.expect("it is asked"));
+        let far = written.wait_for(|count| *count >= goal).await;
+        drop(far.expect("it is recorded"));
         let far = reached.wait_for(|revision| *revision >= 5 * goal).await;
         drop(far.expect("it is projected"));
         match stopped {
@@ -153,7 +144,7 @@ async fn after_stops_and_kills_everything_is_there_once() {
         }
         server.start_again();
     }
-    for longest in [projecting.await.unwrap(), asking.await.unwrap()] {
+    for longest in [projecting.await.unwrap(), recording.await.unwrap()] {
         assert!(longest.0 < BOUND, "a call took {:?}", longest.0);
     }
     // A task that had already finished when the server stopped has not contacted the server since.
@@ -168,22 +159,18 @@ async fn after_stops_and_kills_everything_is_there_once() {
     let confirmed = Some(SubmissionState::Confirmed);
     let rows = store.submissions(confirmed, 1000).await.unwrap();
     assert_eq!(rows.len() as u64, BALLOTS);
+    assert!(rows.iter().all(|row| row.attempts == 1));
     let violations = store.violations(&Filter::default()).await.unwrap();
     let ids: Vec<_> = violations.iter().map(|row| row.id).collect();
     assert_eq!(ids, (1..=BALLOTS).collect::<Vec<_>>());
     let members = store.reputations().await.unwrap();
     assert_eq!(members[0].total_votes, BALLOTS);
     assert_eq!(members[4].violations_count, BALLOTS);
-    let pending = Some(SubmissionState::Pending);
-    let rows = store.submissions(pending, 1000).await.unwrap();
-    assert_eq!(rows.len() as u64, BALLOTS);
-    assert!(rows.iter().all(|row| row.attempts == 1));
-    for row in rows {
-        let (tx_id, nonce) = (row.tx_id, row.nonce.unwrap());
-        let variants = store.ask(AuditAsk::Variants { tx_id, nonce });
-        let AuditAnswer::Variants(variants) = variants.await else {
-            panic!("no answer");
-        };
-        assert_eq!(variants.len(), 1);
+    for (table, expected) in [
+        ("submission_variants", BALLOTS),
+        ("vote_requests", REQUESTS * BALLOTS),
+    ] {
+        let count = database.sql(&format!("SELECT count(*) FROM {table}"));
+        assert_eq!(count.unwrap().trim(), expected.to_string(), "{table}");
     }
 }

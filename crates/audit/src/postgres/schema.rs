@@ -17,6 +17,10 @@ const MIGRATIONS: &[&str] = &[
     include_str!("V3.sql"),
 ];
 
+/// The version that keeps earlier software out. It has the same tables as the version before it, and
+/// only [`exclude_older`] sets it, because earlier nodes share the store during an upgrade.
+const EXCLUSIVE: u32 = MIGRATIONS.len() as u32 + 1;
+
 /// "Quorate" in bytes: an advisory lock of this number is held while the tables are
 /// made, so that of many processes that start at once one makes them.
 const LOCK: i64 = 0x0051_756f_7261_7465;
@@ -24,7 +28,7 @@ const LOCK: i64 = 0x0051_756f_7261_7465;
 /// The privileges of a node's role. The role cannot create tables, and cannot change or delete a
 /// violation, an accusation or a signed variant.
 const GRANTS: &[(&str, &str)] = &[
-    ("audit_schema", "SELECT"),
+    ("audit_schema", "SELECT, UPDATE"),
     ("audit_cursor", "SELECT, INSERT, UPDATE"),
     ("projector_lease", "SELECT, INSERT, UPDATE"),
     ("blockchain_submissions", "SELECT, INSERT, UPDATE, DELETE"),
@@ -48,7 +52,25 @@ const GRANTS: &[(&str, &str)] = &[
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.
 pub(super) async fn migrate(all: &Transaction<'_>) -> Result<u32, AuditError> {
-    apply(all, MIGRATIONS).await
+    match apply(all, MIGRATIONS).await {
+        Err(AuditError::NewerSchema {
+            found: EXCLUSIVE, ..
+        }) => Ok(EXCLUSIVE),
+        other => other,
+    }
+}
+
+pub(super) async fn exclude_older(
+    client: &mut deadpool_postgres::Client,
+) -> Result<(), AuditError> {
+    let all = client.transaction().await.map_err(away)?;
+    if version(&all).await? < EXCLUSIVE {
+        let sql = "UPDATE audit_schema SET version = $1 WHERE version < $1";
+        all.execute(sql, &[&EXCLUSIVE.cast_signed()])
+            .await
+            .map_err(away)?;
+    }
+    all.commit().await.map_err(away)
 }
 
 async fn apply(all: &Transaction<'_>, migrations: &[&str]) -> Result<u32, AuditError> {

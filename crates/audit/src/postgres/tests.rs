@@ -5,6 +5,7 @@
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
+use quorate_protocol::wire::ChainOutcome;
 use quorate_protocol::{Rules, Value};
 use quorate_testkit::servers::{Database, Postgres};
 use quorate_testkit::{Cluster, tx};
@@ -30,6 +31,16 @@ impl AuditFixture for Database {
 
     async fn sql(&self, statement: &str) -> Result<(), String> {
         Database::sql(self, statement).map(drop)
+    }
+
+    async fn count(&self, rows: &str) -> u64 {
+        let sql = format!("SELECT count(*) FROM {rows}");
+        let count = Database::sql(self, &sql).expect(&sql);
+        count.trim().parse().expect("a number")
+    }
+
+    fn bytes(&self, bytes: &[u8]) -> String {
+        format!("decode('{}', 'hex')", hex::encode(bytes))
     }
 
     async fn unlock(&self) {
@@ -160,6 +171,12 @@ async fn a_nodes_role_can_neither_change_nor_delete_a_violation() {
         async fn sql(&self, statement: &str) -> Result<(), String> {
             self.0.sql(statement).map(drop)
         }
+        async fn count(&self, rows: &str) -> u64 {
+            AuditFixture::count(&self.0, rows).await
+        }
+        fn bytes(&self, bytes: &[u8]) -> String {
+            AuditFixture::bytes(&self.0, bytes)
+        }
         async fn unlock(&self) {
             AuditFixture::unlock(&self.0).await;
         }
@@ -200,18 +217,16 @@ async fn who_could_use_the_tables_can_after_an_upgrade() {
     let migrated = PostgresAudit::migrate(&database.url(), None, &options).await;
     migrated.expect("the owner may");
     let store = open(&url, rules()).await.expect("it opens");
-    let cluster = Cluster::new(5, 4);
+    let mut script = Script::new();
     let (tx_id, value) = (tx("a"), Value::Number(1));
-    let ask = AuditAsk::Pending {
-        reservation: quorate_protocol::wire::Reservation {
-            account: "treasury".into(),
-            nonce: 7,
-            payload: cluster.rules().payload(&tx_id, &value),
-        },
-        tx_id,
-        value,
-    };
-    assert_eq!(store.ask(ask).await, AuditAnswer::Done);
+    let reservation = script.reservation(&tx_id, &value, 7);
+    script
+        .decided(&tx_id, &value)
+        .reserved(&tx_id, &value, &reservation, false)
+        .concluded(&tx_id, ChainOutcome::Confirmed, 1);
+    let reached = store.project(script.mark(0), script.after(0)).await;
+    assert_eq!(reached.expect("the role may project"), script.head());
+    store.losses().await.expect("the role may read new tables");
     let edit = "UPDATE byzantine_violations SET node_id = 'node2'";
     let edited = store.run(async |client| client.batch_execute(edit).await.map_err(away));
     let edited = edited.await;
@@ -361,15 +376,13 @@ async fn a_server_that_is_away_is_not_waited_for() {
         assert_eq!(tries, 3);
         let each = Duration::from_secs(10);
         assert!(begun.elapsed() < 3 * each, "each is bounded");
-        let ask = AuditAsk::Variants {
-            tx_id: tx("a"),
-            nonce: 0,
-        };
+        let holder = NodeId::new("node1").unwrap();
         // The breaker lets one try from time to time.
         let mut refused = 0;
         while refused < 100 {
-            let AuditAnswer::Unavailable(why) = store.ask(ask.clone()).await else {
-                panic!("it answered");
+            let leased = store.lease(&holder, Duration::from_secs(1)).await;
+            let Err(AuditError::Unavailable(why)) = leased else {
+                panic!("{leased:?}");
             };
             refused += usize::from(why.contains("did not answer recent requests"));
         }

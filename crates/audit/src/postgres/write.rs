@@ -16,7 +16,6 @@ use super::columns::{Utc, Wide, split};
 use super::{away, is_constraint, query};
 use crate::batch::{Batch, Marked};
 use crate::error::AuditError;
-use crate::fence::VariantRow;
 use crate::mark::Mark;
 use crate::page::{KeyRow, Page};
 use crate::rows::{
@@ -37,7 +36,7 @@ pub(super) async fn project(
     let marked = batch.marked(digest);
     let tx_ids = batch.tx_ids();
     let tx_ids: Vec<_> = tx_ids.iter().map(TxId::as_str).collect();
-    lock(&all, &tx_ids).await?;
+    lock(&all).await?;
     let mut page = query::page(&all, head, &tx_ids).await?;
     batch.carry_out(&mut page)?;
     let written = async {
@@ -85,49 +84,26 @@ pub(super) async fn lease(
     rows.map(|rows| rows > 0).map_err(away)
 }
 
-/// Begins a READ COMMITTED transaction, so that reads after [`lock`] see the current rows.
+/// Begins a READ COMMITTED transaction, so that reads after the cursor's lock see the current
+/// rows.
 pub(super) async fn begin(client: &mut Client) -> Result<Transaction<'_>, AuditError> {
     let level = tokio_postgres::IsolationLevel::ReadCommitted;
     let begun = client.build_transaction().isolation_level(level).start();
     begun.await.map_err(away)
 }
 
-/// The first half of the key of each per-transaction advisory lock.
-const LOCK_CLASS: i32 = 0x5175_6f72;
-
-/// An advisory lock that is held in shared mode to lock some transactions, and in exclusive mode to
-/// lock all transactions.
+/// An advisory lock that nodes of earlier versions hold in shared mode while they rewrite a
+/// submission's row. Without it, such a node could overwrite what is projected meanwhile.
 const LOCK_ALL: i64 = 0x0051_756f_7261_7466;
 
-/// Locks the rows of all transactions until this SQL transaction ends. The server's lock table is
-/// too small for a hundred thousand separate locks.
-pub(super) async fn lock_all(all: &Transaction<'_>) -> Result<(), AuditError> {
-    let sql = "SELECT pg_advisory_xact_lock($1)";
-    run(all, sql, &[&LOCK_ALL]).await.map_err(away)
-}
-
-/// Waits for any holder of the exclusive lock, and forces index scans from here on. A plan that was
-/// made while a table was small would otherwise scan the whole table until the server analyses it.
-pub(super) async fn by_keys(all: &Transaction<'_>) -> Result<(), AuditError> {
+/// Keeps all other writers out, and forces index scans for the rest of a transaction. A plan that
+/// was made while a table was small would otherwise scan the whole table until the server analyses
+/// it.
+pub(super) async fn lock(all: &Transaction<'_>) -> Result<(), AuditError> {
     // With JIT on, an unavoidable sequential scan would look costly enough to be compiled.
-    let sql = "SELECT pg_advisory_xact_lock_shared($1),
+    let sql = "SELECT pg_advisory_xact_lock($1),
                    set_config('enable_seqscan', 'off', true), set_config('jit', 'off', true)";
     run(all, sql, &[&LOCK_ALL]).await.map_err(away)
-}
-
-/// Locks the rows of these transactions, including rows that do not exist yet, until this SQL
-/// transaction ends. All callers lock in the same order, which prevents deadlocks.
-pub(super) async fn lock(all: &Transaction<'_>, tx_ids: &[&str]) -> Result<(), AuditError> {
-    by_keys(all).await?;
-    let number = |tx_id: &&str| {
-        let [a, b, c, d, ..] = *blake3::hash(tx_id.as_bytes()).as_bytes();
-        i32::from_be_bytes([a, b, c, d])
-    };
-    let mut numbers: Vec<_> = tx_ids.iter().map(number).collect();
-    numbers.sort_unstable();
-    numbers.dedup();
-    let sql = "SELECT pg_advisory_xact_lock($1, number) FROM unnest($2::int4[]) AS number";
-    run(all, sql, &[&LOCK_CLASS, &numbers]).await.map_err(away)
 }
 
 pub(super) type Done = Result<(), tokio_postgres::Error>;
@@ -152,6 +128,7 @@ pub(super) async fn write(all: &Transaction<'_>, page: &Page) -> Done {
     delete(all, archive, page.archive.removed()).await?;
     delete(all, "blockchain_submissions", page.submissions.removed()).await?;
     submissions(all, &page.submissions.written().collect::<Vec<_>>()).await?;
+    variants(all, &page.sent().collect::<Vec<_>>()).await?;
     delete(all, "submission_keys", page.keys.removed()).await?;
     keys(all, &page.keys.written().collect::<Vec<_>>()).await?;
     violations(all, &page.violations.iter().collect::<Vec<_>>()).await?;
@@ -270,7 +247,7 @@ async fn decisions(all: &Transaction<'_>, rows: &[&DecisionRow]) -> Done {
     run(all, sql, params).await
 }
 
-pub(super) async fn submissions(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
+async fn submissions(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
     if rows.is_empty() {
         return Ok(());
     }
@@ -303,22 +280,22 @@ pub(super) async fn submissions(all: &Transaction<'_>, rows: &[&SubmissionRow]) 
     run(all, sql, params).await
 }
 
-pub(super) async fn variants(all: &Transaction<'_>, rows: &[&VariantRow]) -> Done {
+async fn variants(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
     if rows.is_empty() {
         return Ok(());
     }
     let sql = "INSERT INTO submission_variants
-                   (tx_id, account, nonce, attempt, tx_hash, raw, signed_at)
-               SELECT * FROM unnest($1::text[], $2::text[], $3::numeric[], $4::bigint[],
-                   $5::bytea[], $6::bytea[], $7::timestamptz[])";
+                   (attempt, tx_id, account, nonce, tx_hash, raw, signed_at)
+               SELECT 0, * FROM unnest($1::text[], $2::text[], $3::numeric[], $4::bytea[],
+                   $5::bytea[], $6::timestamptz[])
+               ON CONFLICT DO NOTHING";
     let params: &[&(dyn ToSql + Sync)] = &[
         &column(rows, |row| row.tx_id.as_str()),
-        &column(rows, |row| row.account.as_str()),
-        &column(rows, |row| Wide(row.nonce)),
-        &column(rows, |row| i64::from(row.attempt)),
-        &column(rows, |row| &row.prepared.tx_hash[..]),
-        &column(rows, |row| &row.prepared.raw[..]),
-        &column(rows, |row| Utc(row.signed_at_ms)),
+        &column(rows, |row| row.account.as_deref()),
+        &column(rows, |row| row.nonce.map(Wide)),
+        &column(rows, |row| row.tx_hash.as_deref()),
+        &column(rows, |row| row.payload.as_deref()),
+        &column(rows, |row| Utc(row.submitted_at_ms)),
     ];
     run(all, sql, params).await
 }

@@ -7,12 +7,10 @@ use super::columns::{Utc, Wide};
 use super::write::{Writer, immediate};
 use super::{away, query};
 use crate::error::AuditError;
-use crate::fence::LostSubmission;
 use crate::fork::{
     ACCUSATIONS, BANS, Divergence, Losses, LostFork, LostRow, VIOLATIONS, all_but_lost,
-    submissions_of,
 };
-use crate::quarantine::{Quarantined, Shown, looked_at, touched};
+use crate::quarantine::{Quarantined, Shown, touched};
 use crate::rows::SubmissionState;
 
 /// Quarantines the rows of the fork that `divergence` describes, in one SQL transaction.
@@ -55,7 +53,7 @@ fn shown(all: &Transaction<'_>, divergence: &Divergence) -> Result<Shown, AuditE
     let after = divergence.last.revision;
     let sql = "SELECT tx_ids FROM projected_entries WHERE revision > ?1";
     let entries: Vec<String> = query::many(all, sql, params![Wide(after)], |row| row.get(0))?;
-    let submissions = query::submissions(all, looked_at(divergence), i32::MAX as u32)?;
+    let submissions = query::submissions(all, None, i32::MAX as u32)?;
     let tx_ids = touched(divergence, &entries, submissions);
     let mut page = query::page(all, &tx_ids)?;
     for tx_id in &tx_ids {
@@ -126,21 +124,6 @@ fn write(
         params![Wide(fork.parted_at)],
     )
     .map(drop)
-}
-
-/// What lost forks say of a transaction's submission.
-pub(super) fn submissions(
-    connection: &Connection,
-    tx_id: &TxId,
-) -> Result<Vec<LostSubmission>, AuditError> {
-    let sql = submissions_of("?1");
-    query::many(connection, &sql, [tx_id.as_str()], |row| {
-        Ok(LostSubmission {
-            state: query::named(row, "state")?,
-            place: place(row)?,
-            taken: row.get("taken")?,
-        })
-    })
 }
 
 fn place(row: &Row<'_>) -> rusqlite::Result<Option<(String, u64)>> {

@@ -9,7 +9,6 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
@@ -192,13 +191,6 @@ fn now_ms() -> u64 {
 
 #[async_trait]
 impl AuditStore for SqliteAudit {
-    async fn ask_all(&self, asks: Vec<AuditAsk>) -> Vec<AuditAnswer> {
-        let count = asks.len();
-        let answers = self.run(move |connection| write::answer_all(connection, asks, now_ms()));
-        let answers = answers.await;
-        answers.unwrap_or_else(|error| vec![AuditAnswer::Unavailable(error.to_string()); count])
-    }
-
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         let found = found.to_vec();
         self.run(move |connection| write::transactions(connection, &found).map_err(away))
@@ -248,6 +240,10 @@ impl AuditStore for SqliteAudit {
     async fn quarantine(&self, divergence: Arc<Divergence>) -> Result<LostFork, AuditError> {
         self.run(move |connection| lost::quarantine(connection, &divergence, now_ms()))
             .await
+    }
+
+    async fn exclude_older(&self) -> Result<(), AuditError> {
+        self.run(schema::exclude_older).await
     }
 
     async fn losses(&self) -> Result<Losses, AuditError> {

@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
-use quorate_engine::{AuditAsk, Prepared};
 use quorate_protocol::wire::{BallotState, BanProof, BoardEntry, SignedStatement};
 use quorate_protocol::{NodeId, PeerId, TxId};
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
+use super::away;
 use super::columns::{Named, Peer, Utc, Wide, choice, joined};
-use super::{away, lost};
 use crate::batch::in_order;
 use crate::error::AuditError;
-use crate::fence::{self, Found};
 use crate::fork::{ACCUSATIONS, BANS, VIOLATIONS, is_lost};
 use crate::mark::Mark;
 use crate::page::{KeyRow, Page};
@@ -58,67 +56,6 @@ pub(super) fn page(connection: &Connection, tx_ids: &BTreeSet<TxId>) -> Result<P
         }
     }
     Ok(page)
-}
-
-/// The rows that tell the answer to an engine.
-pub(super) fn found(connection: &Connection, ask: &AuditAsk) -> Result<Found, AuditError> {
-    let tx_id = fence::tx_of(ask);
-    let row = one(connection, LIVE, tx_id, submission_row)?;
-    let archived = match &row {
-        None => one(connection, ARCHIVED, tx_id, submission_row)?,
-        Some(_) => None,
-    };
-    let mut found = Found {
-        archived: archived.is_some(),
-        row: row.or(archived),
-        final_state: one(connection, KEY, tx_id, |row| named(row, "final_state"))?,
-        lost: lost::submissions(connection, tx_id)?,
-        ..Found::default()
-    };
-    match ask {
-        AuditAsk::Pending { reservation, .. } => {
-            let sql = "SELECT tx_id FROM blockchain_submissions
-                       WHERE account = ?1 AND nonce = ?2
-                       UNION ALL SELECT tx_id FROM blockchain_submissions_archive
-                       WHERE account = ?1 AND nonce = ?2";
-            let place = params![reservation.account, Wide(reservation.nonce)];
-            let read = |row: &Row<'_>| named(row, "tx_id");
-            found.holder = many(connection, sql, place, read)?.pop();
-        }
-        AuditAsk::Variant { prepared, .. } => {
-            let sql = "SELECT raw FROM submission_variants WHERE tx_id = ?1 AND tx_hash = ?2";
-            let which = params![tx_id.as_str(), prepared.tx_hash];
-            found.variant = many(connection, sql, which, |row| row.get("raw"))?.pop();
-        }
-        AuditAsk::Variants { .. } | AuditAsk::Attempted { .. } => {}
-    }
-    Ok(found)
-}
-
-/// Returns the signed variants for a nonce, if the row still has that nonce. Variants for a nonce
-/// that another transaction took stay stored but are not returned.
-pub(super) fn variants(
-    connection: &Connection,
-    tx_id: &TxId,
-    nonce: u64,
-) -> Result<Vec<(u32, Prepared)>, AuditError> {
-    let sql = "SELECT attempt, tx_hash, raw FROM submission_variants AS variant
-               WHERE tx_id = ?1 AND nonce = ?2 AND EXISTS (
-                   SELECT 1 FROM blockchain_submissions AS now WHERE now.tx_id = variant.tx_id
-                       AND now.account = variant.account AND now.nonce = variant.nonce)
-               ORDER BY id";
-    many(
-        connection,
-        sql,
-        params![tx_id.as_str(), Wide(nonce)],
-        |row| {
-            let prepared = Prepared {
-                tx_hash: row.get("tx_hash")?,
-                raw: row.get("raw")?,
-            };
-            Ok((row.get("attempt")?, prepared))
-        },
-    )
 }
 
 /// The last violation, as the projection that wrote it says.

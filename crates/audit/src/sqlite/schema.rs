@@ -30,6 +30,10 @@ const MIGRATIONS: &[Migration] = &[
     Migration::Script(include_str!("V4.sql")),
 ];
 
+/// The version that keeps earlier software out. It has the same tables as the version before it, and
+/// only [`exclude_older`] sets it, because earlier nodes share the store during an upgrade.
+const EXCLUSIVE: u32 = MIGRATIONS.len() as u32 + 1;
+
 const V1: &str = "
 CREATE TABLE audit_cursor (
     only_row INTEGER PRIMARY KEY CHECK (only_row = 1),
@@ -265,7 +269,17 @@ fn v2(step: &Transaction<'_>) -> Result<(), AuditError> {
 /// Brings the tables to the newest version, each step in a transaction of its own, and
 /// gives that version.
 pub(super) fn migrate(connection: &mut Connection) -> Result<u32, AuditError> {
-    apply(connection, MIGRATIONS)
+    match apply(connection, MIGRATIONS) {
+        Err(AuditError::NewerSchema {
+            found: EXCLUSIVE, ..
+        }) => Ok(EXCLUSIVE),
+        other => other,
+    }
+}
+
+pub(super) fn exclude_older(connection: &mut Connection) -> Result<(), AuditError> {
+    let exclusive = [MIGRATIONS, &[Migration::Script("")]].concat();
+    apply(connection, &exclusive).map(drop)
 }
 
 fn apply(connection: &mut Connection, migrations: &[Migration]) -> Result<u32, AuditError> {
@@ -310,14 +324,20 @@ mod tests {
         assert_eq!(migrate(&mut connection).unwrap(), 4);
         assert_eq!(migrate(&mut connection).unwrap(), 4);
         let more = Migration::Script("CREATE TABLE more (a INTEGER) STRICT;");
-        let five = [MIGRATIONS, &[more]].concat();
-        assert_eq!(apply(&mut connection, &five).unwrap(), 5);
+        exclude_older(&mut connection).unwrap();
+        assert_eq!(migrate(&mut connection).unwrap(), 5);
+        assert!(
+            apply(&mut connection, MIGRATIONS).is_err(),
+            "earlier software is refused"
+        );
+        let six = [MIGRATIONS, &[Migration::Script(""), more]].concat();
+        assert_eq!(apply(&mut connection, &six).unwrap(), 6);
         connection
             .execute("INSERT INTO more VALUES (1)", [])
             .unwrap();
         assert!(matches!(
             migrate(&mut connection),
-            Err(AuditError::NewerSchema { found: 5, known: 4 })
+            Err(AuditError::NewerSchema { found: 6, known: 4 })
         ));
     }
 

@@ -44,6 +44,17 @@ impl AuditFixture for File {
             .map_err(|e| e.to_string())
     }
 
+    async fn count(&self, rows: &str) -> u64 {
+        let connection = Connection::open(self.0.path().join("audit.db")).unwrap();
+        let sql = format!("SELECT count(*) FROM {rows}");
+        let count = connection.query_row(&sql, [], |row| row.get::<_, i64>(0));
+        count.expect(&sql).cast_unsigned()
+    }
+
+    fn bytes(&self, bytes: &[u8]) -> String {
+        format!("x'{}'", hex::encode(bytes))
+    }
+
     async fn unlock(&self) {
         for trigger in ["no_update", "no_delete", "no_replace"] {
             let sql = format!("DROP TRIGGER byzantine_violations_{trigger}");
@@ -233,7 +244,7 @@ async fn a_store_in_a_place_that_is_not_there_says_which() {
     assert!(error.to_string().contains("/nowhere/audit.db"), "{error}");
 }
 
-/// Every start and every hour asks this, and submissions wait meanwhile.
+/// Every start and every hour asks this, and the projection waits meanwhile.
 #[test]
 fn what_is_archived_is_found_without_reading_what_is_young() {
     let mut connection = Connection::open_in_memory().unwrap();

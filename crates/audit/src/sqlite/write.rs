@@ -1,10 +1,8 @@
-//! Projects the replicated log into SQLite and answers engines' requests. Each call is one SQL
-//! transaction.
+//! Projects the replicated log into SQLite. Each call is one SQL transaction.
 
 use std::time::Duration;
 
 use prost::Message;
-use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::evm::ChainTransaction;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::words::{accusation_word, violation_word};
@@ -15,7 +13,6 @@ use super::columns::{Utc, Wide, split};
 use super::{away, is_constraint, query};
 use crate::batch::{Batch, Marked};
 use crate::error::AuditError;
-use crate::fence::{self, Write};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::page::{Page, Table};
@@ -96,65 +93,6 @@ pub(super) fn lease(
     Ok(rows > 0)
 }
 
-/// Answers an engine; what is [`AuditAnswer::Done`] is durable.
-pub(super) fn answer_all(
-    connection: &mut Connection,
-    asks: Vec<AuditAsk>,
-    now_ms: u64,
-) -> Result<Vec<AuditAnswer>, AuditError> {
-    let all = match asks.iter().all(fence::only_reads) {
-        true => connection.transaction().map_err(away)?,
-        false => immediate(connection)?,
-    };
-    let answers = asks.into_iter().map(|ask| answer(&all, ask, now_ms));
-    let answers = answers.collect::<Result<_, _>>()?;
-    all.commit().map_err(away)?;
-    Ok(answers)
-}
-
-fn answer(all: &Transaction<'_>, ask: AuditAsk, now_ms: u64) -> Result<AuditAnswer, AuditError> {
-    if let AuditAsk::Variants { tx_id, nonce } = &ask {
-        return query::variants(all, tx_id, *nonce).map(AuditAnswer::Variants);
-    }
-    let found = query::found(all, &ask)?;
-    let (answer, write) = fence::answer(ask, found, now_ms);
-    let Some(Write { row, variant }) = write else {
-        return Ok(answer);
-    };
-    let writer = Writer { all, told: &|_| {} };
-    // The savepoint keeps one request's constraint violation from failing the other requests.
-    all.execute_batch("SAVEPOINT one").map_err(away)?;
-    let mut written = writer.submission(&row);
-    if let Some(variant) = variant {
-        written = written.and_then(|()| {
-            writer.run(
-                "INSERT INTO submission_variants
-                     (tx_id, account, nonce, attempt, tx_hash, raw, signed_at)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
-                params![
-                    variant.tx_id.as_str(),
-                    variant.account,
-                    Wide(variant.nonce),
-                    variant.attempt,
-                    variant.prepared.tx_hash,
-                    variant.prepared.raw,
-                    Utc(variant.signed_at_ms),
-                ],
-            )
-        });
-    }
-    let (end, answer) = match written {
-        Ok(()) => ("RELEASE one", answer),
-        Err(error) if is_constraint(&error) => (
-            "ROLLBACK TO one; RELEASE one",
-            AuditAnswer::Conflict(error.to_string()),
-        ),
-        Err(error) => return Err(away(error)),
-    };
-    all.execute_batch(end).map_err(away)?;
-    Ok(answer)
-}
-
 pub(super) fn immediate(connection: &mut Connection) -> Result<Transaction<'_>, AuditError> {
     connection
         .transaction_with_behavior(TransactionBehavior::Immediate)
@@ -229,6 +167,21 @@ impl Writer<'_> {
         }
         for row in page.submissions.written() {
             one(self.submission(row))?;
+        }
+        for row in page.sent() {
+            one(self.run(
+                "INSERT INTO submission_variants
+                     (tx_id, account, nonce, attempt, tx_hash, raw, signed_at)
+                 VALUES (?1, ?2, ?3, 0, ?4, ?5, ?6) ON CONFLICT DO NOTHING",
+                params![
+                    row.tx_id.as_str(),
+                    row.account,
+                    row.nonce.map(Wide),
+                    row.tx_hash,
+                    row.payload,
+                    Utc(row.submitted_at_ms),
+                ],
+            ))?;
         }
         for tx_id in page.keys.removed() {
             one(self.delete("submission_keys", tx_id))?;

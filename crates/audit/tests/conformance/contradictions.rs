@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{ChainOutcome, ViolationType};
 use quorate_testkit::{number, tx};
 
-use super::fences::{ask_pending, is_conflict};
+use super::forks::lost_submissions;
 use super::projection::project;
 use super::script::Script;
+use super::submissions::{record_sent, row_of, variants, write_ahead};
 use super::tampering::check;
 use super::{AuditFixture, Builder};
 use crate::divergence::contradicted;
@@ -21,8 +21,8 @@ use crate::verify::FindingKind;
 
 pub(super) async fn run_all(builder: &dyn Builder) {
     no_row_stops_the_projection(builder).await;
-    what_may_have_been_sent_still_counts(&*builder.place().await).await;
-    an_end_of_an_unknown_fork_still_counts(&*builder.place().await).await;
+    a_row_written_ahead_gives_way_to_the_log(&*builder.place().await).await;
+    an_end_of_an_unknown_fork_is_quarantined(&*builder.place().await).await;
 }
 
 /// `kept` is confirmed at nonce 7, `waits` is reserved at 8.
@@ -68,11 +68,6 @@ async fn put_right(store: &dyn AuditStore, script: &Script) {
         .expect("quarantined");
     assert!(fork.is_whole() && fork.parted_at == from, "{fork:?}");
     project(store, script).await;
-}
-
-async fn ask(store: &dyn AuditStore, script: &Script, tx_id: &TxId, nonce: u64) -> AuditAnswer {
-    let reservation = script.reservation(tx_id, &number(1), nonce);
-    ask_pending(store, tx_id, &number(1), &reservation).await
 }
 
 async fn no_row_stops_the_projection(builder: &dyn Builder) {
@@ -132,7 +127,7 @@ async fn no_row_stops_the_projection(builder: &dyn Builder) {
         reserved(&mut script, &next, 9);
         put_right(&*store, &script).await;
 
-        assert_eq!(ask(&*store, &script, &next, 9).await, AuditAnswer::Done);
+        assert_eq!(row_of(&*store, &next).await.nonce, Some(9), "{case:?}");
         for (tx_id, state) in [
             (&next, SubmissionState::Pending),
             (&tx("waits"), SubmissionState::Confirmed),
@@ -168,37 +163,37 @@ async fn no_row_stops_the_projection(builder: &dyn Builder) {
     }
 }
 
-/// An engine wrote it for a reservation that the log lost before it was projected, and
-/// may have sent it.
-async fn what_may_have_been_sent_still_counts(place: &dyn AuditFixture) {
+/// A node of an earlier version wrote the row for a reservation that the log lost before it was
+/// projected. The node may have sent the payment, so the row and the signed bytes are kept.
+async fn a_row_written_ahead_gives_way_to_the_log(place: &dyn AuditFixture) {
     let (mut script, store) = filled(place).await;
-    let (sent, next) = (tx("sent"), tx("next"));
-    assert_eq!(ask(&*store, &script, &sent, 9).await, AuditAnswer::Done);
-    let variant = AuditAsk::Variant {
-        tx_id: sent.clone(),
-        nonce: 9,
-        attempt: 0,
-        prepared: Prepared {
-            tx_hash: vec![1],
-            raw: vec![2],
-        },
-    };
-    assert_eq!(store.ask(variant).await, AuditAnswer::Done);
+    let (sent, next, value) = (tx("sent"), tx("next"), number(1));
+    let reservation = script.reservation(&sent, &value, 9);
+    let written = write_ahead(place, &sent, &value, &reservation).await;
+    written.expect("the row is new");
+    record_sent(place, &sent, &[1; 32], 1).await;
 
     reserved(&mut script, &next, 9);
     put_right(&*store, &script).await;
-    assert_eq!(ask(&*store, &script, &next, 9).await, AuditAnswer::Done);
+    assert_eq!(row_of(&*store, &next).await.nonce, Some(9));
+    assert_eq!(store.submission(&sent).await.unwrap(), None);
+    assert_eq!(
+        lost_submissions(&*store).await,
+        [(sent.clone(), SubmissionState::Pending, Some(9))]
+    );
+    assert_eq!(variants(place, &sent).await, 1);
+
+    // The quarantined row does not keep the log from reserving another nonce for the transaction.
     reserved(&mut script, &sent, 10);
     project(&*store, &script).await;
-    let answer = ask(&*store, &script, &sent, 10).await;
-    assert!(is_conflict(&answer), "it could be paid twice: {answer:?}");
-    script.concluded(&next, ChainOutcome::Confirmed, 4);
-    project(&*store, &script).await;
-    assert_eq!(ask(&*store, &script, &sent, 10).await, AuditAnswer::Done);
+    let row = row_of(&*store, &sent).await;
+    assert_eq!((row.nonce, row.attempts, row.tx_hash), (Some(10), 0, None));
+    let report = check(&*store, &script).await.expect("it can be told");
+    assert_eq!(report.findings, []);
 }
 
 /// A store that was filled before it kept the log may have rows of another one.
-async fn an_end_of_an_unknown_fork_still_counts(place: &dyn AuditFixture) {
+async fn an_end_of_an_unknown_fork_is_quarantined(place: &dyn AuditFixture) {
     let (mut script, store) = filled(place).await;
     for statement in [
         "UPDATE blockchain_submissions SET tx_id = 'next', nonce = '00000000000000000042'
@@ -209,6 +204,11 @@ async fn an_end_of_an_unknown_fork_still_counts(place: &dyn AuditFixture) {
     }
     reserved(&mut script, &tx("next"), 9);
     put_right(&*store, &script).await;
-    let answer = ask(&*store, &script, &tx("next"), 9).await;
-    assert!(is_conflict(&answer), "it may have been paid: {answer:?}");
+    let row = row_of(&*store, &tx("next")).await;
+    assert_eq!((row.state, row.nonce), (SubmissionState::Pending, Some(9)));
+    // The transaction may have been paid, so an operator must be able to find the old row.
+    assert_eq!(
+        lost_submissions(&*store).await,
+        [(tx("next"), SubmissionState::Confirmed, Some(42))]
+    );
 }

@@ -1,17 +1,16 @@
 //! Checks what happens when the log is restored from an older copy and continues differently. The
-//! rows of the lost fork must be quarantined. They must not block the projection, and must still
-//! prevent a second payment.
+//! rows of the lost fork must be quarantined. They must not block the projection, and an operator
+//! must still be able to find them.
 
 use std::sync::Arc;
 
-use quorate_engine::{AuditAnswer, AuditAsk, Prepared};
 use quorate_protocol::wire::{BallotState, ChainOutcome, Silence, ViolationType, ban_proof};
 use quorate_protocol::{TxId, Value};
 use quorate_testkit::{number, tx};
 
-use super::fences::{ask_pending, is_conflict};
 use super::projection::project;
 use super::script::Script;
+use super::submissions::{assert_duplicate, record_sent, row_of, variants, write_ahead};
 use super::tampering::check;
 use super::{AuditFixture, Builder};
 use crate::VerifyError;
@@ -25,9 +24,10 @@ pub(super) async fn run_all(builder: &dyn Builder) {
     the_store_knows_of_which_log_it_is(&*builder.place().await).await;
     a_lost_reservation_gives_its_nonce_back(&*builder.place().await).await;
     rows_are_as_if_the_lost_fork_had_never_been(builder).await;
-    what_was_or_may_have_been_sent_is_not_sent_again(&*builder.place().await).await;
-    a_reservation_that_both_forks_have_stays(&*builder.place().await).await;
-    what_is_over_in_a_lost_fork_stays_over(&*builder.place().await).await;
+    a_lost_transaction_may_be_reserved_at_another_nonce(&*builder.place().await).await;
+    a_reservation_that_both_forks_have_is_projected_again(&*builder.place().await).await;
+    a_reservation_from_before_the_fork_is_restored(&*builder.place().await).await;
+    an_abort_in_a_lost_fork_stays_on_record(&*builder.place().await).await;
     evidence_stays_and_may_be_found_again(&*builder.place().await).await;
     a_fork_may_be_lost_more_than_once(&*builder.place().await).await;
     of_two_who_quarantined_one_does(&*builder.place().await).await;
@@ -70,6 +70,22 @@ async fn lost_rows(store: &dyn AuditStore, table: &str) -> Vec<LostRow> {
     rows
 }
 
+/// Returns the transaction, state and nonce of each quarantined submission, oldest first.
+pub(super) async fn lost_submissions(
+    store: &dyn AuditStore,
+) -> Vec<(TxId, SubmissionState, Option<u64>)> {
+    let rows = lost_rows(store, "blockchain_submissions").await;
+    let summary = |row: LostRow| {
+        let nonce = row.place.map(|(_, nonce)| nonce);
+        (
+            row.tx_id.expect("a tx_id"),
+            row.state.expect("a state"),
+            nonce,
+        )
+    };
+    rows.into_iter().map(summary).collect()
+}
+
 /// Decided, reserved at a nonce, and certified.
 fn reserved(script: &mut Script, tx_id: &TxId, value: &Value, nonce: u64) {
     let reservation = script.reservation(tx_id, value, nonce);
@@ -94,28 +110,6 @@ fn common() -> Script {
     confirmed(&mut script, &tx("kept"), &number(1), 7);
     script.vote(0, &tx("open"), number(5));
     script
-}
-
-/// What an engine does before it sends: the row, and the bytes.
-async fn signed(store: &dyn AuditStore, script: &Script, tx_id: &TxId, value: &Value, nonce: u64) {
-    let reservation = script.reservation(tx_id, value, nonce);
-    let answer = ask_pending(store, tx_id, value, &reservation).await;
-    assert_eq!(answer, AuditAnswer::Done);
-    let ask = variant(tx_id, nonce);
-    assert_eq!(store.ask(ask).await, AuditAnswer::Done);
-}
-
-fn variant(tx_id: &TxId, nonce: u64) -> AuditAsk {
-    let raw = format!("{tx_id} {nonce}").into_bytes();
-    AuditAsk::Variant {
-        tx_id: tx_id.clone(),
-        nonce,
-        attempt: 0,
-        prepared: Prepared {
-            tx_hash: blake3::hash(&raw).as_bytes().to_vec(),
-            raw,
-        },
-    }
 }
 
 async fn the_store_knows_of_which_log_it_is(place: &dyn AuditFixture) {
@@ -164,24 +158,18 @@ async fn a_lost_reservation_gives_its_nonce_back(place: &dyn AuditFixture) {
     let parted = was.head();
     reserved(&mut was, &lost, &value, 8);
     project(&*store, &was).await;
-    signed(&*store, &was, &lost, &value, 8).await;
+    record_sent(place, &lost, &[1; 32], 1).await;
 
     let mut is = was.parted(parted);
     reserved(&mut is, &other, &value, 8);
     let reservation = is.reservation(&other, &value, 8);
-    let answer = ask_pending(&*store, &other, &value, &reservation).await;
-    assert!(
-        is_conflict(&answer),
-        "before it was quarantined: {answer:?}"
-    );
+    // The lost reservation holds the nonce until it is quarantined.
+    assert_duplicate(write_ahead(place, &other, &value, &reservation).await);
     let fork = quarantine(&*store, &is).await;
     assert_eq!(
         (fork.id, fork.parted_at, fork.reached),
         (1, parted, was.head())
     );
-    let answer = ask_pending(&*store, &other, &value, &reservation).await;
-    assert_eq!(answer, AuditAnswer::Done);
-    assert_eq!(store.ask(variant(&other, 8)).await, AuditAnswer::Done);
     is.concluded(&other, ChainOutcome::Confirmed, 9);
     project(&*store, &is).await;
     let row = store.submission(&other).await.unwrap().expect("a row");
@@ -206,11 +194,7 @@ async fn a_lost_reservation_gives_its_nonce_back(place: &dyn AuditFixture) {
     let payload = is.reservation(&lost, &value, 8).payload;
     assert_eq!(was["payload"], hex::encode(payload));
     assert!(was["tx_hash"].is_string(), "it was signed: {was}");
-    let sql = "INSERT INTO submission_variants (tx_id, account, nonce, attempt, tx_hash, raw,
-                   signed_at)
-               SELECT tx_id, account, nonce, attempt, tx_hash, raw, signed_at
-               FROM submission_variants WHERE tx_id = 'lost'";
-    place.sql(sql).await.expect_err("its bytes are still there");
+    assert_eq!(variants(place, &lost).await, 1, "the signed bytes are kept");
 }
 
 /// Compares every table with that of a store that never knew of the lost fork.
@@ -286,123 +270,131 @@ async fn rows_are_as_if_the_lost_fork_had_never_been(builder: &dyn Builder) {
     }
 }
 
-/// The transaction was reserved in the lost fork, and the log reserves it at another
-/// nonce. With both it could be paid twice.
-async fn what_was_or_may_have_been_sent_is_not_sent_again(place: &dyn AuditFixture) {
+/// The transactions were reserved in the lost fork, and the log reserves them at other nonces. The
+/// store follows the log, because it is the payment marker that prevents a second payment.
+async fn a_lost_transaction_may_be_reserved_at_another_nonce(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (twice, other, value) = (tx("twice"), tx("other"), number(2));
     let (done, third) = (tx("done"), tx("third"));
     let parted = was.head();
     reserved(&mut was, &twice, &value, 8);
-    project(&*store, &was).await;
-    signed(&*store, &was, &twice, &value, 8).await;
     confirmed(&mut was, &done, &value, 9);
     project(&*store, &was).await;
 
     let mut is = was.parted(parted);
-    reserved(&mut is, &other, &value, 8);
-    reserved(&mut is, &twice, &value, 9);
-    reserved(&mut is, &third, &value, 10);
-    reserved(&mut is, &done, &value, 11);
+    let nonces = [(&other, 8), (&twice, 9), (&third, 10), (&done, 11)];
+    for (tx_id, nonce) in nonces {
+        reserved(&mut is, tx_id, &value, nonce);
+    }
     quarantine(&*store, &is).await;
     holds(&*store, &is).await;
-    let ask = async |tx_id: &TxId, nonce| {
-        let reservation = is.reservation(tx_id, &value, nonce);
-        ask_pending(&*store, tx_id, &value, &reservation).await
-    };
-    let answer = ask(&twice, 9).await;
-    let AuditAnswer::Conflict(why) = &answer else {
-        panic!("{answer:?}");
-    };
-    assert!(why.contains("nonce 8") && why.contains("lost"), "{why}");
-    let answer = store.ask(variant(&twice, 9)).await;
-    assert!(is_conflict(&answer), "nothing is signed either: {answer:?}");
-    let answer = ask(&done, 11).await;
-    assert!(is_conflict(&answer), "it was paid: {answer:?}");
+    for (tx_id, nonce) in nonces {
+        let row = row_of(&*store, tx_id).await;
+        assert_eq!(
+            (row.state, row.nonce, row.attempts, row.tx_hash),
+            (SubmissionState::Pending, Some(nonce), 0, None),
+            "{tx_id}"
+        );
+    }
+    let lost = [
+        (done.clone(), SubmissionState::Confirmed, Some(9)),
+        (twice.clone(), SubmissionState::Pending, Some(8)),
+    ];
+    assert_eq!(lost_submissions(&*store).await, lost);
     let ended = store.final_state(&done).await.unwrap();
     assert_eq!(ended, Some(BallotState::Confirmed));
-    for (tx_id, nonce) in [(&other, 8), (&third, 10)] {
-        assert_eq!(ask(tx_id, nonce).await, AuditAnswer::Done);
-        assert_eq!(store.ask(variant(tx_id, nonce)).await, AuditAnswer::Done);
-    }
 
-    // Once another has the nonce for good, what was sent with it is worth nothing.
-    is.concluded(&other, ChainOutcome::Confirmed, 20);
-    is.concluded(&third, ChainOutcome::Reverted, 21);
+    // The chain reports that `done` was paid before. The record of the first payment remains.
+    is.concluded(&twice, ChainOutcome::Confirmed, 20)
+        .concluded_with(&done, ChainOutcome::Reverted, 9, &[]);
     project(&*store, &is).await;
-    assert_eq!(ask_again(&*store, &is, &twice, 9).await, AuditAnswer::Done);
-    assert_eq!(store.ask(variant(&twice, 9)).await, AuditAnswer::Done);
-    let answer = ask_again(&*store, &is, &done, 11).await;
-    assert!(is_conflict(&answer), "{answer:?}");
-    // Also from the archive.
-    for statement in [
-        "INSERT INTO blockchain_submissions_archive
-             SELECT * FROM blockchain_submissions WHERE tx_id = 'other'",
-        "DELETE FROM blockchain_submissions WHERE tx_id = 'other'",
-    ] {
-        place.sql(statement).await.expect("archived");
-    }
-    assert_eq!(ask_again(&*store, &is, &twice, 9).await, AuditAnswer::Done);
-    is.concluded(&other, ChainOutcome::Undone, 20);
-    project(&*store, &is).await;
-    let answer = ask_again(&*store, &is, &twice, 9).await;
-    assert!(is_conflict(&answer), "the nonce is free again: {answer:?}");
+    holds(&*store, &is).await;
+    let row = row_of(&*store, &twice).await;
+    assert_eq!(row.state, SubmissionState::Confirmed);
+    assert_eq!(row_of(&*store, &done).await.state, SubmissionState::Failed);
+    assert_eq!(lost_submissions(&*store).await, lost);
+    assert_eq!(variants(place, &done).await, 1);
 }
 
-async fn ask_again(
-    store: &dyn AuditStore,
-    script: &Script,
-    tx_id: &TxId,
-    nonce: u64,
-) -> AuditAnswer {
-    let value = number(2);
-    let reservation = script.reservation(tx_id, &value, nonce);
-    ask_pending(store, tx_id, &value, &reservation).await
-}
-
-async fn a_reservation_that_both_forks_have_stays(place: &dyn AuditFixture) {
+async fn a_reservation_that_both_forks_have_is_projected_again(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (a, early, value) = (tx("a"), tx("early"), number(2));
     let parted = was.head();
     confirmed(&mut was, &a, &value, 8);
     project(&*store, &was).await;
-    signed(&*store, &was, &a, &value, 8).await;
 
-    // `early` is of the log that goes on: its engine was faster than the projection.
+    // `early` belongs to the log that continues. A node of an earlier version wrote its row ahead
+    // of the projection, and the row is quarantined like any other row that differs.
     let mut is = was.parted(parted);
     is.booted(1);
     reserved(&mut is, &a, &value, 8);
     reserved(&mut is, &early, &value, 9);
-    signed(&*store, &is, &early, &value, 9).await;
+    let reservation = is.reservation(&early, &value, 9);
+    let written = write_ahead(place, &early, &value, &reservation).await;
+    written.expect("the row is new");
+    record_sent(place, &early, &[1; 32], 2).await;
     let fork = quarantine(&*store, &is).await;
     assert_eq!(fork.parted_at, parted);
     holds(&*store, &is).await;
-    let row = store.submission(&early).await.unwrap().expect("a row");
-    assert!(row.tx_hash.is_some(), "what was signed stays");
-    let row = store.submission(&a).await.unwrap().expect("a row");
-    assert_eq!((row.state, row.nonce), (SubmissionState::Pending, Some(8)));
-    // The bytes are the ones of the lost fork; the nonce lets one of them through.
-    let AuditAnswer::Variants(variants) = store
-        .ask(AuditAsk::Variants {
-            tx_id: a.clone(),
-            nonce: 8,
-        })
-        .await
-    else {
-        panic!("no variants");
-    };
-    assert_eq!(variants.len(), 1);
-    assert_eq!(ask_again(&*store, &is, &a, 8).await, AuditAnswer::Done);
-    // When t saw an unexpected one there, it is reserved anew as ever.
-    let anew = is.reservation(&a, &value, 10);
-    is.reserved(&a, &value, &anew, true);
+    assert_eq!(
+        lost_submissions(&*store).await,
+        [
+            (a.clone(), SubmissionState::Confirmed, Some(8)),
+            (early.clone(), SubmissionState::Pending, Some(9)),
+        ]
+    );
+    for (tx_id, nonce) in [(&a, 8), (&early, 9)] {
+        let row = row_of(&*store, tx_id).await;
+        assert_eq!(
+            (row.state, row.nonce, row.attempts, row.tx_hash),
+            (SubmissionState::Pending, Some(nonce), 0, None),
+            "{tx_id}"
+        );
+        assert_eq!(variants(place, tx_id).await, 1, "{tx_id}");
+    }
+
+    // The members see the transaction of the lost fork again, whose variant is already stored.
+    // Another transaction took the nonce of `early`, so the log reserves a new nonce for `early`.
+    let anew = is.reservation(&early, &value, 10);
+    is.concluded(&a, ChainOutcome::Confirmed, 8)
+        .reserved(&early, &value, &anew, true);
     project(&*store, &is).await;
-    assert_eq!(ask_again(&*store, &is, &a, 10).await, AuditAnswer::Done);
+    holds(&*store, &is).await;
+    assert_eq!(row_of(&*store, &a).await.attempts, 1);
+    assert_eq!(variants(place, &a).await, 1);
+    assert_eq!(row_of(&*store, &early).await.nonce, Some(10));
 }
 
-async fn what_is_over_in_a_lost_fork_stays_over(place: &dyn AuditFixture) {
+async fn a_reservation_from_before_the_fork_is_restored(place: &dyn AuditFixture) {
+    let mut was = common();
+    let store = open(place, &was).await;
+    let (paid, waits, value) = (tx("paid"), tx("waits"), number(2));
+    reserved(&mut was, &paid, &value, 8);
+    reserved(&mut was, &waits, &value, 9);
+    project(&*store, &was).await;
+    record_sent(place, &waits, &[1; 32], 2).await;
+    let before = [row_of(&*store, &paid).await, row_of(&*store, &waits).await];
+    let parted = was.head();
+    was.concluded(&paid, ChainOutcome::Confirmed, 8);
+    project(&*store, &was).await;
+
+    let mut is = was.parted(parted);
+    is.booted(1);
+    quarantine(&*store, &is).await;
+    holds(&*store, &is).await;
+    // `paid` loses its attempt and its hash. `waits` differs from the log only in the columns that
+    // an earlier version wrote, so it is not quarantined.
+    let after = [row_of(&*store, &paid).await, row_of(&*store, &waits).await];
+    assert_eq!(after, before);
+    assert_eq!(
+        lost_submissions(&*store).await,
+        [(paid, SubmissionState::Confirmed, Some(8))]
+    );
+}
+
+async fn an_abort_in_a_lost_fork_stays_on_record(place: &dyn AuditFixture) {
     let mut was = common();
     let store = open(place, &was).await;
     let (dead, value) = (tx("dead"), number(2));
@@ -417,9 +409,13 @@ async fn what_is_over_in_a_lost_fork_stays_over(place: &dyn AuditFixture) {
     holds(&*store, &is).await;
     let ended = store.final_state(&dead).await.unwrap();
     assert_eq!(ended, Some(BallotState::AbortedTimeout));
-    // Whoever relied on the abort may have paid under another tx_id.
-    let answer = ask_again(&*store, &is, &dead, 8).await;
-    assert!(is_conflict(&answer), "{answer:?}");
+    assert_eq!(row_of(&*store, &dead).await.state, SubmissionState::Pending);
+    // A client that relied on the abort may have paid under another tx_id, so an operator must be
+    // able to find the abort.
+    assert_eq!(
+        lost_submissions(&*store).await,
+        [(dead, SubmissionState::AbortedTimeout, None)]
+    );
 }
 
 async fn evidence_stays_and_may_be_found_again(place: &dyn AuditFixture) {
@@ -497,7 +493,6 @@ async fn a_fork_may_be_lost_more_than_once(place: &dyn AuditFixture) {
     let lie = was.double_vote(4, &a);
     was.violation(4, &a, ViolationType::DoubleVoting, Some(lie));
     project(&*store, &was).await;
-    signed(&*store, &was, &a, &value, 8).await;
     let mut is = was.parted(parted);
     confirmed(&mut is, &b, &value, 8);
     assert_eq!(quarantine(&*store, &is).await.id, 1);
@@ -515,10 +510,17 @@ async fn a_fork_may_be_lost_more_than_once(place: &dyn AuditFixture) {
     assert_eq!(row.state, SubmissionState::Confirmed);
     let forks = store.losses().await.unwrap().forks;
     assert_eq!(forks.iter().map(|fork| fork.id).collect::<Vec<_>>(), [1, 2]);
-    // b is not forgotten, and nobody takes it for paid at another nonce.
-    let reservation = was.reservation(&b, &value, 9);
-    let answer = ask_pending(&*store, &b, &value, &reservation).await;
-    assert!(is_conflict(&answer), "{answer:?}");
+    // The store still shows that `b` was paid in the fork that is now lost.
+    assert_eq!(store.submission(&b).await.unwrap(), None);
+    let ended = store.final_state(&b).await.unwrap();
+    assert_eq!(ended, Some(BallotState::Confirmed));
+    assert_eq!(
+        lost_submissions(&*store).await,
+        [
+            (a, SubmissionState::Pending, Some(8)),
+            (b, SubmissionState::Confirmed, Some(8)),
+        ]
+    );
 }
 
 async fn of_two_who_quarantined_one_does(place: &dyn AuditFixture) {

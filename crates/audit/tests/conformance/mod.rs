@@ -12,11 +12,11 @@ use crate::store::AuditStore;
 
 mod archive;
 mod contradictions;
-mod fences;
 mod forks;
 mod projection;
 pub(crate) mod script;
 mod state;
+mod submissions;
 mod tampering;
 mod trail;
 
@@ -36,6 +36,12 @@ pub trait AuditFixture: Send + Sync {
     /// Runs one SQL statement directly, as the database's owner could.
     async fn sql(&self, statement: &str) -> Result<(), String>;
 
+    /// Counts rows directly. `rows` is the part of a query that follows `FROM`.
+    async fn count(&self, rows: &str) -> u64;
+
+    /// Returns the SQL expression for these bytes in the database's dialect.
+    fn bytes(&self, bytes: &[u8]) -> String;
+
     /// Removes the protection against changing violations, as the database's owner could.
     async fn unlock(&self);
 }
@@ -47,7 +53,7 @@ pub trait AuditFixture: Send + Sync {
 pub async fn run_all(builder: &dyn Builder) {
     projection::run_all(builder).await;
     trail::run_all(builder).await;
-    fences::run_all(builder).await;
+    submissions::run_all(builder).await;
     forks::run_all(builder).await;
     contradictions::run_all(builder).await;
     state::run_all(builder).await;

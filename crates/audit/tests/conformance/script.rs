@@ -17,6 +17,9 @@ use quorate_testkit::{Cluster, NOW};
 
 use crate::mark::{self, Mark};
 
+/// The hash of the transaction that [`Script::concluded`] reports.
+pub(crate) const TX_HASH: [u8; 32] = [0xcc; 32];
+
 /// The log of five trustees, four of whom decide.
 pub(crate) struct Script {
     pub(crate) cluster: Cluster,
@@ -173,6 +176,17 @@ impl Script {
         outcome: ChainOutcome,
         block_number: u64,
     ) -> &mut Self {
+        self.concluded_with(tx_id, outcome, block_number, &TX_HASH)
+    }
+
+    /// Works like [`Self::concluded`], but reports the given hash.
+    pub(crate) fn concluded_with(
+        &mut self,
+        tx_id: &TxId,
+        outcome: ChainOutcome,
+        block_number: u64,
+        tx_hash: &[u8],
+    ) -> &mut Self {
         let (from, to) = match outcome {
             ChainOutcome::Confirmed => (BallotState::Submitted, BallotState::Confirmed),
             ChainOutcome::Undone => (BallotState::Confirmed, BallotState::Submitted),
@@ -180,7 +194,7 @@ impl Script {
         };
         let seen = Event::Concluded(Concluded {
             outcome: outcome.into(),
-            tx_hash: vec![0xcc; 32],
+            tx_hash: tx_hash.to_vec(),
             block_number,
             block_hash: vec![0xbb; 32],
         });

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate_engine::{AuditAnswer, AuditAsk};
 use quorate_protocol::wire::{BallotState, ChainOutcome, ViolationType};
 use quorate_testkit::{number, tx};
 
 use super::projection::project;
 use super::script::Script;
+use super::submissions::{record_sent, write_ahead};
 use super::{AuditFixture, Builder};
 use crate::VerifyError;
 use crate::lineage::Lineage;
@@ -76,20 +76,13 @@ async fn an_honest_store_is_found_honest(place: &dyn AuditFixture) {
     };
     assert_eq!(head, last);
 
-    // An engine is ahead of the projection; and what it writes is not the log's.
+    // A node of an earlier version writes a row ahead of the projection, and records what it sent.
+    // The row is a finding only while the log has no reservation for it.
     let (early, value) = (tx("early"), number(9));
     let reservation = script.reservation(&early, &value, 99);
-    let ask = AuditAsk::Pending {
-        tx_id: early.clone(),
-        value: value.clone(),
-        reservation: reservation.clone(),
-    };
-    assert_eq!(store.ask(ask).await, AuditAnswer::Done);
-    let ask = AuditAsk::Attempted {
-        tx_id: tx("t2"),
-        attempts: 3,
-    };
-    assert_eq!(store.ask(ask).await, AuditAnswer::Done);
+    let written = write_ahead(place, &early, &value, &reservation).await;
+    written.expect("the row is new");
+    record_sent(place, &tx("t2"), &[1; 32], 3).await;
     let report = check(&*store, &script).await.expect("it can be told");
     assert_eq!(report.findings.len(), 1, "{:?}", report.findings);
     assert_eq!(report.findings[0].kind, FindingKind::Inserted);

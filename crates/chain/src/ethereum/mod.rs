@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, SendOutcome, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_protocol::evm::{Call, Safe, Word};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{NodeId, Rules};
@@ -338,13 +338,10 @@ impl Chain for Ethereum {
                     self.demand.want(Some(approval.nonce));
                     self.demand.hurry();
                     deliverer.deliver(approval);
-                    return ChainAnswer::Sent(SendOutcome::Accepted);
+                    return ChainAnswer::Delivered;
                 }
                 None => "this node has no wallet, so other nodes deliver payments".into(),
             },
-            ChainAsk::Prepare { .. } | ChainAsk::Send { .. } => {
-                "payments from this account are approved and delivered, not signed and sent".into()
-            }
         };
         ChainAnswer::Unavailable(why)
     }

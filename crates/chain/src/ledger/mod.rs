@@ -3,6 +3,8 @@
 //! The ledger keeps hash-chained blocks in one SQLite file, which the processes of one machine can
 //! share. Each account has an increasing nonce, as on Ethereum.
 //!
+//! A second payment for one `tx_id` uses up its nonce and fails, as it does on Ethereum.
+//!
 //! A transaction goes into a block immediately if it has the account's next nonce, and waits
 //! otherwise. To give transactions depth without a clock, [`LedgerOptions::auto_blocks`] empty
 //! blocks follow each block with transactions.
@@ -16,8 +18,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
-use quorate_protocol::wire::{ChainTarget, Reservation};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
+use quorate_protocol::wire::ChainTarget;
 use rusqlite::config::DbConfig;
 use rusqlite::{
     Connection, ErrorCode, OptionalExtension, Transaction as Sql, TransactionBehavior, params,
@@ -35,7 +37,7 @@ mod transaction;
 
 pub use integrity::Head;
 use store::{Identity, Wide};
-use transaction::{Transaction, hash, is_tagged};
+use transaction::Transaction;
 
 /// How long to wait while another process holds the file.
 const BUSY_WAIT: Duration = Duration::from_secs(5);
@@ -45,6 +47,8 @@ const BUSY_WAIT: Duration = Duration::from_secs(5);
 pub struct LedgerOptions {
     /// The chain's name; all handles on one file must agree.
     pub chain_id: String,
+    /// The account that deliveries are paid from.
+    pub account: String,
     /// The nonce of every account's first transaction; all handles on one file must
     /// agree.
     pub first_nonce: u64,
@@ -62,6 +66,7 @@ impl LedgerOptions {
     pub fn for_target(target: &ChainTarget, key: Option<ChainKey>) -> Self {
         Self {
             chain_id: target.chain_id.clone(),
+            account: target.account.clone(),
             first_nonce: target.first_nonce,
             auto_blocks: target.confirmations.saturating_sub(1),
             key,
@@ -74,6 +79,7 @@ impl LedgerOptions {
 pub struct Ledger {
     connection: Arc<Mutex<Connection>>,
     identity: Arc<Identity>,
+    account: String,
     auto_blocks: u32,
     key: Option<ChainKey>,
     path: PathBuf,
@@ -113,6 +119,7 @@ impl Ledger {
         Ok(Self {
             connection: Arc::new(Mutex::new(connection)),
             identity: Arc::new(identity),
+            account: options.account,
             auto_blocks: options.auto_blocks,
             key: options.key,
             path: path.to_owned(),
@@ -168,45 +175,26 @@ impl Ledger {
         .await
     }
 
-    fn prepare(&self, reservation: &Reservation, attempt: u32) -> ChainAnswer {
-        let Some(key) = &self.key else {
-            return no_key();
-        };
+    /// Signs a delivery and lets it wait for a block. Every node with the key gets the same bytes.
+    fn enqueue(&self, all: &Sql<'_>, delivery: &Delivery) -> rusqlite::Result<ChainAnswer> {
         let transaction = Transaction {
             chain_id: self.identity.chain_id.clone(),
-            account: reservation.account.clone(),
-            nonce: reservation.nonce,
-            attempt,
-            payload: reservation.payload.clone(),
+            account: self.account.clone(),
+            nonce: delivery.nonce,
+            attempt: 0,
+            payload: delivery.call.clone(),
         };
-        match transaction.sign(key) {
-            Some(prepared) => ChainAnswer::Prepared(prepared),
-            None => ChainAnswer::Unavailable(format!(
-                "a transaction of more than {} bytes is refused",
-                transaction::MAX_LEN
-            )),
-        }
-    }
-
-    fn enqueue(&self, all: &Sql<'_>, raw: &[u8]) -> rusqlite::Result<ChainAnswer> {
         let Some(key) = &self.key else {
-            return Ok(no_key());
+            let why = "this node has no chain key, so a node that has the key must submit";
+            return Ok(ChainAnswer::Unavailable(why.into()));
         };
-        let refused = |why: &str| {
-            let why = format!("the ledger rejected the transaction: {why}");
-            Ok(ChainAnswer::Sent(SendOutcome::Unknown(why)))
+        let Some(raw) = transaction.sign(key) else {
+            let most = transaction::MAX_LEN;
+            let why = format!("a transaction of more than {most} bytes is refused");
+            return Ok(ChainAnswer::Unavailable(why));
         };
-        let Some(transaction) = Transaction::decode(raw) else {
-            return refused("the bytes are not a valid transaction");
-        };
-        if transaction.chain_id != self.identity.chain_id {
-            return refused("it is for another chain");
-        }
-        if !is_tagged(raw, key) {
-            return refused("the chain key did not sign it");
-        }
-        let outcome = store::enqueue(all, &self.identity, &transaction, &hash(raw), raw)?;
-        Ok(ChainAnswer::Sent(outcome))
+        store::enqueue(all, &self.identity, &transaction, &raw)?;
+        Ok(ChainAnswer::Delivered)
     }
 
     /// Answers in one transaction: what is sent together goes into one block.
@@ -215,7 +203,7 @@ impl Ledger {
         connection: &mut Connection,
         asks: &[ChainAsk],
     ) -> Result<Vec<ChainAnswer>, ChainError> {
-        let sends = asks.iter().any(|ask| matches!(ask, ChainAsk::Send { .. }));
+        let sends = asks.iter().any(|ask| matches!(ask, ChainAsk::Deliver(_)));
         #[cfg(test)]
         let told = |now| {
             self.step
@@ -231,20 +219,12 @@ impl Ledger {
             ChainAsk::Look { reservation, .. } => {
                 store::look(&all, &reservation.account, reservation.nonce).map(ChainAnswer::Seen)
             }
-            ChainAsk::Prepare {
-                reservation,
-                attempt,
-            } => Ok(self.prepare(reservation, *attempt)),
-            ChainAsk::Send { raw } => self.enqueue(&all, raw),
-            ChainAsk::Deliver(_) => {
-                let why = "the ledger takes signed transactions, not approvals";
-                Ok(ChainAnswer::Unavailable(why.into()))
-            }
+            ChainAsk::Deliver(delivery) => self.enqueue(&all, delivery),
         });
         let answers: Vec<_> = answers.collect::<Result<_, _>>().map_err(away)?;
         #[cfg(test)]
         told(SendStage::Enqueued);
-        let taken = answers.contains(&ChainAnswer::Sent(SendOutcome::Accepted));
+        let taken = answers.contains(&ChainAnswer::Delivered);
         if taken && !is_held(&all).map_err(away)? {
             mine_all(&all, &self.identity, self.auto_blocks).map_err(away)?;
         }
@@ -255,12 +235,6 @@ impl Ledger {
         told(SendStage::Committed);
         Ok(answers)
     }
-}
-
-fn no_key() -> ChainAnswer {
-    ChainAnswer::Unavailable(
-        "this node has no chain key, so a node that has the key must submit".into(),
-    )
 }
 
 fn connect(path: &Path) -> rusqlite::Result<Connection> {
@@ -317,6 +291,7 @@ fn found_or_make(
             )));
         }
     }
+    all.execute_batch(store::MARKERS).map_err(away)?;
     // Tells the key without giving it away.
     let check = key.map(|key| key.tag(b"quorate.ledger.key.v1\0").as_bytes().to_vec());
     let found = all
@@ -451,20 +426,25 @@ impl crate::faults::Faults for Ledger {
         nonce: u64,
         payload: &[u8],
     ) -> Result<(), ChainError> {
-        let reservation = Reservation {
+        let transaction = Transaction {
+            chain_id: self.identity.chain_id.clone(),
             account: account.into(),
             nonce,
+            // A third party pays whatever it takes.
+            attempt: u32::MAX,
             payload: payload.to_vec(),
         };
-        // A third party pays whatever it takes.
-        let raw = match self.prepare(&reservation, u32::MAX) {
-            ChainAnswer::Prepared(prepared) => prepared.raw,
-            other => return Err(ChainError::Unavailable(format!("{other:?}"))),
-        };
-        match self.ask(ChainAsk::Send { raw }).await {
-            ChainAnswer::Sent(SendOutcome::Accepted) => Ok(()),
-            other => Err(ChainError::Unavailable(format!("{other:?}"))),
-        }
+        let raw = self.key.as_ref().and_then(|key| transaction.sign(key));
+        let raw = raw.ok_or_else(|| ChainError::Key("there is no key".into()))?;
+        let (identity, auto_blocks) = (Arc::clone(&self.identity), self.auto_blocks);
+        self.change(move |all| {
+            store::enqueue(all, &identity, &transaction, &raw)?;
+            match is_held(all)? {
+                true => Ok(()),
+                false => mine_all(all, &identity, auto_blocks),
+            }
+        })
+        .await
     }
 
     async fn revert_next(&self) -> Result<(), ChainError> {

@@ -1,11 +1,13 @@
 //! Reads and writes the ledger's SQLite tables: blocks, their transactions, and pending
 //! transactions.
 
-use quorate_engine::{SendOutcome, Sighting};
+use std::collections::BTreeSet;
+
+use quorate_engine::Sighting;
 use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
 use rusqlite::{Connection, OptionalExtension, Transaction as Sql, params};
 
-use super::transaction::Transaction;
+use super::transaction::{Transaction, hash, marker};
 use crate::api::{Block, BlockTransaction};
 
 /// `user_version` of the file.
@@ -50,6 +52,10 @@ CREATE TABLE waiting (
     UNIQUE (account, nonce)
 ) STRICT;
 ";
+
+/// Finds a payment by its marker. The index is not part of the file's version, because SQLite also
+/// maintains it for earlier versions of Quorate that share the file.
+pub(super) const MARKERS: &str = "CREATE INDEX IF NOT EXISTS transactions_paid ON transactions (account, payload) WHERE succeeded";
 
 /// A `u64` as 20 decimal digits: exact, and sorted like the number.
 pub(super) struct Wide(pub(super) u64);
@@ -133,6 +139,29 @@ fn next_nonce(
     })
 }
 
+/// The number and hash of the block in which an account has paid under a payload's marker.
+fn paid(
+    connection: &Connection,
+    account: &str,
+    payload: &[u8],
+) -> rusqlite::Result<Option<(i64, Vec<u8>)>> {
+    let Some(marker) = marker(payload) else {
+        return Ok(None);
+    };
+    // The marker is followed by the tag of a protobuf field, which is less than 0xff.
+    let beyond = [&marker[..], &[0xff]].concat();
+    connection
+        .prepare_cached(
+            "SELECT number, hash FROM transactions INDEXED BY transactions_paid
+             JOIN blocks ON number = block
+             WHERE account = ?1 AND succeeded AND payload >= ?2 AND payload < ?3",
+        )?
+        .query_row(params![account, marker, beyond], |row| {
+            Ok((row.get(0)?, row.get(1)?))
+        })
+        .optional()
+}
+
 /// What is there for (account, nonce).
 pub(super) fn look(
     connection: &Connection,
@@ -157,7 +186,22 @@ pub(super) fn look(
             })
         })
         .optional()?;
-    if let Some(included) = included {
+    if let Some(mut included) = included {
+        // As on Ethereum, a payment that was made before is reported with the earlier block and
+        // without a hash.
+        if let Sighting::Included {
+            tx_hash,
+            payload,
+            succeeded: false,
+            block_number,
+            block_hash,
+            ..
+        } = &mut included
+            && let Some((number, hash)) = paid(connection, account, payload)?
+            && number.unsigned_abs() <= *block_number
+        {
+            (*tx_hash, *block_number, *block_hash) = (Vec::new(), number.unsigned_abs(), hash);
+        }
         return Ok(included);
     }
     let waiting: Option<(Vec<u8>, Vec<u8>)> = connection
@@ -175,44 +219,31 @@ pub(super) fn look(
     })
 }
 
-/// Lets a transaction wait for a block, as a chain's pool does.
+/// Lets a transaction wait for a block, as a chain's pool does. Nothing happens if its nonce is
+/// used, or if a transaction with the same or a higher attempt waits for that nonce.
 pub(super) fn enqueue(
     all: &Sql<'_>,
     identity: &Identity,
     transaction: &Transaction,
-    tx_hash: &[u8],
     raw: &[u8],
-) -> rusqlite::Result<SendOutcome> {
+) -> rusqlite::Result<()> {
     let (account, nonce) = (&transaction.account, transaction.nonce);
-    let next = next_nonce(all, identity, account)?;
-    if next.is_none_or(|next| nonce < next) {
-        return Ok(SendOutcome::NonceTooLow);
+    if next_nonce(all, identity, account)?.is_none_or(|next| nonce < next) {
+        return Ok(());
     }
-    let other: Option<(Vec<u8>, u32)> = all
-        .prepare_cached("SELECT tx_hash, attempt FROM waiting WHERE account = ?1 AND nonce = ?2")?
-        .query_row(params![account, Wide(nonce)], |row| {
-            Ok((row.get(0)?, row.get(1)?))
-        })
-        .optional()?;
-    match other {
-        Some((known, _)) if known == tx_hash => return Ok(SendOutcome::Accepted),
-        Some((_, attempt)) if transaction.attempt <= attempt => {
-            return Ok(SendOutcome::Underpriced);
-        }
-        _ => {}
-    }
-    forget_waiting(all, account, nonce)?;
     all.prepare_cached(
-        "INSERT INTO waiting (tx_hash, account, nonce, attempt, raw) VALUES (?1, ?2, ?3, ?4, ?5)",
+        "INSERT INTO waiting (tx_hash, account, nonce, attempt, raw) VALUES (?1, ?2, ?3, ?4, ?5)
+         ON CONFLICT (account, nonce) DO UPDATE
+         SET tx_hash = ?1, attempt = ?4, raw = ?5 WHERE attempt < ?4",
     )?
     .execute(params![
-        tx_hash,
+        hash(raw),
         account,
         Wide(nonce),
         transaction.attempt,
         raw
-    ])?;
-    Ok(SendOutcome::Accepted)
+    ])
+    .map(drop)
 }
 
 fn forget_waiting(all: &Sql<'_>, account: &str, nonce: u64) -> rusqlite::Result<()> {
@@ -268,7 +299,13 @@ pub(super) fn mine(all: &Sql<'_>, identity: &Identity, empty: bool) -> rusqlite:
         .query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
     let (last, parent) = head(all)?;
     let number = last + 1;
-    let outcomes: Vec<bool> = ready.iter().map(|_| !std::mem::take(&mut revert)).collect();
+    let (mut outcomes, mut markers) = (Vec::new(), BTreeSet::new());
+    for Ready { signed, .. } in &ready {
+        let succeeds = !std::mem::take(&mut revert)
+            && paid(all, &signed.account, &signed.payload)?.is_none()
+            && marker(&signed.payload).is_none_or(|it| markers.insert((&signed.account, it)));
+        outcomes.push(succeeds);
+    }
     let included = ready.iter().map(|ready| &*ready.tx_hash);
     let included = included.zip(outcomes.iter().copied());
     let hash = block_hash(identity, number, fork, &parent, included);

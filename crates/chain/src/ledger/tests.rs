@@ -1,21 +1,24 @@
 //! Runs the conformance suite against the ledger. Further tests check that the ledger survives a
-//! kill at any point and detects edits.
+//! kill at any point, detects edits, and pays each `tx_id` at most once.
 
 use std::env;
 use std::process::{Child, Command, Stdio};
 
-use quorate_engine::{Prepared, Sighting};
+use quorate_engine::Sighting;
+use quorate_protocol::wire::Reservation;
+use quorate_testkit::{Cluster, Options, number, tx};
 use tempfile::TempDir;
 
 use super::*;
 use crate::faults::Faults;
-use crate::suite::{Builder, ChainFixture, Fault, run_all};
+use crate::suite::{Builder, ChainFixture, Fault, deliver, delivery, included, run_all};
 
 const ACCOUNT: &str = "treasury";
 
 fn options(auto_blocks: u32) -> LedgerOptions {
     LedgerOptions {
         chain_id: "test".into(),
+        account: ACCOUNT.into(),
         first_nonce: 7,
         auto_blocks,
         key: Some(ChainKey::from_bytes([42; 32])),
@@ -75,24 +78,66 @@ async fn passes_the_suite() {
     run_all(&Files { auto_blocks: 3 }).await;
 }
 
-fn prepared(ledger: &Ledger, nonce: u64, payload: &[u8]) -> Prepared {
-    let reservation = Reservation {
-        account: ACCOUNT.into(),
-        nonce,
-        payload: payload.to_vec(),
-    };
-    match ledger.prepare(&reservation, 0) {
-        ChainAnswer::Prepared(prepared) => prepared,
-        other => panic!("{other:?}"),
-    }
+/// Opens a new ledger without empty blocks. The directory must outlive the ledger.
+fn new_ledger() -> (TempDir, Ledger) {
+    let directory = tempfile::tempdir().unwrap();
+    let ledger = Ledger::open(directory.path().join("ledger.db"), options(0)).unwrap();
+    (directory, ledger)
 }
 
-async fn send(ledger: &Ledger, prepared: &Prepared) -> SendOutcome {
-    let raw = prepared.raw.clone();
-    match ledger.ask(ChainAsk::Send { raw }).await {
-        ChainAnswer::Sent(outcome) => outcome,
-        other => panic!("{other:?}"),
-    }
+/// Returns the bytes that the ledger signs for a delivery.
+fn signed(nonce: u64, payload: &[u8]) -> Vec<u8> {
+    let options = options(0);
+    let transaction = Transaction {
+        chain_id: options.chain_id,
+        account: options.account,
+        nonce,
+        attempt: 0,
+        payload: payload.to_vec(),
+    };
+    transaction.sign(&options.key.unwrap()).unwrap()
+}
+
+/// Returns the payload that a cluster reserves for a decided value.
+fn payment(tx_id: &str, value: u64) -> Vec<u8> {
+    let cluster = Cluster::new(5, 4);
+    cluster.rules().payload(&tx(tx_id), &number(value))
+}
+
+/// Returns the nonce of each transaction in a block and whether it succeeded, oldest first.
+async fn outcomes(ledger: &Ledger) -> Vec<(u64, bool)> {
+    let all = included(ledger).await;
+    all.iter().map(|it| (it.nonce, it.succeeded)).collect()
+}
+
+/// Asserts that a look shows the payload at `nonce` as a repetition of the payment at `paid_at`.
+/// Such a transaction has failed, and is reported with the earlier block and without a hash.
+async fn assert_paid_before(ledger: &Ledger, nonce: u64, expected: &[u8], paid_at: u64) {
+    let first = look(ledger, paid_at).await;
+    let Sighting::Included {
+        succeeded: true,
+        block_number: paid_in,
+        block_hash: paid_hash,
+        ..
+    } = first
+    else {
+        panic!("nonce {paid_at}: {first:?}");
+    };
+    let second = look(ledger, nonce).await;
+    let Sighting::Included {
+        succeeded: false,
+        tx_hash,
+        payload,
+        block_number,
+        block_hash,
+        ..
+    } = second
+    else {
+        panic!("nonce {nonce}: {second:?}");
+    };
+    assert!(tx_hash.is_empty(), "nonce {nonce}: {tx_hash:?}");
+    assert_eq!(payload, expected);
+    assert_eq!((block_number, block_hash), (paid_in, paid_hash));
 }
 
 async fn look(ledger: &Ledger, nonce: u64) -> Sighting {
@@ -118,7 +163,225 @@ async fn the_same_reservation_gives_the_same_bytes_in_every_process() {
     let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let one = Ledger::open(one.path().join("a"), options(0)).unwrap();
     let other = Ledger::open(other.path().join("b"), options(9)).unwrap();
-    assert_eq!(prepared(&one, 7, b"x"), prepared(&other, 7, b"x"));
+    let expected = transaction::hash(&signed(7, b"x"));
+    for ledger in [&one, &other] {
+        deliver(ledger, 7, b"x").await;
+        assert_eq!(included(ledger).await[0].tx_hash, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_second_payment_in_a_later_block_fails_and_uses_its_nonce() {
+    for value in [1, 2] {
+        let (_directory, ledger) = new_ledger();
+        let second = payment("a", value);
+        deliver(&ledger, 7, &payment("a", 1)).await;
+        ledger.mine(3).await.unwrap();
+        deliver(&ledger, 8, &second).await;
+        assert_paid_before(&ledger, 8, &second, 7).await;
+        // The depth is that of the failed transaction, because a reorganisation can still undo it.
+        let seen = look(&ledger, 8).await;
+        assert!(
+            matches!(seen, Sighting::Included { depth: 1, .. }),
+            "{seen:?}"
+        );
+
+        // Nonce 8 is used, so the next payment has no effect there and succeeds at nonce 9.
+        deliver(&ledger, 8, &payment("b", 1)).await;
+        deliver(&ledger, 9, &payment("b", 1)).await;
+        deliver(&ledger, 10, &second).await;
+        assert_paid_before(&ledger, 8, &second, 7).await;
+        assert_paid_before(&ledger, 10, &second, 7).await;
+        let expected = [(7, true), (8, false), (9, true), (10, false)];
+        assert_eq!(outcomes(&ledger).await, expected, "value {value}");
+        ledger.verify_integrity().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_second_payment_in_the_same_block_fails_and_uses_its_nonce() {
+    for value in [1, 2] {
+        let (_directory, ledger) = new_ledger();
+        let second = payment("a", value);
+        // The lower nonce pays, although it is delivered later.
+        let asks = vec![
+            delivery(8, &second),
+            delivery(7, &payment("a", 1)),
+            delivery(9, &payment("b", 1)),
+        ];
+        assert_eq!(ledger.ask_all(asks).await, vec![ChainAnswer::Delivered; 3]);
+        assert_eq!(ledger.verify_integrity().await.unwrap().number, 1);
+        let expected = [(7, true), (8, false), (9, true)];
+        assert_eq!(outcomes(&ledger).await, expected, "value {value}");
+        assert_paid_before(&ledger, 8, &second, 7).await;
+    }
+}
+
+/// Pays each `tx_id` twice. Every first payment must succeed, and every second payment must be
+/// reported as a repetition of the first payment with the same `tx_id`.
+async fn assert_each_is_paid_once(tx_ids: &[&str]) {
+    let (_directory, ledger) = new_ledger();
+    let count = tx_ids.len() as u64;
+    for (tx_id, nonce) in tx_ids.iter().zip(7_u64..) {
+        deliver(&ledger, nonce, &payment(tx_id, 1)).await;
+    }
+    for (tx_id, first) in tx_ids.iter().zip(7_u64..) {
+        let second = payment(tx_id, 2);
+        deliver(&ledger, first + count, &second).await;
+        assert_paid_before(&ledger, first + count, &second, first).await;
+    }
+}
+
+#[tokio::test]
+async fn a_tx_id_that_is_a_prefix_of_another_has_its_own_marker() {
+    assert_each_is_paid_once(&["pay", "pay1", "pay10"]).await;
+    assert_each_is_paid_once(&["pay10", "pay1", "pay"]).await;
+}
+
+/// The longest `tx_id` is the only one whose length takes two bytes in the payload.
+#[tokio::test]
+async fn a_tx_id_of_128_characters_has_its_own_marker() {
+    let prefix = "t".repeat(127);
+    let (one, other) = (format!("{prefix}a"), format!("{prefix}b"));
+    assert_each_is_paid_once(&[one.as_str(), other.as_str(), prefix.as_str()]).await;
+}
+
+#[tokio::test]
+async fn another_cluster_or_account_may_pay_the_same_tx_id() {
+    let (_directory, ledger) = new_ledger();
+    deliver(&ledger, 7, &payment("a", 1)).await;
+    let named = Options {
+        name: "other".into(),
+        ..Options::default()
+    };
+    let cluster = Cluster::with(5, 4, named);
+    let payload = cluster.rules().payload(&tx("a"), &number(1));
+    deliver(&ledger, 8, &payload).await;
+    let elsewhere = LedgerOptions {
+        account: "other".into(),
+        ..options(0)
+    };
+    let elsewhere = Ledger::open(ledger.path(), elsewhere).unwrap();
+    deliver(&elsewhere, 7, &payment("a", 1)).await;
+    assert_eq!(outcomes(&ledger).await, [(7, true), (8, true), (7, true)]);
+    assert_eq!(included(&ledger).await[2].account, "other");
+}
+
+#[tokio::test]
+async fn a_payload_that_names_no_tx_id_has_no_marker() {
+    for payload in [&b""[..], &[0xff_u8; 8][..]] {
+        let (_directory, ledger) = new_ledger();
+        deliver(&ledger, 7, payload).await;
+        deliver(&ledger, 8, payload).await;
+        assert_eq!(outcomes(&ledger).await, [(7, true), (8, true)]);
+    }
+}
+
+#[tokio::test]
+async fn a_reverted_payment_does_not_set_the_marker() {
+    let (_directory, ledger) = new_ledger();
+    let payload = payment("a", 1);
+    ledger.revert_next().await.unwrap();
+    for nonce in 7..10 {
+        deliver(&ledger, nonce, &payload).await;
+    }
+    assert_eq!(outcomes(&ledger).await, [(7, false), (8, true), (9, false)]);
+    assert_paid_before(&ledger, 9, &payload, 8).await;
+    // The later payment does not change how the reverted transaction is reported.
+    let reverted = Sighting::Included {
+        tx_hash: transaction::hash(&signed(7, &payload)),
+        payload: payload.clone(),
+        succeeded: false,
+        block_number: 1,
+        block_hash: ledger.recent_blocks(3).await.unwrap()[2].hash.clone(),
+        depth: 3,
+    };
+    assert_eq!(look(&ledger, 7).await, reverted);
+
+    // A reverted payment does not set the marker for the rest of its own block either.
+    ledger.revert_next().await.unwrap();
+    let payload = payment("b", 1);
+    let asks = vec![delivery(10, &payload), delivery(11, &payload)];
+    assert_eq!(ledger.ask_all(asks).await, vec![ChainAnswer::Delivered; 2]);
+    assert_eq!(outcomes(&ledger).await[3..], [(10, false), (11, true)]);
+}
+
+#[tokio::test]
+async fn a_payment_that_a_reorganisation_undid_does_not_keep_the_marker() {
+    let (_directory, ledger) = new_ledger();
+    let payload = payment("a", 1);
+    deliver(&ledger, 7, &payload).await;
+    ledger.reorganise(1, false).await.unwrap();
+    deliver(&ledger, 7, &payment("b", 1)).await;
+    deliver(&ledger, 8, &payload).await;
+    deliver(&ledger, 9, &payload).await;
+    let expected = [(7, true), (8, true), (9, false)];
+    assert_eq!(outcomes(&ledger).await, expected);
+    assert_paid_before(&ledger, 9, &payload, 8).await;
+
+    // If both payments wait again and go into a new block, only the first one succeeds again.
+    ledger.reorganise(2, true).await.unwrap();
+    assert_eq!(outcomes(&ledger).await, [(7, true)]);
+    ledger.mine(1).await.unwrap();
+    assert_eq!(outcomes(&ledger).await, expected);
+    assert_paid_before(&ledger, 9, &payload, 8).await;
+    ledger.verify_integrity().await.unwrap();
+}
+
+/// A file that an earlier version made has no index of the markers.
+#[tokio::test]
+async fn a_payment_in_the_file_of_an_earlier_version_sets_the_marker() {
+    let (_directory, ledger) = new_ledger();
+    let payload = payment("a", 1);
+    deliver(&ledger, 7, &payload).await;
+    let connection = Connection::open(ledger.path()).unwrap();
+    let without_index = connection.execute_batch("DROP INDEX transactions_paid");
+    without_index.unwrap();
+    let upgraded = Ledger::open(ledger.path(), options(0)).unwrap();
+    deliver(&upgraded, 8, &payload).await;
+    assert_paid_before(&upgraded, 8, &payload, 7).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_handles_that_deliver_the_same_nonces_make_one_transaction_each() {
+    const HANDLES: usize = 8;
+    let (_directory, ledger) = new_ledger();
+    let payments: Vec<_> = (7..19_u64)
+        .map(|nonce| (nonce, payment(&format!("t{nonce}"), nonce)))
+        .collect();
+    let start = Arc::new(tokio::sync::Barrier::new(HANDLES));
+    let mut delivering = tokio::task::JoinSet::new();
+    for i in 0..HANDLES {
+        let handle = Ledger::open(ledger.path(), options(0)).unwrap();
+        let (start, mut payments) = (Arc::clone(&start), payments.clone());
+        // Half of the handles begin with the last nonce, so some transactions have to wait.
+        if i % 2 == 1 {
+            payments.reverse();
+        }
+        delivering.spawn(async move {
+            start.wait().await;
+            for (nonce, payload) in payments {
+                deliver(&handle, nonce, &payload).await;
+            }
+        });
+    }
+    delivering.join_all().await;
+    let all = included(&ledger).await;
+    assert!(all.iter().all(|it| it.succeeded), "{all:?}");
+    let found: Vec<_> = all.into_iter().map(|it| (it.nonce, it.payload)).collect();
+    assert_eq!(found, payments);
+    ledger.verify_integrity().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_delivery_that_is_too_long_is_refused_and_leaves_its_nonce_free() {
+    let (_directory, ledger) = new_ledger();
+    let long = vec![0xff; transaction::MAX_LEN];
+    let answer = ledger.ask(delivery(7, &long)).await;
+    assert!(matches!(answer, ChainAnswer::Unavailable(_)), "{answer:?}");
+    assert_eq!(look(&ledger, 7).await, Sighting::Nothing);
+    deliver(&ledger, 7, b"x").await;
+    assert_eq!(outcomes(&ledger).await, [(7, true)]);
 }
 
 #[tokio::test]
@@ -126,6 +389,7 @@ async fn auto_blocks_bury_each_transaction() {
     let directory = tempfile::tempdir().unwrap();
     let target = ChainTarget {
         chain_id: "test".into(),
+        account: ACCOUNT.into(),
         first_nonce: u64::MAX - 1,
         confirmations: 12,
         ..ChainTarget::default()
@@ -135,14 +399,18 @@ async fn auto_blocks_bury_each_transaction() {
     let ledger = Ledger::open(directory.path().join("ledger.db"), options).unwrap();
     // The last two nonces that there are.
     for nonce in [u64::MAX - 1, u64::MAX] {
-        let transaction = prepared(&ledger, nonce, b"x");
-        assert_eq!(send(&ledger, &transaction).await, SendOutcome::Accepted);
+        deliver(&ledger, nonce, b"x").await;
         let seen = look(&ledger, nonce).await;
         assert!(
             matches!(seen, Sighting::Included { depth: 12, .. }),
             "{seen:?}"
         );
-        assert_eq!(send(&ledger, &transaction).await, SendOutcome::NonceTooLow);
+        deliver(&ledger, nonce, b"x").await;
+        assert_eq!(
+            look(&ledger, nonce).await,
+            seen,
+            "a repetition adds no block"
+        );
     }
     ledger.mine(1).await.unwrap();
     assert_eq!(ledger.verify_integrity().await.unwrap().number, 25);
@@ -158,21 +426,10 @@ async fn who_has_no_key_looks_and_does_not_submit() {
     };
     let watcher = Ledger::open(&path, keyless).unwrap();
     let submitter = Ledger::open(&path, options(0)).unwrap();
-    let transaction = prepared(&submitter, 7, b"x");
-    let reservation = Reservation::default();
-    let raw = transaction.raw.clone();
-    for ask in [
-        ChainAsk::Send { raw },
-        ChainAsk::Prepare {
-            reservation,
-            attempt: 0,
-        },
-    ] {
-        let answer = watcher.ask(ask).await;
-        assert!(matches!(answer, ChainAnswer::Unavailable(_)), "{answer:?}");
-    }
+    let answer = watcher.ask(delivery(7, b"x")).await;
+    assert!(matches!(answer, ChainAnswer::Unavailable(_)), "{answer:?}");
     assert_eq!(look(&watcher, 7).await, Sighting::Nothing);
-    assert_eq!(send(&submitter, &transaction).await, SendOutcome::Accepted);
+    deliver(&submitter, 7, b"x").await;
     let seen = look(&watcher, 7).await;
     assert!(matches!(seen, Sighting::Included { .. }), "{seen:?}");
     watcher.verify_integrity().await.unwrap();
@@ -249,9 +506,8 @@ async fn an_edit_anywhere_is_found() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("ledger.db");
         let ledger = Ledger::open(&path, options(0)).unwrap();
-        for nonce in 7..10 {
-            let transaction = prepared(&ledger, nonce, &nonce.to_be_bytes());
-            assert_eq!(send(&ledger, &transaction).await, SendOutcome::Accepted);
+        for nonce in 7..10_u64 {
+            deliver(&ledger, nonce, &nonce.to_be_bytes()).await;
         }
         assert_eq!(ledger.verify_integrity().await.unwrap().number, 3);
         let connection = Connection::open(&path).unwrap();
@@ -273,15 +529,15 @@ async fn a_block_that_no_ledger_makes_is_found() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("ledger.db");
         let ledger = Ledger::open(&path, options(0)).unwrap();
-        let first = prepared(&ledger, 7, b"x");
-        assert_eq!(send(&ledger, &first).await, SendOutcome::Accepted);
-        let mut forged = prepared(&ledger, nonce, b"y");
-        if !hash_is_right {
-            forged.tx_hash = vec![1; 32];
-        }
+        deliver(&ledger, 7, b"x").await;
+        let raw = signed(nonce, b"y");
+        let tx_hash = match hash_is_right {
+            true => transaction::hash(&raw),
+            false => vec![1; 32],
+        };
         let connection = Connection::open(&path).unwrap();
         let (number, parent) = store::head(&connection).unwrap();
-        let inside = [(&*forged.tx_hash, true)].into_iter();
+        let inside = [(&*tx_hash, true)].into_iter();
         let hash = store::block_hash(&ledger.identity, number + 1, 0, &parent, inside);
         connection
             .execute(
@@ -292,14 +548,7 @@ async fn a_block_that_no_ledger_makes_is_found() {
         connection
             .execute(
                 "INSERT INTO transactions VALUES (?1, 0, ?2, ?3, ?4, ?5, 1, ?6)",
-                params![
-                    number + 1,
-                    forged.tx_hash,
-                    ACCOUNT,
-                    Wide(nonce),
-                    b"y",
-                    forged.raw
-                ],
+                params![number + 1, tx_hash, ACCOUNT, Wide(nonce), b"y", raw],
             )
             .unwrap();
         match ledger.verify_integrity().await {
@@ -320,8 +569,7 @@ async fn a_ledger_made_up_without_the_key_is_found() {
         ..options(0)
     };
     let forger = Ledger::open(&path, other).unwrap();
-    let transaction = prepared(&forger, 7, b"x");
-    assert_eq!(send(&forger, &transaction).await, SendOutcome::Accepted);
+    deliver(&forger, 7, b"x").await;
     let connection = Connection::open(&path).unwrap();
     connection
         .execute("UPDATE ledger SET key_check = NULL", [])
@@ -375,10 +623,7 @@ fn child_process() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         for nonce in 7..57 {
-            let transaction = prepared(&ledger, nonce, name.as_bytes());
-            let outcome = send(&ledger, &transaction).await;
-            let fine = [SendOutcome::Accepted, SendOutcome::NonceTooLow];
-            assert!(fine.contains(&outcome), "{outcome:?}");
+            deliver(&ledger, nonce, name.as_bytes()).await;
         }
     });
 }
@@ -408,11 +653,8 @@ async fn a_kill_while_sending_leaves_a_ledger_that_verifies() {
             "{step}: {seen:?}"
         );
     }
-    // Recovery sends the same bytes again.
-    assert_eq!(
-        send(&ledger, &prepared(&ledger, 7, b"x")).await,
-        SendOutcome::NonceTooLow
-    );
+    // A node that recovers delivers the same payload again.
+    deliver(&ledger, 7, b"x").await;
     assert_eq!(ledger.recent_blocks(99).await.unwrap().len(), 3);
 }
 
@@ -461,13 +703,11 @@ async fn the_faults_of_the_chain_show_in_every_process() {
     let test = Ledger::open(&path, options(0)).unwrap();
     let node = Ledger::open(&path, options(0)).unwrap();
     test.hold(true).await.unwrap();
-    let transaction = prepared(&node, 7, b"x");
-    assert_eq!(send(&node, &transaction).await, SendOutcome::Accepted);
+    deliver(&node, 7, b"x").await;
     assert!(matches!(look(&node, 7).await, Sighting::Pending { .. }));
     test.hold(false).await.unwrap();
     // What waited goes along with the next one.
-    let next = prepared(&node, 8, b"y");
-    assert_eq!(send(&node, &next).await, SendOutcome::Accepted);
+    deliver(&node, 8, b"y").await;
     assert!(matches!(
         look(&node, 7).await,
         Sighting::Included { depth: 1, .. }

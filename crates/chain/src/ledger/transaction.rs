@@ -9,7 +9,8 @@
 //! of its bytes, so it is known before it is sent, and the same reservation and
 //! attempt always give the same bytes.
 
-use quorate_engine::Prepared;
+use prost::Message as _;
+use quorate_protocol::wire::Payload;
 
 use crate::key::ChainKey;
 
@@ -33,7 +34,7 @@ pub(super) struct Transaction {
 
 impl Transaction {
     /// Signs it. None when it would have more than [`MAX_LEN`] bytes.
-    pub(super) fn sign(&self, key: &ChainKey) -> Option<Prepared> {
+    pub(super) fn sign(&self, key: &ChainKey) -> Option<Vec<u8>> {
         let mut raw = FORMAT.to_vec();
         put(&mut raw, self.chain_id.as_bytes())?;
         put(&mut raw, self.account.as_bytes())?;
@@ -42,10 +43,7 @@ impl Transaction {
         put(&mut raw, &self.payload)?;
         let tag = key.tag(&raw);
         raw.extend(tag.as_bytes());
-        (raw.len() <= MAX_LEN).then(|| Prepared {
-            tx_hash: hash(&raw),
-            raw,
-        })
+        (raw.len() <= MAX_LEN).then_some(raw)
     }
 
     /// Reads one; its tag is not checked. None for any other bytes.
@@ -70,6 +68,21 @@ pub(super) fn is_tagged(raw: &[u8], key: &ChainKey) -> bool {
     // Hashes compare in constant time.
     raw.split_last_chunk::<TAG_LEN>()
         .is_some_and(|(signed, tag)| key.tag(signed) == *tag)
+}
+
+/// The payment marker of a payload. These are its first bytes, which name the cluster and the
+/// `tx_id`. A payload that no cluster has reserved has no marker.
+pub(super) fn marker(payload: &[u8]) -> Option<Vec<u8>> {
+    let Payload {
+        cluster_id, tx_id, ..
+    } = Payload::decode(payload).ok()?;
+    let is_named = !tx_id.is_empty();
+    let marker = Payload {
+        cluster_id,
+        tx_id,
+        ..Payload::default()
+    };
+    is_named.then(|| marker.encode_to_vec())
 }
 
 /// The hash of a transaction.
@@ -120,18 +133,18 @@ mod tests {
             let key = ChainKey::from_bytes([1; 32]);
             let prepared = transaction.sign(&key).unwrap();
             prop_assert_eq!(transaction.sign(&key).unwrap(), prepared.clone());
-            prop_assert_eq!(Transaction::decode(&prepared.raw), Some(transaction.clone()));
-            prop_assert!(is_tagged(&prepared.raw, &key));
-            prop_assert!(!is_tagged(&prepared.raw, &ChainKey::from_bytes([2; 32])));
+            prop_assert_eq!(Transaction::decode(&prepared), Some(transaction.clone()));
+            prop_assert!(is_tagged(&prepared, &key));
+            prop_assert!(!is_tagged(&prepared, &ChainKey::from_bytes([2; 32])));
             if other != transaction {
-                prop_assert_ne!(other.sign(&key).unwrap().tx_hash, prepared.tx_hash);
+                prop_assert_ne!(hash(&other.sign(&key).unwrap()), hash(&prepared));
             }
         }
 
         #[test]
         fn a_changed_bit_breaks_the_tag(transaction in transaction(), at: prop::sample::Index) {
             let key = ChainKey::from_bytes([1; 32]);
-            let mut raw = transaction.sign(&key).unwrap().raw;
+            let mut raw = transaction.sign(&key).unwrap();
             let bit = at.index(raw.len() * 8);
             raw[bit / 8] ^= 1 << (bit % 8);
             prop_assert!(!is_tagged(&raw, &key));

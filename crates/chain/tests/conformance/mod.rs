@@ -3,14 +3,13 @@
 //! A backend supplies a [`Builder`]. Checks that need a fault which the backend cannot produce are
 //! skipped, as reported by [`ChainFixture::can`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, Prepared, SendOutcome, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
 use quorate_protocol::wire::Reservation;
 
-use crate::api::{Chain, ChainError};
+use crate::api::{BlockTransaction, Chain, ChainError};
 use crate::faults::{Faults, FaultyChain};
 
 /// Makes chains for the suite.
@@ -36,7 +35,7 @@ pub enum Fault {
 /// One chain; it goes with the value.
 #[async_trait]
 pub trait ChainFixture: Send + Sync {
-    /// Another endpoint of the chain, one that can sign for [`ChainFixture::account`].
+    /// Another endpoint of the chain, one that delivers from [`ChainFixture::account`].
     async fn open(&self) -> Result<Arc<dyn Chain>, ChainError>;
 
     /// Makes the chain go wrong.
@@ -69,7 +68,6 @@ pub async fn run_all(builder: &dyn Builder) {
         .a_later_nonce_waits_for_the_one_before()
         .await;
     Test::new(builder).await.blocks_are_chained().await;
-    Test::new(builder).await.nonsense_is_not_taken().await;
     Test::new(builder)
         .await
         .of_many_senders_at_once_one_wins()
@@ -94,6 +92,29 @@ pub async fn run_all(builder: &dyn Builder) {
         .await
         .a_reverted_transaction_uses_its_nonce()
         .await;
+}
+
+/// Returns the request to deliver a payload at a nonce.
+pub(crate) fn delivery(nonce: u64, payload: &[u8]) -> ChainAsk {
+    ChainAsk::Deliver(Delivery {
+        nonce,
+        call: payload.to_vec(),
+        gas: 0,
+        changes_owners: false,
+    })
+}
+
+/// Delivers a payload. The chain must accept the request even if the nonce is used or taken.
+pub(crate) async fn deliver(chain: &dyn Chain, nonce: u64, payload: &[u8]) {
+    let answer = chain.ask(delivery(nonce, payload)).await;
+    assert_eq!(answer, ChainAnswer::Delivered, "nonce {nonce}");
+}
+
+/// Returns all transactions that are in a block, oldest first.
+pub(crate) async fn included(chain: &dyn Chain) -> Vec<BlockTransaction> {
+    let blocks = chain.recent_blocks(usize::MAX).await.expect("blocks");
+    let oldest_first = blocks.into_iter().rev();
+    oldest_first.flat_map(|block| block.transactions).collect()
 }
 
 fn look(account: String, nonce: u64) -> ChainAsk {
@@ -133,62 +154,50 @@ impl Test {
         }
     }
 
-    async fn prepare(&self, nonce: u64, payload: &[u8], attempt: u32) -> Prepared {
-        let reservation = Reservation {
-            account: self.place.account(),
-            nonce,
-            payload: payload.to_vec(),
-        };
-        let ask = ChainAsk::Prepare {
-            reservation,
-            attempt,
-        };
-        match self.chain.ask(ask).await {
-            ChainAnswer::Prepared(prepared) => prepared,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    async fn send(&self, prepared: &Prepared) -> SendOutcome {
-        send(&*self.chain, prepared).await
+    async fn deliver(&self, nonce: u64, payload: &[u8]) {
+        deliver(&*self.chain, nonce, payload).await;
     }
 
     async fn mine(&self, blocks: u32) {
         self.place.faults().mine(blocks).await.expect("blocks");
     }
 
-    /// Sends a payload and brings it into a block.
-    async fn submit(&self, nonce: u64, payload: &[u8]) -> Prepared {
-        let prepared = self.prepare(nonce, payload, 0).await;
-        assert_eq!(self.send(&prepared).await, SendOutcome::Accepted);
+    /// Delivers a payload, brings it into a block, and returns the hash that the block lists.
+    async fn submit(&self, nonce: u64, payload: &[u8]) -> Vec<u8> {
+        self.deliver(nonce, payload).await;
         self.mine(1).await;
-        prepared
+        let mut all = included(&*self.chain).await.into_iter();
+        let ours = all.find(|found| found.nonce == nonce && found.payload == payload);
+        ours.expect("the payload is in a block").tx_hash
     }
 
     /// How often the payload is in a block.
     async fn count(&self, payload: &[u8]) -> usize {
-        let blocks = self.chain.recent_blocks(usize::MAX).await.expect("blocks");
-        let all = blocks.iter().flat_map(|block| &block.transactions);
-        all.filter(|found| found.payload == payload).count()
+        let all = included(&*self.chain).await;
+        all.iter().filter(|found| found.payload == payload).count()
+    }
+
+    /// Asserts that this payload waits for a block at the nonce, and returns its hash.
+    async fn waiting(&self, nonce: u64, expected: &[u8]) -> Vec<u8> {
+        match self.look(nonce).await {
+            Sighting::Pending { tx_hash, payload } if payload == expected => tx_hash,
+            other => panic!("{other:?}"),
+        }
     }
 
     async fn looking_changes_nothing(self) {
         let nonce = self.nonce(0);
         let before = self.chain.recent_blocks(10).await.expect("blocks");
-        assert_eq!(self.look(nonce).await, Sighting::Nothing);
-        assert_eq!(self.look(u64::MAX).await, Sighting::Nothing);
-        let prepared = self.prepare(nonce, b"payload", 0).await;
-        assert!(!prepared.tx_hash.is_empty() && !prepared.raw.is_empty());
-        let dearer = self.prepare(nonce, b"payload", 1).await;
-        assert_ne!(dearer.tx_hash, prepared.tx_hash);
-        assert_eq!(self.look(nonce).await, Sighting::Nothing);
+        for nonce in [nonce, u64::MAX, nonce] {
+            assert_eq!(self.look(nonce).await, Sighting::Nothing);
+        }
         let after = self.chain.recent_blocks(10).await.expect("blocks");
         assert_eq!(after, before);
     }
 
     async fn a_transaction_is_included_once(self) {
         let nonce = self.nonce(0);
-        let prepared = self.submit(nonce, b"payload").await;
+        let listed = self.submit(nonce, b"payload").await;
         let seen = self.look(nonce).await;
         let Sighting::Included {
             tx_hash,
@@ -201,30 +210,27 @@ impl Test {
         else {
             panic!("{seen:?}");
         };
-        assert_eq!(*tx_hash, prepared.tx_hash, "known before it was sent");
+        assert_eq!(*tx_hash, listed);
         assert_eq!((&**payload, *succeeded), (&b"payload"[..], true));
-        assert!(!block_hash.is_empty() && *depth >= 1);
+        assert!(!tx_hash.is_empty() && !block_hash.is_empty() && *depth >= 1);
 
-        for _ in 0..2 {
-            assert_eq!(self.send(&prepared).await, SendOutcome::NonceTooLow);
+        let other = self.place.open().await.expect("another endpoint");
+        for endpoint in [&self.chain, &self.chain, &other] {
+            deliver(&**endpoint, nonce, b"payload").await;
         }
+        assert_eq!(self.look(nonce).await, seen, "a repetition changes nothing");
         self.mine(1).await;
         assert_eq!(self.count(b"payload").await, 1);
-        let other = self.place.open().await.expect("another endpoint");
-        assert_eq!(send(&*other, &prepared).await, SendOutcome::NonceTooLow);
     }
 
     async fn a_nonce_is_used_once(self) {
         let nonce = self.nonce(0);
         let first = self.submit(nonce, b"first").await;
-        for attempt in [0, 1, 5] {
-            let second = self.prepare(nonce, b"second", attempt).await;
-            assert_eq!(self.send(&second).await, SendOutcome::NonceTooLow);
-        }
+        self.deliver(nonce, b"second").await;
         self.mine(1).await;
         assert!(matches!(
             self.look(nonce).await,
-            Sighting::Included { tx_hash, .. } if tx_hash == first.tx_hash
+            Sighting::Included { tx_hash, .. } if tx_hash == first
         ));
         assert_eq!(self.count(b"second").await, 0);
         self.submit(self.nonce(1), b"second").await;
@@ -259,14 +265,9 @@ impl Test {
     }
 
     async fn a_later_nonce_waits_for_the_one_before(self) {
-        let later = self.prepare(self.nonce(1), b"later", 0).await;
-        assert_eq!(self.send(&later).await, SendOutcome::Accepted);
+        self.deliver(self.nonce(1), b"later").await;
         self.mine(1).await;
-        assert!(matches!(
-            self.look(self.nonce(1)).await,
-            Sighting::Pending { tx_hash, payload }
-                if tx_hash == later.tx_hash && payload == b"later"
-        ));
+        let later = self.waiting(self.nonce(1), b"later").await;
         self.submit(self.nonce(0), b"earlier").await;
         for (after, payload) in [(0, &b"earlier"[..]), (1, b"later")] {
             assert!(matches!(
@@ -275,6 +276,10 @@ impl Test {
             ));
             assert_eq!(self.count(payload).await, 1);
         }
+        assert!(matches!(
+            self.look(self.nonce(1)).await,
+            Sighting::Included { tx_hash, .. } if tx_hash == later
+        ));
     }
 
     async fn blocks_are_chained(self) {
@@ -299,78 +304,41 @@ impl Test {
         assert_eq!(ours, expected.collect::<Vec<_>>());
     }
 
-    async fn nonsense_is_not_taken(self) {
-        let nonce = self.nonce(0);
-        let good = self.prepare(nonce, b"payload", 0).await;
-        let mut forged = good.clone();
-        *forged.raw.last_mut().expect("bytes") ^= 1;
-        let mut short = good.clone();
-        short.raw.pop();
-        let mut long = good.clone();
-        long.raw.push(0);
-        let tx_hash = good.tx_hash.clone();
-        let empty = Prepared {
-            tx_hash: tx_hash.clone(),
-            raw: vec![],
-        };
-        let noise = Prepared {
-            tx_hash,
-            raw: vec![0xff; 4096],
-        };
-        for nonsense in [forged, short, long, empty, noise] {
-            // A signature by an unknown key may be taken for a poor account's.
-            let ask = ChainAsk::Send { raw: nonsense.raw };
-            let answer = self.chain.ask(ask).await;
-            assert_ne!(answer, ChainAnswer::Sent(SendOutcome::Accepted));
-        }
-        self.mine(1).await;
-        assert_eq!(self.look(nonce).await, Sighting::Nothing);
-        assert_eq!(self.send(&good).await, SendOutcome::Accepted);
-    }
-
     async fn of_many_senders_at_once_one_wins(self) {
         let nonce = self.nonce(0);
         let mut sending = tokio::task::JoinSet::new();
-        let mut hashes = BTreeSet::new();
-        for i in 0..16 {
-            let prepared = self.prepare(nonce, &[i], 0).await;
-            hashes.insert(prepared.tx_hash.clone());
+        for i in 0..16_u8 {
             let endpoint = self.place.open().await.expect("an endpoint");
-            sending.spawn(async move { send(&*endpoint, &prepared).await });
+            sending.spawn(async move { deliver(&*endpoint, nonce, &[i]).await });
         }
-        assert_eq!(hashes.len(), 16);
-        let outcomes = sending.join_all().await;
-        let accepted = outcomes.iter().filter(|o| **o == SendOutcome::Accepted);
-        assert_eq!(accepted.count(), 1, "{outcomes:?}");
+        sending.join_all().await;
         self.mine(1).await;
-        let blocks = self.chain.recent_blocks(usize::MAX).await.expect("blocks");
-        let all: Vec<_> = blocks
-            .iter()
-            .flat_map(|block| &block.transactions)
-            .filter(|found| found.nonce == nonce && found.account == self.place.account())
-            .collect();
-        assert_eq!(all.len(), 1);
-        assert!(hashes.contains(&all[0].tx_hash));
+        let all = included(&*self.chain).await;
+        let [winner] = &all[..] else {
+            panic!("{all:?}");
+        };
+        assert_eq!(winner.account, self.place.account());
+        assert_eq!(winner.nonce, nonce);
+        assert!(matches!(winner.payload[..], [i] if i < 16), "{winner:?}");
     }
 
     async fn a_lost_reply_is_found_by_looking(self) {
         let nonce = self.nonce(0);
         let endpoint = FaultyChain::new(Shared(Arc::clone(&self.chain)));
-        let prepared = self.prepare(nonce, b"payload", 0).await;
         endpoint.lose_requests(1);
         endpoint.lose_replies(1);
-        let outcome = send(&endpoint, &prepared).await;
-        assert!(matches!(outcome, SendOutcome::Unknown(_)));
+        let answer = endpoint.ask(delivery(nonce, b"payload")).await;
+        assert!(matches!(answer, ChainAnswer::Unavailable(_)));
         self.mine(1).await;
         assert_eq!(self.look(nonce).await, Sighting::Nothing);
-        let outcome = send(&endpoint, &prepared).await;
-        assert!(matches!(outcome, SendOutcome::Unknown(_)));
+        let answer = endpoint.ask(delivery(nonce, b"payload")).await;
+        assert!(matches!(answer, ChainAnswer::Unavailable(_)));
         self.mine(1).await;
         assert!(matches!(
             self.look(nonce).await,
-            Sighting::Included { tx_hash, .. } if tx_hash == prepared.tx_hash
+            Sighting::Included { payload, .. } if payload == b"payload"
         ));
-        assert_eq!(send(&endpoint, &prepared).await, SendOutcome::NonceTooLow);
+        deliver(&endpoint, nonce, b"payload").await;
         assert_eq!((endpoint.sends(), self.count(b"payload").await), (2, 1));
 
         endpoint.set_away(true);
@@ -385,18 +353,20 @@ impl Test {
     async fn an_unexpected_transaction_shows(self) {
         let nonce = self.nonce(0);
         let (account, faults) = (self.place.account(), self.place.faults());
-        let ours = self.prepare(nonce, b"ours", 0).await;
         faults
             .take_nonce(&account, nonce, b"theirs")
             .await
             .expect("taken");
         self.mine(1).await;
-        assert_eq!(self.send(&ours).await, SendOutcome::NonceTooLow);
+        self.deliver(nonce, b"ours").await;
+        // The third party cannot use the nonce a second time either, whatever it is told.
+        drop(faults.take_nonce(&account, nonce, b"again").await);
+        self.mine(1).await;
         assert!(matches!(
             self.look(nonce).await,
             Sighting::Included { payload, .. } if payload == b"theirs"
         ));
-        assert!(faults.take_nonce(&account, nonce, b"again").await.is_err());
+        assert_eq!(included(&*self.chain).await.len(), 1);
     }
 
     async fn what_waits_can_be_replaced_and_dropped(self) {
@@ -405,34 +375,23 @@ impl Test {
         }
         let (nonce, faults) = (self.nonce(0), self.place.faults());
         faults.hold(true).await.expect("held");
-        let cheap = self.prepare(nonce, b"payload", 0).await;
-        for _ in 0..2 {
-            // The same bytes again are nothing new.
-            assert_eq!(self.send(&cheap).await, SendOutcome::Accepted);
+        self.deliver(nonce, b"payload").await;
+        let ours = self.waiting(nonce, b"payload").await;
+        // A later delivery does not replace the transaction that waits.
+        for payload in [&b"payload"[..], &b"rival"[..]] {
+            self.deliver(nonce, payload).await;
+            assert_eq!(self.waiting(nonce, b"payload").await, ours);
         }
-        assert!(matches!(
-            self.look(nonce).await,
-            Sighting::Pending { tx_hash, .. } if tx_hash == cheap.tx_hash
-        ));
-        let rival = self.prepare(nonce, b"rival", 0).await;
-        assert_eq!(self.send(&rival).await, SendOutcome::Underpriced);
-        let dear = self.prepare(nonce, b"payload", 1).await;
-        assert_eq!(self.send(&dear).await, SendOutcome::Accepted);
-        assert_eq!(self.send(&cheap).await, SendOutcome::Underpriced);
-        assert!(matches!(
-            self.look(nonce).await,
-            Sighting::Pending { tx_hash, .. } if tx_hash == dear.tx_hash
-        ));
+        // A third party that holds the account's key can replace it.
+        let account = self.place.account();
+        let taken = faults.take_nonce(&account, nonce, b"theirs").await;
+        taken.expect("taken");
+        self.deliver(nonce, b"payload").await;
+        assert_ne!(self.waiting(nonce, b"theirs").await, ours);
 
         faults.drop_waiting().await.expect("dropped");
         assert_eq!(self.look(nonce).await, Sighting::Nothing);
-        assert_eq!(self.send(&cheap).await, SendOutcome::Accepted);
-        self.mine(1).await;
-        assert!(matches!(
-            self.look(nonce).await,
-            Sighting::Included { tx_hash, .. } if tx_hash == cheap.tx_hash
-        ));
-        assert_eq!(self.send(&dear).await, SendOutcome::NonceTooLow);
+        assert_eq!(self.submit(nonce, b"payload").await, ours);
         faults.hold(false).await.expect("released");
         assert_eq!(self.count(b"payload").await, 1);
     }
@@ -448,7 +407,7 @@ impl Test {
                 continue;
             }
             let payload = [u8::from(keep) + 1];
-            let prepared = self.submit(nonce, &payload).await;
+            let first = self.submit(nonce, &payload).await;
             self.mine(2).await;
             let before = self.look(nonce).await;
             let Sighting::Included {
@@ -462,16 +421,16 @@ impl Test {
             assert_eq!(self.depth(nonce).await, 1, "it is the head now");
             faults.reorganise(1, keep).await.expect("undone");
             match self.look(nonce).await {
-                Sighting::Pending { tx_hash, .. } if keep => assert_eq!(tx_hash, prepared.tx_hash),
+                Sighting::Pending { tx_hash, .. } if keep => assert_eq!(tx_hash, first),
                 Sighting::Nothing if !keep => {}
                 other => panic!("keep {keep}: {other:?}"),
             }
-            assert_eq!(self.send(&prepared).await, SendOutcome::Accepted);
+            self.deliver(nonce, &payload).await;
             self.mine(1).await;
             assert!(matches!(
                 self.look(nonce).await,
                 Sighting::Included { tx_hash, block_hash: other, .. }
-                    if tx_hash == prepared.tx_hash && other != block_hash
+                    if tx_hash == first && other != block_hash
             ));
             assert_eq!(self.count(&payload).await, 1);
             nonce += 1;
@@ -484,15 +443,15 @@ impl Test {
         }
         let nonce = self.nonce(0);
         self.place.faults().revert_next().await.expect("set");
-        let prepared = self.submit(nonce, b"payload").await;
+        let reverted = self.submit(nonce, b"payload").await;
+        // A second delivery at the same nonce does not give the transaction another try.
+        self.deliver(nonce, b"payload").await;
+        self.mine(1).await;
         assert!(matches!(
             self.look(nonce).await,
-            Sighting::Included {
-                succeeded: false,
-                ..
-            }
+            Sighting::Included { succeeded: false, tx_hash, .. } if tx_hash == reverted
         ));
-        assert_eq!(self.send(&prepared).await, SendOutcome::NonceTooLow);
+        assert_eq!(self.count(b"payload").await, 1);
         self.submit(self.nonce(1), b"next").await;
         assert!(matches!(
             self.look(self.nonce(1)).await,
@@ -501,14 +460,6 @@ impl Test {
                 ..
             }
         ));
-    }
-}
-
-async fn send(chain: &dyn Chain, prepared: &Prepared) -> SendOutcome {
-    let raw = prepared.raw.clone();
-    match chain.ask(ChainAsk::Send { raw }).await {
-        ChainAnswer::Sent(outcome) => outcome,
-        other => panic!("{other:?}"),
     }
 }
 

@@ -61,8 +61,10 @@ pub(crate) async fn wanted(
     };
     let (client, rules) = first_rules(&targets).await?;
     let safe = rules.safe().ok_or_else(|| {
-        let message = "this cluster pays on the embedded ledger, which does not support Ethereum \
-             payments or calls";
+        let message = format!(
+            "this cluster pays {}, so it cannot make Ethereum payments or calls",
+            rules.settlement().place()
+        );
         Failure::named("NO_CALLS_HERE", message).hint(
             "vote with --value or --data. To try payments and calls, start a cluster with \
                  `quorate dev --chain anvil`",

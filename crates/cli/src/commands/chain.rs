@@ -79,9 +79,10 @@ pub(super) fn paying(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
     })?;
     let rules = configured_rules(&config).map_err(Failure::usage)?;
     if rules.safe().is_none() {
-        return Err(Failure::usage(
-            "this cluster pays on its embedded ledger, and has no account on Ethereum",
-        ));
+        return Err(Failure::usage(format!(
+            "this cluster pays {}, and has no account on Ethereum",
+            rules.settlement().place()
+        )));
     }
     Ok((config, rules))
 }

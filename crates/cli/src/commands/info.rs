@@ -248,10 +248,14 @@ pub(crate) fn how_it_is(info: &InfoResponse) -> (String, Tone) {
 }
 
 fn version(info: &InfoResponse) -> String {
-    format!(
+    let supports = format!(
         "{}, protocol {} to {}",
         info.version, info.protocol_min, info.protocol_max
-    )
+    );
+    match crate::output::held_back(info) {
+        Some(why) => format!("{supports}; {why}"),
+        None => supports,
+    }
 }
 
 fn listens(info: &InfoResponse) -> String {

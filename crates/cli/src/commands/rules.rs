@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_crypto::genesis::read_rules;
+use quorate_protocol::Settlement;
 use quorate_protocol::evm::{ChainAddress, Safe};
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{ClusterId, Rules};
@@ -277,9 +278,12 @@ fn print_text(out: Out, rules: &Rules) {
         rules.settle_window_ms(),
         rules.clock_skew_ms()
     ));
-    match rules.safe() {
-        Some(safe) => print_safe(out, rules, safe),
-        None => {
+    match rules.settlement() {
+        Settlement::Ethereum(safe) => print_safe(out, rules, safe),
+        Settlement::Certificate => {
+            out.line("chain       none: a ballot is CONFIRMED when it has its certificate");
+        }
+        Settlement::Ledger => {
             let chain = rules.chain();
             out.line(format!(
                 "chain       {}, account {}, first nonce {}, final at depth {}",

@@ -415,7 +415,7 @@ async fn stores(config: &Config, findings: &mut Findings) {
             ("audit store", error),
             "check that the database is running. If its tables are missing or outdated, have \
              their owner run `quorate audit migrate`. Until then nothing is recorded, and \
-             submissions to the development ledger wait",
+             payments wait if chain.audit_first is on",
         ),
     }
 }

@@ -50,6 +50,17 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
         one(node, findings);
     }
     together(&seen, findings);
+    if let Some(why) = seen
+        .iter()
+        .find_map(|node| crate::output::held_back(&node.info))
+    {
+        findings.warn(
+            "upgrade",
+            ("cluster", why),
+            "upgrade and start those nodes. The cluster works meanwhile. If a member is gone for \
+             good, remove it from the rules",
+        );
+    }
     let without_list = seen.iter().filter(|node| node.info.lacks_revocation_list);
     let names: Vec<_> = without_list.map(|node| node.name.as_str()).collect();
     if !names.is_empty() {
@@ -190,8 +201,8 @@ fn one(node: &Seen, findings: &mut Findings) {
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
         let found = format!("the audit record is {lag} revisions behind the replicated log");
-        let advice = "check the audit store. Payments on Ethereum continue without it, but \
-             submissions to the development ledger wait";
+        let advice = "check the audit store. Payments wait for it if chain.audit_first is on, \
+             which is the default on the embedded ledger";
         findings.warn("audit", (name, found), advice);
     }
 }

@@ -248,6 +248,19 @@ pub(crate) fn all_written() -> Result<(), Failure> {
     }
 }
 
+/// Says which members keep the cluster from using this node's newest protocol version.
+pub(crate) fn held_back(info: &quorate_wire::v1::InfoResponse) -> Option<String> {
+    (!info.holding_back.is_empty()).then(|| {
+        format!(
+            "the cluster uses protocol {} until these members have started a node that supports \
+             protocol {}: {}",
+            info.protocol,
+            info.protocol_max,
+            info.holding_back.join(", ")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

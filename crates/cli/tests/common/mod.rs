@@ -4,13 +4,15 @@
 
 pub(crate) mod chain;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use prost::Message as _;
+use quorate_protocol::wire::Payload;
 use serde_json::Value;
 
 /// Long enough for a loaded machine.
@@ -134,6 +136,13 @@ impl Home {
     pub(crate) fn contexts(&self) -> PathBuf {
         self.path().join(".config/quorate/contexts.toml")
     }
+}
+
+/// Runs a command whose words have no spaces, and returns its JSON.
+#[track_caller]
+pub(crate) fn run(home: &Home, words: &str) -> Value {
+    let words: Vec<_> = words.split_whitespace().chain(["--json"]).collect();
+    home.run(&words).expect(0).json()
 }
 
 /// Looks until something is there.
@@ -366,4 +375,32 @@ pub(crate) fn change_rules(home: &Home, flags: &[&str], voters: &str) {
             (shown["digest"] == proposed["rules"]["digest"]).then_some(())
         });
     }
+}
+
+/// Waits until the audit record has the whole log. `audit verify` must never find a wrong or
+/// quarantined row meanwhile.
+#[track_caller]
+pub(crate) fn until_audited(home: &Home, config: &str) {
+    until("the audit record to have the whole log", || {
+        let report = run(home, &format!("audit verify --config {config}"));
+        assert_eq!(report["lost_pasts"], serde_json::json!([]), "{report:#}");
+        (report["revision"] == report["log_head"]).then_some(())
+    });
+}
+
+/// Returns the tx_ids that an embedded ledger has paid. Each must be there once, with success.
+#[track_caller]
+pub(crate) fn paid_once(ledger: &Path) -> BTreeSet<String> {
+    let ledger = rusqlite::Connection::open(ledger).expect("a ledger");
+    let select = ledger.prepare("SELECT payload, succeeded FROM transactions");
+    let mut select = select.expect("its table");
+    let read = |row: &rusqlite::Row<'_>| Ok((row.get::<_, Vec<u8>>(0)?, row.get::<_, bool>(1)?));
+    let mut paid = BTreeSet::new();
+    for row in select.query_map([], read).expect("its rows") {
+        let (payload, succeeded) = row.expect("a row");
+        let tx_id = Payload::decode(&*payload).expect("a payload").tx_id;
+        assert!(succeeded, "a transaction of {tx_id} has failed");
+        assert!(paid.insert(tx_id.clone()), "{tx_id} was paid twice");
+    }
+    paid
 }

@@ -1,5 +1,6 @@
 //! Sets up test trustees with the commands from docs/ethereum.md. Each trustee has its own keys,
-//! data directory and gas wallet. They share only their stores and an Ethereum endpoint.
+//! data directory and gas wallet. They share only their stores and an Ethereum endpoint, or
+//! the embedded ledger.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -10,6 +11,7 @@ use quorate_protocol::evm::ChainAddress;
 use quorate_testkit::servers::{free_listener, free_port, stop_listening};
 use serde_json::Value;
 
+pub(super) use crate::common::run;
 use crate::common::{Home, Running, until};
 
 /// The last one is not a member at first.
@@ -36,17 +38,11 @@ pub(super) struct Trustee<'a> {
 }
 
 /// Five trustees of whom three decide, a sixth who may join, and their account with 100 ether.
+/// On the embedded ledger the account is zero.
 pub(super) struct Cluster<'a> {
     pub(super) trustees: [Trustee<'a>; 6],
     pub(super) cluster_id: String,
     pub(super) account: ChainAddress,
-}
-
-/// Runs a command whose words have no spaces, and returns its JSON.
-#[track_caller]
-pub(super) fn run(home: &Home, words: &str) -> Value {
-    let words: Vec<_> = words.split_whitespace().chain(["--json"]).collect();
-    home.run(&words).expect(0).json()
 }
 
 fn address(json: &Value) -> ChainAddress {
@@ -56,11 +52,11 @@ fn address(json: &Value) -> ChainAddress {
 }
 
 impl<'a> Trustee<'a> {
-    fn enrol(home: &'a Home, name: &'static str) -> Self {
+    fn enrol(home: &'a Home, name: &'static str, chain: &str) -> Self {
         let own = format!("--node-id {name} --dir {name}");
         run(
             home,
-            &format!("certs request --cluster bridge --chain ethereum {own}"),
+            &format!("certs request --cluster bridge --chain {chain} {own}"),
         );
         run(
             home,
@@ -93,21 +89,30 @@ impl<'a> Trustee<'a> {
     }
 
     /// Writes what its node needs to know, except for the rules.
-    fn configure(&self, others: &[String], common: &Common<'_>) {
+    fn configure(&self, others: &[String], storage: &str, endpoint: Option<&str>) {
         let (name, dir, addr, health) = (self.name, self.dir(), self.addr(), self.health);
         let dir = dir.display();
         let ca = self.home.path().join("certs/ca.crt");
+        let (approves, chain) = match endpoint {
+            Some(endpoint) => (
+                format!("chain_key_path = \"{dir}/{name}-chain.key\"\n"),
+                format!("endpoints = [{endpoint:?}]\nwallet_key_path = \"{dir}/gas.key\""),
+            ),
+            None => (
+                String::new(),
+                format!("key_path = {:?}", self.home.path().join("chain.key")),
+            ),
+        };
         let text = format!(
             "[node]\nnode_id = {name:?}\nlisten_addr = \"{addr}\"\nadvertise_addr = \"{addr}\"\n\
              health_addr = \"127.0.0.1:{health}\"\ndata_dir = \"{dir}/data\"\n\
              [keys]\nvote_key_path = \"{dir}/{name}-vote.key\"\nnode_key_path = \"{dir}/{name}-node.key\"\n\
-             chain_key_path = \"{dir}/{name}-chain.key\"\n\
+             {approves}\
              [mtls]\nca_cert_path = {ca:?}\nclients_ca_path = \"{dir}/{name}-clients-ca.crt\"\n\
              node_cert_path = \"{dir}/{name}.crt\"\nnode_key_path = \"{dir}/{name}.key\"\n\
              [network]\nbootstrap_peers = {others:?}\n\
-             [storage]\n{}\n\
-             [chain]\nendpoints = [{:?}]\nwallet_key_path = \"{dir}/gas.key\"\n",
-            common.storage, common.endpoint,
+             [storage]\n{storage}\n\
+             [chain]\n{chain}\n",
         );
         std::fs::write(self.home.path().join(self.config()), text).expect("a file");
     }
@@ -139,28 +144,55 @@ impl<'a> Trustee<'a> {
 impl<'a> Cluster<'a> {
     /// Sets everything up. No node runs yet.
     pub(super) fn set_up(home: &'a Home, common: &Common<'_>) -> Self {
+        let (chain_id, endpoint) = (common.chain_id, common.endpoint.as_str());
+        let flags = format!("--chain-id {chain_id} --endpoint {endpoint}");
+        let cluster = Self::enrol(home, &common.storage, &flags, Some(endpoint));
+        for trustee in &cluster.trustees {
+            (common.fund)(trustee.wallet, ETHER);
+        }
+        for is_made in [true, false] {
+            let made = home.run(&["safe", "create", "--config", "alice/node.toml", "--json"]);
+            assert_eq!(made.expect(0).json()["made"], is_made);
+        }
+        (common.fund)(cluster.account, 100 * ETHER);
+        until("the account to be final", || {
+            let check = home.run(&["chain", "check", "--config", "alice/node.toml"]);
+            (check.code == 0).then_some(())
+        });
+        cluster
+    }
+
+    /// Sets up trustees that pay on the embedded ledger `shared/ledger.db`. The `flags` are those of
+    /// `rules init`.
+    pub(super) fn on_ledger(home: &'a Home, storage: &str, flags: &str) -> Self {
+        run(home, "keygen --kind chain -o chain.key");
+        let storage = format!("{storage}\nembedded_dir = {:?}", home.path().join("shared"));
+        Self::enrol(home, &storage, flags, None)
+    }
+
+    /// Makes the keys, the rules, the configurations and the contexts. Without an endpoint, the
+    /// cluster pays on the embedded ledger.
+    fn enrol(home: &'a Home, storage: &str, flags: &str, endpoint: Option<&str>) -> Self {
         run(home, "certs init --cluster bridge");
-        let trustees = NAMES.map(|name| Trustee::enrol(home, name));
+        let chain = endpoint.map_or("ledger", |_| "ethereum");
+        let trustees = NAMES.map(|name| Trustee::enrol(home, name, chain));
         let members = NAMES[..5]
             .iter()
             .map(|name| format!("{name}/{name}.member "));
         let rules = run(
             home,
             &format!(
-                "rules init --cluster bridge --threshold 3 -o genesis.rules --chain-id {} --endpoint {} --members {}",
-                common.chain_id,
-                common.endpoint,
+                "rules init --cluster bridge --threshold 3 -o genesis.rules {flags} --members {}",
                 members.collect::<String>()
             ),
         );
         let cluster_id = rules["cluster_id"].as_str().expect("an id").to_owned();
         for trustee in &trustees {
-            (common.fund)(trustee.wallet, ETHER);
             let others = trustees.iter().filter(|other| other.name != trustee.name);
             let others: Vec<_> = others
                 .map(|other| format!("{}@{}", other.name, other.addr()))
                 .collect();
-            trustee.configure(&others, common);
+            trustee.configure(&others, storage, endpoint);
             let (name, config, addr) = (trustee.name, trustee.config(), trustee.addr());
             run(
                 home,
@@ -174,16 +206,7 @@ impl<'a> Cluster<'a> {
                 ),
             );
         }
-        for is_made in [true, false] {
-            let made = home.run(&["safe", "create", "--config", "alice/node.toml", "--json"]);
-            assert_eq!(made.expect(0).json()["made"], is_made);
-        }
-        let account = address(&rules["account"]);
-        (common.fund)(account, 100 * ETHER);
-        until("the account to be final", || {
-            let check = home.run(&["chain", "check", "--config", "alice/node.toml"]);
-            (check.code == 0).then_some(())
-        });
+        let account = endpoint.map_or(ChainAddress::ZERO, |_| address(&rules["account"]));
         trustees
             .iter()
             .for_each(|trustee| stop_listening(&trustee.socket));

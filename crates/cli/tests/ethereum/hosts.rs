@@ -36,10 +36,10 @@ fn address(json: &Value) -> ChainAddress {
 
 impl Host {
     /// Makes a trustee's keys, and has the CA run the command that `certs request` prints.
-    fn enrol(name: &'static str, ca: &Home) -> Self {
+    fn enrol(name: &'static str, ca: &Home, chain: &str) -> Self {
         let home = Home::new();
         let request = format!(
-            "certs request --cluster bridge --chain ethereum --node-id {name} --san {name}.example"
+            "certs request --cluster bridge --chain {chain} --node-id {name} --san {name}.example"
         );
         let said = home.run(&request.split(' ').collect::<Vec<_>>()).expect(0);
         let mut lines = said.stdout.lines().map(str::trim);
@@ -73,20 +73,25 @@ impl Host {
         self.socket.local_addr().expect("it is bound").to_string()
     }
 
-    fn configure(&self, first: &Self, anvil: &Anvil, etcd: &str) {
+    fn configure(&self, first: &Self, anvil: Option<&Anvil>, etcd: &str) {
         let (name, addr, health) = (self.name, self.addr(), self.health);
+        let approves = anvil.map(|_| format!("chain_key_path = 'certs/{name}-chain.key'\n"));
+        let chain = anvil.map(|anvil| {
+            let endpoint = anvil.endpoint();
+            format!("[chain]\nendpoints = [{endpoint:?}]\nwallet_key_path = 'gas.key'\n")
+        });
+        let (approves, chain) = (approves.unwrap_or_default(), chain.unwrap_or_default());
         let text = format!(
             "[node]\nnode_id = {name:?}\nlisten_addr = {addr:?}\nhealth_addr = '127.0.0.1:{health}'\n\
              [keys]\nvote_key_path = 'certs/{name}-vote.key'\nnode_key_path = 'certs/{name}-node.key'\n\
-             chain_key_path = 'certs/{name}-chain.key'\n\
+             {approves}\
              [mtls]\nca_cert_path = 'certs/ca.crt'\nclients_ca_path = 'certs/{name}-clients-ca.crt'\n\
              node_cert_path = 'certs/{name}.crt'\nnode_key_path = 'certs/{name}.key'\n\
              [network]\nbootstrap_peers = ['{}@{}']\n\
              [storage]\ncoordinator = 'pbft'\n{etcd}\n\
-             [chain]\nendpoints = [{:?}]\nwallet_key_path = 'gas.key'\n",
+             {chain}",
             first.name,
             first.addr(),
-            anvil.endpoint(),
         );
         std::fs::write(self.home.path().join("node.toml"), text).expect("a file");
     }
@@ -146,11 +151,24 @@ impl Host {
     }
 }
 
-/// Sets up five trustees, of whom four decide, on PBFT. They could move their log to etcd.
-pub(super) fn set_up(anvil: &Anvil) -> [Host; 5] {
+/// Sets up five trustees, of whom four decide, on PBFT. With `anvil` they pay there and could move
+/// their log to etcd. Otherwise they have no chain, and use no server at all.
+pub(super) fn set_up(anvil: Option<&Anvil>) -> [Host; 5] {
+    let (chain, flags, etcd) = match anvil {
+        Some(anvil) => {
+            let etcd = Etcd::shared();
+            let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
+            (
+                "ethereum",
+                format!("--chain-id 31337 --endpoint {}", anvil.endpoint()),
+                format!("etcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}"),
+            )
+        }
+        None => ("none", String::new(), String::new()),
+    };
     let ca = Home::new();
     run(&ca, "certs init --cluster bridge");
-    let hosts = ["alice", "bob", "carol", "dave", "erin"].map(|name| Host::enrol(name, &ca));
+    let hosts = ["alice", "bob", "carol", "dave", "erin"].map(|name| Host::enrol(name, &ca, chain));
     let [alice, others @ ..] = &hosts;
     for host in others {
         send(
@@ -161,24 +179,56 @@ pub(super) fn set_up(anvil: &Anvil) -> [Host; 5] {
     }
     let rules = alice.run(&format!(
         "rules init --cluster bridge --threshold 4 --members certs -o genesis.rules \
-         --chain-id 31337 --endpoint {}",
-        anvil.endpoint()
+         --chain {chain} {flags}"
     ));
     let cluster_id = rules["cluster_id"].as_str().expect("an id");
-    let etcd = Etcd::shared();
-    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
-    let etcd = format!("etcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}");
     for host in &hosts {
         send(&alice.home, "genesis.rules", &host.home);
         host.configure(alice, anvil, &etcd);
         host.run(&format!(
             "rules accept genesis.rules --cluster-id {cluster_id} --config node.toml"
         ));
-        anvil.set_balance(host.wallet, ETHER);
     }
-    alice.run("safe create --config node.toml");
-    anvil.set_balance(address(&rules["account"]), 100 * ETHER);
-    alice.until("chain check --config node.toml", |_| true);
+    if let Some(anvil) = anvil {
+        for host in &hosts {
+            anvil.set_balance(host.wallet, ETHER);
+        }
+        alice.run("safe create --config node.toml");
+        anvil.set_balance(address(&rules["account"]), 100 * ETHER);
+        alice.until("chain check --config node.toml", |_| true);
+    }
     hosts.iter().for_each(|host| stop_listening(&host.socket));
     hosts
+}
+
+/// Starts all nodes, and waits until they are connected to each other.
+pub(super) fn start(hosts: &[Host; 5]) -> [Running; 5] {
+    let nodes = hosts.each_ref().map(Host::start);
+    for host in hosts {
+        host.until("peers", |it| {
+            let peers = it["peers"].as_array().expect("peers");
+            peers.iter().all(|peer| peer["connected"] == true)
+        });
+    }
+    nodes
+}
+
+/// Waits until each of these nodes shows a ballot in a state.
+pub(super) fn until_state(hosts: &[Host], tx_id: &str, state: &str) {
+    for host in hosts {
+        host.until(&format!("status {tx_id}"), |it| it["state"] == state);
+    }
+}
+
+/// Changes the rules to t = 3, and waits until every node has the new rules.
+pub(super) fn lower_the_threshold(hosts: &[Host; 5]) {
+    let proposed = hosts[0].run("rules propose --threshold 3");
+    let tx_id = proposed["tx_id"].as_str().expect("a ballot");
+    for host in &hosts[1..] {
+        host.until("rules diff", |it| it.to_string().contains(tx_id));
+        host.run(&format!("rules vote {tx_id}"));
+    }
+    for host in hosts {
+        host.until("rules show", |it| it["threshold"] == 3);
+    }
 }

@@ -7,7 +7,7 @@ use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
 use serde_json::{Value, json};
 
 use super::cluster::ETHER;
-use super::hosts::{Host, set_up};
+use super::hosts::{Host, lower_the_threshold, set_up, start, until_state};
 use crate::common::{Running, signal, until};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
@@ -19,7 +19,7 @@ fn trustees_with_only_their_own_files_can_run_every_joint_command() {
         slots_in_an_epoch: 1,
         ..AnvilOptions::default()
     });
-    let hosts = set_up(&anvil);
+    let hosts = set_up(Some(&anvil));
     let nodes = start(&hosts);
     pay_and_find_the_missing_vote(&hosts);
     lock_out_and_lift_the_bans(&hosts);
@@ -33,28 +33,11 @@ fn trustees_with_only_their_own_files_can_run_every_joint_command() {
     revoke_a_client_of_a_node_without_a_list(&hosts[0]);
 }
 
-fn start(hosts: &[Host; 5]) -> [Running; 5] {
-    let nodes = hosts.each_ref().map(Host::start);
-    for host in hosts {
-        host.until("peers", |it| {
-            let peers = it["peers"].as_array().expect("peers");
-            peers.iter().all(|peer| peer["connected"] == true)
-        });
-    }
-    nodes
-}
-
 fn vote<'a>(hosts: impl IntoIterator<Item = &'a Host>, tx_id: &str, amount: &str) {
     for host in hosts {
         host.run(&format!(
             "vote {tx_id} --call {PAYEE} --amount {amount} --yes"
         ));
-    }
-}
-
-fn until_state(hosts: &[Host], tx_id: &str, state: &str) {
-    for host in hosts {
-        host.until(&format!("status {tx_id}"), |it| it["state"] == state);
     }
 }
 
@@ -228,15 +211,7 @@ fn give_up_a_payment_that_no_node_can_send(hosts: &[Host; 5], anvil: &Anvil, nod
 fn change_the_rules_and_move_the_log(hosts: &[Host; 5]) {
     let is_over = |it: &Value| it["state"] == "FAILED" || it["state"] == "CONFIRMED";
     hosts[0].until("status stuck", is_over);
-    let proposed = hosts[0].run("rules propose --threshold 3");
-    let tx_id = proposed["tx_id"].as_str().expect("a ballot");
-    for host in &hosts[1..] {
-        host.until("rules diff", |it| it.to_string().contains(tx_id));
-        host.run(&format!("rules vote {tx_id}"));
-    }
-    for host in hosts {
-        host.until("rules show", |it| it["threshold"] == 3);
-    }
+    lower_the_threshold(hosts);
     for host in &hosts[2..] {
         host.run("cluster move --to etcd");
     }

@@ -1,5 +1,5 @@
 //! Tests payments on Ethereum with the commands that users run, and tests that the data of earlier
-//! versions can be opened.
+//! versions can be opened. The same trustees also run on the embedded ledger and without a chain.
 
 mod answers;
 mod cluster;
@@ -8,6 +8,7 @@ mod geth;
 mod hosts;
 mod independent;
 mod keystores;
+mod no_chain;
 mod owners;
 mod refusals;
 mod rolling;

@@ -1,31 +1,57 @@
 //! Upgrades a cluster of an earlier version one node at a time, while it pays invoices.
 //! `make upgrade-test` builds that version from git and runs these tests.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use quorate_protocol::evm::ChainAddress;
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Etcd, Postgres};
+use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Common, run};
-use crate::common::{Home, until, until_status};
+use super::cluster::{Cluster, Common, Trustee, run};
+use crate::common::{Home, Running, paid_once, until, until_audited, until_status};
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
+
+const PBFT: &str = "coordinator = \"pbft\"";
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    let etcd = Etcd::shared();
-    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
-    roll(&format!(
-        "coordinator = \"etcd\"\netcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}"
-    ));
+    roll_on_ethereum(&in_etcd());
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    roll("coordinator = \"pbft\"");
+    roll_on_ethereum(PBFT);
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
+    roll_on_the_ledger(&in_etcd());
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn on_pbft_the_ledger_has_each_ballot_once_after_the_upgrade() {
+    roll_on_the_ledger(PBFT);
+}
+
+fn in_etcd() -> String {
+    let etcd = Etcd::shared();
+    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
+    format!("coordinator = \"etcd\"\netcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}")
+}
+
+fn old_program() -> String {
+    std::env::var("OLD_QUORATE").expect("OLD_QUORATE names the old program")
+}
+
+fn invoice(number: u64) -> String {
+    format!("invoice-{number}")
 }
 
 fn payee(number: u64) -> ChainAddress {
@@ -36,7 +62,7 @@ fn payee(number: u64) -> ChainAddress {
 
 /// Votes at every node that answers. At most one is down, so each invoice gets its three votes.
 fn vote(home: &Home, number: u64) {
-    let (tx_id, to) = (format!("invoice-{number}"), payee(number).to_string());
+    let (tx_id, to) = (invoice(number), payee(number).to_string());
     let call = [
         "vote",
         &tx_id,
@@ -54,17 +80,20 @@ fn vote(home: &Home, number: u64) {
     });
 }
 
-/// Ends the load, also when the test fails.
-struct Ends<'a>(&'a AtomicBool);
-
-impl Drop for Ends<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, SeqCst);
-    }
+/// Votes for a number at these nodes at once, until three of them say that it is CONFIRMED.
+fn confirm(home: &Home, number: u64, nodes: &[&str]) {
+    let (tx_id, nodes) = (invoice(number), nodes.join(","));
+    let call = ["vote", &tx_id, "--value", "42", "--node", &nodes];
+    let wait = ["--wait", "confirmed", "--timeout", "10", "--json"];
+    until(&format!("{tx_id} to be CONFIRMED"), || {
+        let said = home.run(&[&call[..], &wait].concat()).json();
+        let votes = said["votes"].as_array().expect("votes").iter();
+        let confirmed = votes.filter(|vote| vote["ballot"]["state"] == "CONFIRMED");
+        (confirmed.count() >= 3).then_some(())
+    });
 }
 
-fn roll(store: &str) {
-    let old = std::env::var("OLD_QUORATE").expect("OLD_QUORATE names the old program");
+fn roll_on_ethereum(store: &str) {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(Duration::from_secs(1)),
         slots_in_an_epoch: 1,
@@ -78,30 +107,76 @@ fn roll(store: &str) {
         fund: &|to, wei| anvil.set_balance(to, wei),
     };
     let cluster = Cluster::set_up(&home, &common);
-    let members = &cluster.trustees[..5];
+    let (_nodes, voted) = roll(&home, &cluster, 1, |number| vote(&home, number));
+    for number in 1..=voted {
+        assert_eq!(anvil.balance(payee(number)), 1_000_000_000, "{number}");
+    }
+    println!("{voted} invoices were each paid once on Ethereum during the upgrade");
+}
+
+/// Each voter waits for its payment, so the roll goes on only while the mixed cluster pays.
+fn roll_on_the_ledger(store: &str) {
+    let (home, database) = (Home::new(), Postgres::shared().database());
+    let storage = format!("{store}\npostgres_url = {:?}", database.url());
+    // With these times, a node that has lost its journal is in quarantine for 50 s.
+    let times = "--vote-timeout-ms 30000 --clock-skew-ms 5000";
+    let cluster = Cluster::on_ledger(&home, &storage, times);
+    let (mut nodes, voted) = roll(&home, &cluster, 8, |number| confirm(&home, number, &NAMES));
+    let is_paid_up_to = |last: u64| {
+        let invoices: BTreeSet<_> = (1..=last).map(invoice).collect();
+        assert_eq!(paid_once(&home.path().join("shared/ledger.db")), invoices);
+    };
+    is_paid_up_to(voted);
+    println!("{voted} invoices were each paid once on the ledger during the upgrade");
+
+    drop(nodes.pop());
+    let last = downgrade(&home, &cluster.trustees[4], voted);
+    is_paid_up_to(last);
+    is_audited_without_bans(&home);
+}
+
+/// Ends the load, also when the test fails.
+struct Ends<'a>(&'a AtomicBool);
+
+impl Drop for Ends<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+/// Starts old nodes, and kills and upgrades them in turn while `voters` threads vote on invoices.
+/// Returns the new nodes and the number of invoices, once all of these are CONFIRMED.
+fn roll(
+    home: &Home,
+    cluster: &Cluster<'_>,
+    voters: u64,
+    vote: impl Fn(u64) + Sync,
+) -> (Vec<Option<Running>>, u64) {
+    let (members, old) = (&cluster.trustees[..5], old_program());
     let mut nodes: Vec<_> = members
         .iter()
         .map(|it| Some(it.start_with(&old, &[])))
         .collect();
-    let (voted, is_done) = (AtomicU64::new(0), AtomicBool::new(false));
-    let five_more = || {
-        let goal = voted.load(SeqCst) + 5;
-        until("five more invoices", || {
-            (voted.load(SeqCst) >= goal).then_some(())
+    let (begun, is_done) = (AtomicU64::new(0), AtomicBool::new(false));
+    let five_more_each = || {
+        let goal = begun.load(SeqCst) + 6 * voters;
+        until("five more invoices for each voter", || {
+            (begun.load(SeqCst) >= goal).then_some(())
         });
     };
     std::thread::scope(|scope| {
         let _ends = Ends(&is_done);
-        scope.spawn(|| {
-            while !is_done.load(SeqCst) {
-                vote(&home, voted.load(SeqCst) + 1);
-                voted.fetch_add(1, SeqCst);
-            }
-        });
-        for (node, member) in nodes.iter_mut().zip(members) {
-            five_more();
+        for _ in 0..voters {
+            scope.spawn(|| {
+                while !is_done.load(SeqCst) {
+                    vote(begun.fetch_add(1, SeqCst) + 1);
+                }
+            });
+        }
+        for (at, (node, member)) in nodes.iter_mut().zip(members).enumerate() {
+            five_more_each();
             *node = None;
-            five_more();
+            five_more_each();
             *node = Some(member.start());
             until("the upgraded node", || {
                 member
@@ -109,21 +184,95 @@ fn roll(store: &str) {
                     .contains("\"ready\":true")
                     .then_some(())
             });
+            let (upgraded, older) = NAMES.split_at(at + 1);
+            for name in upgraded {
+                names_the_old_members(home, name, older);
+            }
         }
-        five_more();
+        five_more_each();
     });
-    let voted = voted.into_inner();
+    let voted = begun.into_inner();
     for number in 1..=voted {
-        let tx_id = format!("invoice-{number}");
-        until_status(&home, NAMES[number as usize % 5], &tx_id, |it| {
+        let node = NAMES[number as usize % 5];
+        until_status(home, node, &invoice(number), |it| {
             it["state"] == "CONFIRMED"
         });
-        assert_eq!(anvil.balance(payee(number)), 1_000_000_000, "{tx_id}");
     }
-    run(&home, "audit verify --config alice/node.toml");
-    let reputations = run(&home, "reputation --node alice").to_string();
+    is_audited_without_bans(home);
+    (nodes, voted)
+}
+
+fn is_audited_without_bans(home: &Home) {
+    until_audited(home, "alice/node.toml");
+    let reputations = run(home, "reputation --node alice").to_string();
     assert!(!reputations.contains("\"banned\":true"), "{reputations}");
-    println!(
-        "{voted} invoices were each paid once while five nodes were killed and upgraded in turn"
-    );
+}
+
+/// Waits until a node's `info` is as wanted, and returns it.
+#[track_caller]
+fn until_info(home: &Home, node: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+    until(&format!("the info of {node} to be as wanted"), || {
+        let run = home.run(&["info", "--node", node, "--json"]);
+        let info = (run.code == 0).then(|| run.json()["nodes"][0]["answer"].clone());
+        info.filter(&is_so)
+    })
+}
+
+/// Checks what `info` and `doctor` say at an upgraded node while `older` have not been upgraded.
+fn names_the_old_members(home: &Home, node: &str, older: &[&str]) {
+    let info = until_info(home, node, |it| it["holding_back"] == json!(older));
+    let in_force = if older.is_empty() { 4 } else { 3 };
+    assert_eq!([&info["protocol"], &info["protocol_max"]], [in_force, 4]);
+    let report = home.run(&["doctor", "--node", node, "--json"]).json();
+    let mut findings = report["findings"].as_array().expect("findings").iter();
+    let warning = findings.find(|it| it["check"] == "upgrade");
+    assert_eq!(warning.is_none(), older.is_empty(), "{report:#}");
+    if let Some(warning) = warning {
+        let found = warning["found"].as_str().expect("a text");
+        assert_eq!(warning["level"], "warn");
+        assert!(
+            found.ends_with(&format!(": {}", older.join(", "))),
+            "{found}"
+        );
+    }
+}
+
+/// Starts the old program for the last member on a new data directory, while the others pay more
+/// invoices after number `voted`. Returns the number of the last invoice.
+fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
+    let (name, peers, data) = (member.name, &NAMES[..4], home.path().join("downgraded"));
+    let setting = format!("node.data_dir={}", data.display());
+    let _old = member.start_with(&old_program(), &["--set", &setting]);
+    let is_refusal = |alert: &Value| {
+        alert["name"] == "QuorateNoCommonVersion" && alert["detail"].to_string().contains(name)
+    };
+    for peer in peers {
+        until_info(home, peer, |it| {
+            let alerts = it["alerts"].as_array().expect("alerts");
+            alerts.iter().any(is_refusal)
+        });
+    }
+    // No node signs in quarantine, so wait for its end. In etcd the old node reads and writes the
+    // log by itself. With PBFT it may never come into service.
+    let info = until_info(home, name, |it| {
+        it["signing_stopped"] == "" && (it["in_service"] == true || it["coordinator"] == "pbft")
+    });
+    let last = voted + 20;
+    for number in voted + 1..=last {
+        confirm(home, number, peers);
+    }
+    if info["in_service"] == true {
+        until_status(home, name, &invoice(last), |it| {
+            it["submission"]["certified"] == true
+        });
+    }
+    let streams = run(home, &format!("peers --node {name}")).to_string();
+    assert!(!streams.contains("\"connected\":true"), "{streams}");
+    until_info(home, peers[0], |it| it["protocol"] == 4);
+    // A node writes a decision into its journal before it signs the decision.
+    let journal = rusqlite::Connection::open(data.join("journal.db")).expect("a journal");
+    let sql = "SELECT count(*) FROM verdict WHERE domain = 'decision'";
+    let signed = journal.query_row(sql, [], |row| row.get::<_, i64>(0));
+    assert_eq!(signed.expect("a count"), 0);
+    last
 }

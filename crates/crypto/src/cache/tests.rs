@@ -35,6 +35,20 @@ fn good_signatures_are_remembered_and_bad_ones_are_not() {
 }
 
 #[test]
+fn a_signature_that_was_seen_is_not_valid_for_another_statement() {
+    let cache = CachedVerifier::default();
+    let (good, mut bad) = (item(1, b"a"), item(1, b"b"));
+    bad.statement = b"c".to_vec();
+    assert_eq!(
+        cache.prewarm(vec![good.clone(), bad.clone()]),
+        [true, false]
+    );
+    assert!(cache.has_seen(&good.signature) && !cache.has_seen(&bad.signature));
+    bad.signature = good.signature;
+    assert!(!verify(&cache, &bad));
+}
+
+#[test]
 fn a_remembered_signature_is_not_checked_again() {
     let cache = CachedVerifier::default();
     let mut bad = item(1, b"a");

@@ -1,24 +1,27 @@
-//! Delivers payments from an account that the trustees own. The t approvals are all that the chain
-//! needs, so this path has no lease, no secret and nothing to store. The deliverer keeps trying
-//! until the approvals are on the chain, and repeating a delivery is harmless.
+//! Delivers what t members have approved, in the same way on every chain.
+//!
+//! A delivery needs no lock and stores nothing. The reservation fixes the nonce and the payload, so
+//! the chain executes it once, however many nodes deliver it and however often.
 
-use std::collections::BTreeMap;
-
+use quorate_protocol::TxId;
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::evm::{Safe, SafeTx};
-use quorate_protocol::statement::{self, Body, DecisionBody, OperatorActBody, Signed};
-use quorate_protocol::wire::{BallotState, OperatorActKind, Reservation, SignedStatement};
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::wire::BallotState;
 
-use super::mesh::Worth;
+use super::observer::ANSWER_MS;
 use super::{Engine, Pending};
-use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now, Reject, Ticket};
+use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, Now, Ticket};
 
-/// How long an answer is waited for before it is handed over again.
-const ANSWER_MS: u64 = 10_000;
+/// The first and the longest pause after a delivery has failed, in milliseconds.
+const RETRY_MS: (u64, u64) = (100, 2_000);
 
-/// When to try again what was not taken.
-const RETRY_MS: u64 = 1_000;
+/// The least time that each node in turn gets to deliver. It includes the wait for the audit row.
+const TURN_MS: u64 = 1_000;
+
+/// An alert is raised when so many deliveries in a row have failed.
+const TRIES: u32 = 5;
+
+/// How long the chain may show nothing of an accepted delivery before it is repeated.
+const INVISIBLE_MS: u64 = 2_000;
 
 /// Identifies one delivery: a transaction of the account in one round of its ballot. If a final
 /// block is undone, the round changes and the transaction is delivered again.
@@ -39,188 +42,135 @@ impl Handed {
     }
 }
 
-/// What this process has handed over for one ballot.
+/// How far this process has come with the delivery of one ballot.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
-    done: Option<Handed>,
+    /// The revision of the entry that made the reservation, if this process has seen that entry.
+    pub(super) reserved_at: Option<u64>,
+    /// When this node first had something to deliver, on the monotonic clock.
+    ready_mono: Option<u64>,
+    /// What the chain has accepted, and when.
+    done: Option<(Handed, u64)>,
+    /// The request under way, and when it is repeated.
     asked: Option<(Ticket, u64)>,
-    /// The acts that give up the payment, by signer.
-    acts: BTreeMap<NodeId, Signed<OperatorActBody>>,
+    failures: u32,
+    /// How often the chain has accepted a delivery from this process.
+    pub(super) attempts: u32,
 }
 
-/// What t owners have approved for a ballot: its payment, or the cancellation if it was
-/// given up.
-fn approved(ballot: &Ballot, safe: &Safe) -> Option<Delivery> {
-    let reservation = ballot.reservation.as_ref()?;
-    let certificate = ballot.certificate.as_ref();
-    if ballot.given_up {
-        let tx = safe.cancellation(reservation.nonce);
-        return Some(delivery::<OperatorActBody>(
-            ballot,
-            safe,
-            &tx,
-            &ballot.cancellation,
-        ));
+impl Handover {
+    /// The chain shows a transaction at the ballot's nonce, so there is nothing to deliver.
+    pub(super) fn seen(&mut self, now: Now, ballot: &Ballot) {
+        self.done = Handed::of(ballot).map(|handed| (handed, now.mono_ms));
     }
-    let tx = safe.payment(reservation);
-    Some(delivery::<DecisionBody>(
-        ballot,
-        safe,
-        &tx,
-        &certificate?.decisions,
-    ))
-}
 
-fn delivery<B: Body>(
-    ballot: &Ballot,
-    safe: &Safe,
-    tx: &SafeTx,
-    signed: &[SignedStatement],
-) -> Delivery {
-    Delivery::of(safe, tx, &statement::approvals::<B>(signed, &ballot.rules))
+    /// The chain does not show the transaction. If it was accepted some time ago, it has been
+    /// dropped since, and is delivered again.
+    pub(super) fn not_seen(&mut self, now: Now) {
+        self.done
+            .take_if(|(_, at)| now.mono_ms >= *at + INVISIBLE_MS);
+    }
 }
 
 impl Engine {
-    /// Hands over what is approved, once for each nonce.
-    pub(super) fn deliver(&mut self, now: Now, ballot: &Ballot, safe: &Safe) -> Option<u64> {
-        let tx_id = &ballot.tx_id;
-        let handed = Handed::of(ballot)?;
-        let goes_on =
-            self.config.submits && self.is_in_service() && ballot.state == BallotState::Submitted;
-        let handover = &self.locals.get(tx_id)?.handover;
-        if !goes_on || handover.done == Some(handed) {
+    /// Delivers what is approved for a ballot. Returns when to look at the ballot again.
+    pub(super) fn deliver(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
+        let (tx_id, settlement) = (&ballot.tx_id, ballot.rules.settlement());
+        let is_approved = ballot.certificate.is_some() || ballot.given_up;
+        let goes_on = self.config.submits && self.is_in_service();
+        if !goes_on || !is_approved || ballot.state != BallotState::Submitted {
             return None;
         }
-        if let Some((_, again)) = handover.asked
-            && again > now.mono_ms
-        {
-            return Some(again);
+        let handed = Handed::of(ballot)?;
+        let turn = u64::from(settlement.is_immediate()) * self.turn();
+        let patience = turn * self.stagger_ms().max(TURN_MS);
+        let handover = &mut self.locals.get_mut(tx_id)?.handover;
+        if handover.done.is_some_and(|(done, _)| done == handed) {
+            return None;
         }
-        let delivery = approved(ballot, safe)?;
+        let in_turn = *handover.ready_mono.get_or_insert(now.mono_ms) + patience;
+        let at = handover.asked.map_or(in_turn, |(_, again)| again);
+        if at > now.mono_ms {
+            return Some(at);
+        }
+        let ask = ChainAsk::Deliver(settlement.delivery(ballot)?);
         let ticket = self.ask(now, Pending::Handover(tx_id.clone(), handed));
-        let ask = ChainAsk::Deliver(delivery);
         self.out.push(Effect::Chain { ticket, ask });
         let again = now.mono_ms + ANSWER_MS;
         self.locals.get_mut(tx_id)?.handover.asked = Some((ticket, again));
         Some(again)
     }
 
-    pub(super) fn handed_over(
+    /// The revision up to which the audit store must have come to hold the row of a nonce.
+    pub fn reserved_at(&self, nonce: u64) -> u64 {
+        let local = self.state.reserved_for(nonce);
+        let local = local.and_then(|tx_id| self.locals.get(tx_id));
+        let known = local.and_then(|local| local.handover.reserved_at);
+        known.unwrap_or(self.state.revision())
+    }
+
+    pub(super) fn chain_answered(&mut self, now: Now, ticket: Ticket, answer: ChainAnswer) {
+        match self.answered(ticket).map(|asked| asked.what) {
+            Some(Pending::Handover(tx_id, handed)) => {
+                self.handed_over(now, ticket, (&tx_id, handed), answer);
+                self.touched.insert(tx_id);
+            }
+            Some(Pending::ObserverLook(tx_id)) => {
+                self.looked(now, ticket, &tx_id, answer);
+                self.touched.insert(tx_id);
+            }
+            _ => {}
+        }
+    }
+
+    fn handed_over(
         &mut self,
         now: Now,
         ticket: Ticket,
-        (tx_id, handed): (TxId, Handed),
-        answer: &ChainAnswer,
+        (tx_id, handed): (&TxId, Handed),
+        answer: ChainAnswer,
     ) {
-        if let Some(local) = self.locals.get_mut(&tx_id)
-            && local
-                .handover
-                .asked
-                .is_some_and(|(asked, _)| asked == ticket)
-        {
-            match answer {
-                ChainAnswer::Sent(crate::api::SendOutcome::Accepted) => {
-                    local.handover.asked = None;
-                    local.handover.done = Some(handed);
-                }
-                _ => local.handover.asked = Some((ticket, now.mono_ms + RETRY_MS)),
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        let handover = &mut local.handover;
+        if handover.asked.is_none_or(|(asked, _)| asked != ticket) {
+            return;
+        }
+        let ChainAnswer::Unavailable(why) = answer else {
+            (handover.asked, handover.done) = (None, Some((handed, now.mono_ms)));
+            (handover.failures, handover.attempts) = (0, handover.attempts + 1);
+            if self.state.rules().settlement().is_immediate() {
+                (local.look_mono, local.look_after_ms) = (None, 0);
             }
-            self.touch(&tx_id);
-        }
-    }
-
-    /// Signs this operator's act to give up a submission.
-    pub(super) fn operator_give_up(&mut self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
-        self.check_live()?;
-        let invalid = |detail: String| {
-            let field = "tx_id";
-            Err(Reject::Invalid { field, detail })
+            return;
         };
-        let Some(ballot) = self.state.ballot(tx_id) else {
-            return invalid(format!("there is no ballot {tx_id}"));
-        };
-        let rules = ballot.rules.clone();
-        if rules.safe().is_none() {
-            return invalid(
-                "a transaction cannot get stuck on this chain, so there is nothing to give up"
-                    .into(),
+        let pause = RETRY_MS.0 << handover.failures.min(TRIES);
+        handover.asked = Some((ticket, now.mono_ms + pause.min(RETRY_MS.1)));
+        handover.failures += 1;
+        if handover.failures == TRIES {
+            let tx_id = tx_id.clone();
+            let detail = format!(
+                "sending failed {TRIES} times in a row, and the node keeps trying; the last error \
+                 was: {why}"
             );
+            self.alert(Alert::Submission { tx_id, detail });
         }
-        if ballot.given_up {
-            return Ok(());
-        }
-        let reservation = ballot.reservation.as_ref();
-        let Some(Reservation { nonce, .. }) =
-            reservation.filter(|_| ballot.state == BallotState::Submitted)
-        else {
-            return invalid(format!(
-                "{tx_id} is {}, but only a SUBMITTED ballot can be given up",
-                quorate_protocol::ballot::state_name(ballot.state)
-            ));
-        };
-        let body = OperatorActBody {
-            kind: OperatorActKind::GiveUp,
-            subject: tx_id.to_string(),
-            pardoned: Vec::new(),
-            time_ms: now.wall_ms,
-            nonce: *nonce,
-        };
-        self.sign(now, |_| Pending::SignAct, &rules, &body);
-        Ok(())
     }
 
-    /// Keeps an act that gives a submission up, for as long as that can be done.
-    pub(super) fn take_give_up(&mut self, act: Signed<OperatorActBody>) -> Worth {
-        let Ok(tx_id) = TxId::new(&act.body.subject) else {
-            return Worth::Spent;
-        };
-        let ballot = self.state.ballot(&tx_id);
-        let wanted = ballot.is_some_and(|b| b.state == BallotState::Submitted && !b.given_up);
-        let Some(local) = self.locals.get_mut(&tx_id).filter(|_| wanted) else {
-            return Worth::Spent;
-        };
-        let known = local.handover.acts.get(&act.node_id);
-        if known.is_some_and(|known| known.body.time_ms >= act.body.time_ms) {
-            return Worth::Spent;
+    /// Discards everything about the old nonce after another transaction took it and a new nonce
+    /// was reserved.
+    pub(super) fn reserved_anew(&mut self, tx_id: &TxId) {
+        self.reports.forget(tx_id);
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            local.decisions.clear();
+            local.observations.clear();
+            local.own_observation = None;
+            local.handover = Handover::default();
+            local.look_mono = None;
+            // A pending answer is about the old nonce. Applied to the new nonce, it would report
+            // that one as taken too, and leave a gap that nothing fills.
+            local.looking = None;
         }
-        local.handover.acts.insert(act.node_id.clone(), act);
-        self.touch(&tx_id);
-        Worth::New
-    }
-
-    /// Who has given this submission up so far, and by which acts.
-    pub fn give_up_acts(&self, ballot: &Ballot) -> Vec<(&NodeId, &SignedStatement)> {
-        let nonce = ballot
-            .reservation
-            .as_ref()
-            .map(|reservation| reservation.nonce);
-        let acts = self
-            .locals
-            .get(&ballot.tx_id)
-            .map(|local| &local.handover.acts);
-        let acts = acts.into_iter().flatten();
-        acts.filter(|(by, act)| Some(act.body.nonce) == nonce && !self.state.is_banned(by))
-            .map(|(by, act)| (by, &act.signed))
-            .collect()
-    }
-
-    /// t acts that give a submission up, if they are in hand.
-    pub(super) fn give_up_in_hand(&self, ballot: &Ballot) -> Option<Vec<SignedStatement>> {
-        if ballot.given_up || ballot.state != BallotState::Submitted {
-            return None;
-        }
-        let t = ballot.rules.threshold();
-        let acts = self.give_up_acts(ballot).into_iter().take(t);
-        let acts: Vec<_> = acts.map(|(_, signed)| signed.clone()).collect();
-        (acts.len() == t).then_some(acts)
-    }
-
-    /// The acts in hand that give something up, for a peer that may not have heard them.
-    pub(super) fn give_ups_to_resend(&self) -> impl Iterator<Item = SignedStatement> {
-        let acts = self
-            .locals
-            .values()
-            .flat_map(|local| local.handover.acts.values());
-        acts.map(|act| act.signed.clone())
     }
 }

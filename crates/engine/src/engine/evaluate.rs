@@ -78,7 +78,7 @@ impl Engine {
             let believes = !matches!(self.signing, Signing::Stopped(_));
             if believes {
                 self.write_proofs(now, ballot);
-                wake = earlier(wake, self.walk_submission(now, ballot));
+                wake = earlier(wake, self.deliver(now, ballot));
             }
             wake = earlier(wake, self.resend_own(now, ballot));
             if believes {
@@ -149,17 +149,17 @@ impl Engine {
     fn resend_own(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
         let local = self.locals.get_mut(&ballot.tx_id)?;
         let undone = local.says_undone(ballot);
+        let own = local.own_observation.as_ref();
+        let is_observing = own.is_some_and(|own| own.signed.is_some());
         let open_question = match ballot.state {
             BallotState::Collecting | BallotState::ThresholdReached => false,
-            BallotState::Submitted => true,
-            BallotState::Confirmed | BallotState::Failed => !ballot.is_proven() || undone,
+            BallotState::Submitted => ballot.certificate.is_none() || is_observing,
+            BallotState::Confirmed | BallotState::Failed => {
+                !ballot.is_proven() || undone && is_observing
+            }
             _ => !ballot.is_proven(),
         };
-        let silent = local.own_outcome.is_none()
-            && local
-                .own_observation
-                .as_ref()
-                .is_none_or(|own| own.signed.is_none());
+        let silent = local.own_outcome.is_none() && !is_observing;
         if !open_question || silent {
             local.resend_mono = None;
             return None;

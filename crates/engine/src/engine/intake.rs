@@ -4,7 +4,7 @@
 use quorate_protocol::batch::Said;
 use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, Body, DecisionBody, HeadBody, ObservationBody,
-    OperatorActBody, Signed, StatementError, Vote, VoteBody,
+    OperatorActBody, ReportBody, Signed, StatementError, Vote, VoteBody,
 };
 use quorate_protocol::wire::{self, AccusationKind};
 use quorate_protocol::{NodeId, TxId};
@@ -32,8 +32,9 @@ impl Engine {
         batch: wire::Batch,
     ) -> Result<Vec<Heard>, Box<Offence>> {
         let mut heard = Vec::new();
+        let relays = self.mesh.is_some() && !batch.direct;
         for traced in batch.votes {
-            heard.push(self.peer_vote(now, traced)?);
+            heard.extend(Some(self.peer_vote(now, traced)?).filter(|_| relays));
         }
         for misbehaviour in batch.evidence {
             self.peer_evidence(now, misbehaviour, &mut heard)?;
@@ -85,6 +86,12 @@ impl Engine {
                 (author, self.take_head(head))
             });
             self.hear(&mut heard, Said::Head(signed), taken);
+        }
+        // Reports are not relayed, because their authors see to it that the log gets them.
+        for signed in batch.reports {
+            if let Some(report) = self.open_peer::<ReportBody>(&signed)? {
+                self.take_report(now, report);
+            }
         }
         Ok(heard)
     }
@@ -148,7 +155,7 @@ impl Engine {
             // The sender's log has it or will have it; this node reads it there.
             Worth::Unclear
         } else if self.wants(now, &vote) {
-            match self.hold(now, vote) {
+            match self.hold(now, vote, digest) {
                 true => Worth::New,
                 false => Worth::Unclear,
             }
@@ -190,12 +197,12 @@ impl Engine {
     }
 
     /// Keeps a vote until the log has it. False when there is no room for it.
-    fn hold(&mut self, now: Now, vote: Vote) -> bool {
+    fn hold(&mut self, now: Now, vote: Vote, digest: [u8; 32]) -> bool {
         let ballot = self.state.ballot(&vote.body.tx_id);
         let first = ballot.and_then(|ballot| ballot.votes.get(&vote.node_id));
         let first = first.map(|recorded| recorded.vote.signed.clone());
         let share = MOST_HELD / self.state.rules().total();
-        match self.writer.backlog.hold(now, &vote, share) {
+        match self.writer.backlog.hold(now, &vote, digest, share) {
             Holds::New => {}
             Holds::Already => return true,
             Holds::NoRoom => return false,

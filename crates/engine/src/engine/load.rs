@@ -14,7 +14,7 @@ pub struct Load {
     pub own_votes: usize,
     /// Verified votes that the log does not have yet.
     pub held_votes: usize,
-    /// Questions under way: to keys, journal, coordinator, audit store and chain.
+    /// Questions under way: to keys, journal, coordinator and chain.
     pub questions: usize,
     /// Requests of clients that wait.
     pub requests: usize,

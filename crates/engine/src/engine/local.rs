@@ -6,12 +6,11 @@ use std::collections::BTreeSet;
 use litemap::LiteMap;
 
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::statement::{Abort, Decision, Observation, ObservationBody};
+use quorate_protocol::statement::{Abort, Decision, Observation, ObservationBody, OperatorAct};
 use quorate_protocol::{Choice, Domain, NodeId, wire};
 
 use super::delivery::Handover;
 use super::evaluate::Proof;
-use super::submission::Submission;
 use crate::api::{RequestId, Submit, Ticket};
 
 /// Whether the journal was asked about this transaction.
@@ -29,7 +28,9 @@ pub(super) enum Journal {
 #[derive(Clone, Debug)]
 pub(super) struct OwnObservation {
     pub(super) body: ObservationBody,
-    /// None while it is being signed.
+    /// Whether it went into a report. Otherwise it is a statement of its own.
+    pub(super) reported: bool,
+    /// That statement. It is `None` while it is being signed.
     pub(super) signed: Option<wire::SignedStatement>,
 }
 
@@ -54,6 +55,8 @@ pub(super) struct Local {
     /// The signed outcome with its signature.
     pub(super) own_outcome: Option<(Domain, wire::SignedStatement)>,
     pub(super) own_observation: Option<OwnObservation>,
+    /// A report on the ballot has already caused a look at the chain.
+    pub(super) prompted: bool,
     /// Requests that wait for the journal.
     pub(super) parked: LiteMap<RequestId, Submit>,
     pub(super) waiters: BTreeSet<RequestId>,
@@ -69,7 +72,8 @@ pub(super) struct Local {
     pub(super) look_mono: Option<u64>,
     pub(super) look_after_ms: u64,
     pub(super) looking: Option<(Ticket, u64)>,
-    pub(super) submission: Submission,
+    /// The acts that give the payment up, by signer.
+    pub(super) give_ups: LiteMap<NodeId, OperatorAct>,
     pub(super) handover: Handover,
     /// When it is evaluated again, on the monotonic clock: its [`super::Timer`] rings then.
     pub(super) alarm: Option<u64>,

@@ -92,6 +92,9 @@ impl Engine {
                     self.reserved_anew(tx_id);
                     self.decided_here(tx_id);
                 }
+                if let Some(local) = tx_id.as_ref().and_then(|id| self.locals.get_mut(id)) {
+                    local.handover.reserved_at = Some(entry.revision);
+                }
             }
             _ => {}
         }
@@ -132,6 +135,7 @@ impl Engine {
         if Self::is_signed_for(state) {
             self.decided_here(tx_id);
         }
+        self.reports.forget(tx_id);
         let undone = state == wire::BallotState::Submitted && is_final(changed.from());
         if let Some(local) = self.locals.get_mut(tx_id) {
             // Discard a pending lookup. Its stale answer could undo a concluded transaction, or
@@ -141,7 +145,9 @@ impl Engine {
                 // Looked at seldom since it was concluded.
                 local.look_mono = None;
                 local.look_after_ms = 0;
-            } else if state == wire::BallotState::Submitted && self.state.rules().safe().is_none() {
+            } else if state == wire::BallotState::Submitted
+                && self.state.rules().settlement().is_immediate()
+            {
                 // The submitter checks the chain at once, and its observation makes the others
                 // check.
                 local.look_mono = Some(now.mono_ms + FIRST_LOOK_MS);

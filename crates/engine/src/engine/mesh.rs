@@ -1,6 +1,7 @@
 //! Connects the engine to the gossip mesh, which pushes, announces and requests statements in a
-//! large cluster. With up to [`FULL_MESH`] nodes there is no mesh, and each author sends its
-//! statements to every node.
+//! large cluster. An author that has streams to nearly all members sends its statements directly
+//! instead, and the mesh then only announces its votes. With up to [`FULL_MESH`] nodes there is
+//! no mesh.
 //!
 //! | statement | handling |
 //! |---|---|
@@ -118,10 +119,29 @@ impl Engine {
         }
     }
 
-    /// Relays the new statements of a frame after the whole frame has been verified.
-    pub(super) fn relay(&mut self, now: Now, from: &NodeId, heard: Vec<Heard>) {
+    /// Lets the mesh announce this node's own votes, which it sends directly.
+    pub(super) fn offer_votes(&mut self, now: Now, votes: &[wire::TracedVote]) {
+        let Some(mesh) = &mut self.mesh else { return };
+        for vote in votes {
+            if let Some(signed) = &vote.vote {
+                let (own, said) = (self.config.node_id.clone(), Said::Vote(vote.clone()));
+                mesh.offer(
+                    now.mono_ms,
+                    None,
+                    (id_of(signed), own, said, len_of(signed)),
+                );
+            }
+        }
+    }
+
+    /// Relays the new statements of a frame after the whole frame has been verified. Of statements
+    /// that were sent `direct`, only the votes are passed on, and only by announcements.
+    pub(super) fn relay(&mut self, now: Now, from: &NodeId, heard: Vec<Heard>, direct: bool) {
         let Some(mesh) = &mut self.mesh else { return };
         for heard in heard {
+            if direct && !matches!(heard.said, Said::Vote(_)) {
+                continue;
+            }
             let Some(signed) = heard.said.signed() else {
                 continue;
             };
@@ -130,6 +150,9 @@ impl Engine {
                 continue;
             }
             match (heard.worth, heard.author) {
+                (Worth::New, Some(author)) if direct => {
+                    mesh.offer(now.mono_ms, Some(from), (id, author, heard.said, len));
+                }
                 (Worth::New, Some(author)) => {
                     mesh.accept(now.mono_ms, Some(from), id, author, heard.said, len);
                 }

@@ -9,7 +9,8 @@
 //!   relays statements in a large cluster.
 //! - [`evaluate`] decides what to do for one transaction, and [`outcomes`] signs decisions, aborts
 //!   and observations.
-//! - [`submission`] sends transactions to the chain, and [`observer`] watches the chain.
+//! - [`delivery`] sends transactions to the chain, [`give_up`] cancels them, and [`observer`]
+//!   watches the chain. [`reports`] signs many observations at once.
 //! - [`epochs`] switches to new rules, and [`timers`] schedules wake-ups.
 //!
 //! The engine never blocks. Each request that it makes carries a [`Ticket`], and each transaction
@@ -23,6 +24,7 @@ mod delivery;
 mod duplicates;
 mod epochs;
 mod evaluate;
+mod give_up;
 mod intake;
 mod load;
 mod local;
@@ -32,8 +34,8 @@ mod observer;
 mod operator;
 mod outcomes;
 mod peers;
+mod reports;
 mod start;
-mod submission;
 mod timers;
 mod versions;
 mod views;
@@ -94,6 +96,7 @@ enum Pending {
     SignOutcome(TxId, Vec<u8>),
     SignObservation(TxId, Vec<u8>),
     SignAccusation(NodeId, Vec<u8>),
+    SignReport,
     SignAct,
     SignProposal(Vec<u8>),
     SignMove,
@@ -108,10 +111,8 @@ enum Pending {
     Unawaited,
     Lookup(TxId),
     FirstHead,
-    SubmissionHead(TxId),
     Handover(TxId, Handed),
     ObserverLook(TxId),
-    Submission(TxId),
 }
 
 /// A question under way.
@@ -161,6 +162,7 @@ pub struct Engine {
     versionless: BTreeSet<NodeId>,
     state: LogState,
     writer: writer::Writer,
+    reports: reports::Reports,
     phase: Phase,
     signing: Signing,
     generation: u64,
@@ -213,6 +215,7 @@ impl Engine {
             versionless: BTreeSet::new(),
             state,
             writer: writer::Writer::default(),
+            reports: reports::Reports::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
             tickets: 0,
@@ -263,6 +266,26 @@ impl Engine {
 
     /// Takes one event and gives what is to be done, in order.
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
+        self.take(now, event);
+        self.finish(now)
+    }
+
+    /// Like [`Engine::handle`], for an event that others follow at once. What these events bring
+    /// is written to the log and gossiped together by [`Engine::finish`].
+    pub fn handle_more(&mut self, now: Now, event: Event) -> Vec<Effect> {
+        self.take(now, event);
+        std::mem::take(&mut self.out)
+    }
+
+    /// Ends a series of calls to [`Engine::handle_more`].
+    pub fn finish(&mut self, now: Now) -> Vec<Effect> {
+        self.announce(now);
+        self.write_log(now);
+        self.flush_mesh();
+        std::mem::take(&mut self.out)
+    }
+
+    fn take(&mut self, now: Now, event: Event) {
         match event {
             Event::Tick => self.tick(now),
             Event::Submit { request, submit } => self.submit(now, request, submit),
@@ -299,15 +322,10 @@ impl Engine {
             Event::Head { ticket, result } => self.head(now, ticket, result),
             Event::Found { ticket, entry } => self.found(now, ticket, entry),
             Event::Chain { ticket, answer } => self.chain_answered(now, ticket, answer),
-            Event::Audit { ticket, answer } => self.audit_answered(now, ticket, answer),
         }
         while let Some(tx_id) = self.touched.pop_first() {
             self.evaluate(now, &tx_id);
         }
-        self.announce(now);
-        self.write_log(now);
-        self.flush_mesh();
-        std::mem::take(&mut self.out)
     }
 
     /// Whether this node is first in turn to write the log.
@@ -483,7 +501,7 @@ impl Engine {
             self.drop_local(tx_id);
             return;
         };
-        if ballot.reservation.is_none() {
+        if ballot.reservation.is_none() || !ballot.rules.settlement().is_observed() {
             self.drop_local(tx_id);
         } else if !local.afterwards {
             if let Some(local) = self.locals.get_mut(tx_id) {

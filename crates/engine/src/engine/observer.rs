@@ -5,9 +5,14 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::{BallotState, ChainOutcome};
 
-use super::submission::{ANSWER_MS, LOOK_MS};
 use super::{Engine, Pending, Signing};
 use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, LookHint, Now, Sighting, Ticket};
+
+/// How long the chain's answer is waited for before the request is repeated, in milliseconds.
+pub(super) const ANSWER_MS: u64 = 10_000;
+
+/// The first and the longest pause between two looks at the chain.
+const LOOK_MS: (u64, u64) = (50, 2_000);
 
 /// Between two looks at a transaction that is concluded.
 const LOOK_AFTERWARDS_MS: u64 = 15_000;
@@ -18,7 +23,7 @@ impl Engine {
         let tx_id = &ballot.tx_id;
         let reservation = ballot.reservation.as_ref()?;
         let concluded = ballot.state != BallotState::Submitted;
-        if !self.is_in_service() {
+        if !self.is_in_service() || !ballot.rules.settlement().is_observed() {
             return None;
         }
         let local = self.locals.get_mut(tx_id)?;
@@ -67,10 +72,13 @@ impl Engine {
         let Some(ballot) = self.state.ballot(tx_id) else {
             return;
         };
-        if seen == Sighting::Nothing {
-            local.submission.not_seen(now);
+        match seen {
+            Sighting::Nothing => local.handover.not_seen(now),
+            Sighting::Included { .. } => local.handover.seen(now, ballot),
+            Sighting::Pending { .. } | Sighting::Unused { .. } | Sighting::Final { .. } => {}
         }
         let Some(body) = observation_of(ballot, &seen) else {
+            self.reports.forget(tx_id);
             return;
         };
         // Only a reorganisation changes what it is about to say.

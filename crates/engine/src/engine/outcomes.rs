@@ -46,7 +46,7 @@ impl Local {
         let own = self.own_observation.as_ref().map(|own| &own.body);
         is_final(ballot.state)
             || own.is_some_and(|seen| {
-                seen.outcome == wire::ChainOutcome::Confirmed && is_for_round(ballot, seen)
+                seen.outcome == wire::ChainOutcome::Confirmed && ballot.is_in_round(seen)
             })
     }
 
@@ -222,7 +222,7 @@ impl Engine {
             local.own_outcome = Some((domain, signed));
             local.resend_mono = None;
         }
-        self.broadcast(now, batch);
+        self.tell_writer(now, batch);
     }
 
     pub(super) fn take_decision(&mut self, now: Now, decision: Decision) -> Worth {
@@ -291,8 +291,7 @@ impl Engine {
         let known = local.and_then(|local| local.observations.get(&observation.node_id));
         let stale = known.is_some_and(|known| {
             let (said, before) = (&observation.body, &known.body);
-            !is_for_round(ballot, said)
-                && (is_for_round(ballot, before) || said.round < before.round)
+            !ballot.is_in_round(said) && (ballot.is_in_round(before) || said.round < before.round)
         });
         // This node knows its own latest observation. If a replay replaced it, nobody would correct
         // that.
@@ -378,7 +377,7 @@ impl Engine {
         let mut groups: BTreeMap<&ObservationBody, Vec<&SignedStatement>> = BTreeMap::new();
         for observation in local.observations.values() {
             let body = &observation.body;
-            if is_for_round(ballot, body) {
+            if ballot.is_in_round(body) {
                 groups.entry(body).or_default().push(&observation.signed);
             }
         }
@@ -390,20 +389,23 @@ impl Engine {
     /// Signs what this node saw on the chain, unless it said so already.
     pub(super) fn observe(&mut self, now: Now, tx_id: &TxId, body: ObservationBody) {
         let rules = self.rules_of(tx_id);
+        let ballot = self.state.ballot(tx_id);
+        let reported = ballot.is_some_and(|ballot| self.state.takes_reports(ballot));
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
-        if local
-            .own_observation
-            .as_ref()
-            .is_some_and(|own| own.body == body)
-        {
+        let own = local.own_observation.as_ref();
+        if !reported && own.is_some_and(|own| own.body == body && !own.reported) {
             return;
         }
         local.own_observation = Some(OwnObservation {
             body: body.clone(),
+            reported,
             signed: None,
         });
+        if reported {
+            return self.report(now, body);
+        }
         let pending = |statement| Pending::SignObservation(tx_id.clone(), statement);
         self.sign(now, pending, &rules, &body);
     }
@@ -469,6 +471,11 @@ impl Engine {
             Pending::SignAccusation(accused, statement) => {
                 self.accusation_signed(now, &accused, statement, result);
             }
+            Pending::SignReport => {
+                if let Ok(report) = result {
+                    self.report_signed(now, report);
+                }
+            }
             Pending::SignAct => {
                 if let Ok(act) = result {
                     self.act_signed(now, act);
@@ -526,15 +533,6 @@ fn outcome_for(ballot: &Ballot, node_id: &NodeId) -> Option<(Domain, Vec<u8>, Op
 /// Whether a decision on a ballot is for its value and reservation in force.
 fn is_decision_for(ballot: &Ballot, body: &DecisionBody) -> bool {
     Some(&body.value) == ballot.value.as_ref() && body.reservation == ballot.reservation
-}
-
-/// Whether an observation is of the ballot's reservation in force, and of its round.
-fn is_for_round(ballot: &Ballot, body: &ObservationBody) -> bool {
-    ballot.reservation.as_ref().is_some_and(|reservation| {
-        body.round == ballot.round
-            && body.account == reservation.account
-            && body.nonce == reservation.nonce
-    })
 }
 
 /// The first t of statements that ascend by node_id, if there are so many.

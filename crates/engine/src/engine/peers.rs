@@ -210,9 +210,9 @@ impl Engine {
             _ if !heard => {
                 self.close(id, GoodbyeReason::Protocol, "a hello must come first");
             }
-            Some(frame::Body::Batch(batch)) => match self.batch(now, batch) {
-                Ok(heard) => self.relay(now, &peer, heard),
-                Err(offence) => self.offended(now, id, *offence),
+            Some(frame::Body::Batch(batch)) => match (batch.direct, self.batch(now, batch)) {
+                (direct, Ok(heard)) => self.relay(now, &peer, heard, direct),
+                (_, Err(offence)) => self.offended(now, id, *offence),
             },
             Some(frame::Body::Addresses(addresses)) => {
                 if let Err(offence) = self.heard_addresses(now, id, &addresses) {
@@ -254,7 +254,7 @@ impl Engine {
             self.close(id, GoodbyeReason::Protocol, "a challenge must be 32 bytes");
             return;
         };
-        let generation = self.generation;
+        let (generation, (protocol_min, protocol_max)) = (self.generation, self.versions());
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
@@ -263,8 +263,8 @@ impl Engine {
         }
         let body = HelloBody {
             generation,
-            protocol_min: self.speaks.0,
-            protocol_max: self.speaks.1,
+            protocol_min,
+            protocol_max,
             own_certificate: stream.own_certificate,
             peer_certificate: stream.peer_certificate,
             challenge,
@@ -317,7 +317,7 @@ impl Engine {
                 ))
             }
             Ok(hello) if self.common_version(&hello.body).is_none() => {
-                let (least, greatest) = self.speaks;
+                let (least, greatest) = self.versions();
                 Some((
                     GoodbyeReason::Version,
                     format!(
@@ -461,21 +461,66 @@ impl Engine {
         self.out.push(Effect::Send { stream, frame });
     }
 
-    /// Sends this node's own statements to every member at once, or, in a large
-    /// cluster, on their way through the mesh. A peer whose queue is full gets everything
-    /// again when it has drained.
+    /// Sends this node's own statements to every member. In a large cluster they go through the
+    /// mesh if this node lacks streams to more members than the cluster tolerates. Relaying makes
+    /// every node receive a statement about six times, so it is not used otherwise.
     pub(super) fn broadcast(&mut self, now: Now, batch: wire::Batch) {
-        if let Some(mesh) = &mut self.mesh {
-            Self::push(mesh, now, &self.config.node_id, batch);
+        let rules = self.state.rules();
+        let wanted = rules.total().saturating_sub(1 + self.refused.len());
+        match self.peers.len() + rules.tolerated() >= wanted {
+            true => {
+                self.offer_votes(now, &batch.votes);
+                self.send_to_all(batch);
+            }
+            false => self.spread(now, batch),
+        }
+    }
+
+    /// Sends this node's own statements through the mesh if there is one, so that they also reach
+    /// the members to which this node has no stream.
+    pub(super) fn spread(&mut self, now: Now, batch: wire::Batch) {
+        match &mut self.mesh {
+            Some(mesh) => Self::push(mesh, now, &self.config.node_id, batch),
+            None => self.send_to_all(batch),
+        }
+    }
+
+    /// A peer whose queue is full gets everything again when the queue has drained.
+    pub(super) fn send_to_all(&mut self, mut batch: wire::Batch) {
+        batch.direct = self.mesh.is_some();
+        for id in self.peers.values().copied().collect::<Vec<_>>() {
+            if self.has_room(id) {
+                self.send(id, frame::Body::Batch(batch.clone()));
+            }
+        }
+    }
+
+    /// Sends this node's own statements to the node that writes the log, which is the only one
+    /// that needs them. If that node cannot be reached, they go to everybody.
+    pub(super) fn tell_writer(&mut self, now: Now, mut batch: wire::Batch) {
+        if self.writes() {
             return;
         }
-        let streams: Vec<_> = self.peers.values().copied().collect();
-        for id in streams {
-            match self.streams.get_mut(&id) {
-                Some(stream) if stream.full => stream.missed = true,
-                Some(_) => self.send(id, frame::Body::Batch(batch.clone())),
-                None => {}
+        let stream = self.writer.first.as_ref().and_then(|it| self.peers.get(it));
+        match stream.copied() {
+            Some(id) if self.has_room(id) => {
+                batch.direct = self.mesh.is_some();
+                self.send(id, frame::Body::Batch(batch));
             }
+            _ => self.spread(now, batch),
+        }
+    }
+
+    /// Sends a new writer the decisions and aborts that the previous one has not written.
+    pub(super) fn writer_changed(&mut self, now: Now) {
+        let mut batch = wire::Batch::default();
+        for (tx_id, local) in &self.locals {
+            if self.state.ballot(tx_id).is_some_and(|it| !it.is_proven()) {
+                local.add_own_statements(&mut batch);
+            }
+        }
+        if batch != wire::Batch::default() {
+            self.tell_writer(now, batch);
         }
     }
 

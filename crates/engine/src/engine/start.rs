@@ -75,19 +75,13 @@ impl Engine {
         if let Ok(head) = result {
             self.is_short(head, asked.position);
         }
-        match (asked.what, result) {
-            (Pending::FirstHead, Ok(head)) if self.phase == Phase::AskedHead => {
-                self.phase = Phase::CatchingUp(head.max(self.position()));
-                self.unset(Timer::Start);
-                // Those that were asked before may never be answered.
-                self.pending
-                    .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
-                self.caught_up(now);
-            }
-            (Pending::SubmissionHead(tx_id), result) => {
-                self.submission_head(now, ticket, &tx_id, result);
-            }
-            _ => {}
+        if let (Pending::FirstHead, Ok(head), Phase::AskedHead) = (asked.what, result, self.phase) {
+            self.phase = Phase::CatchingUp(head.max(self.position()));
+            self.unset(Timer::Start);
+            // Those that were asked before may never be answered.
+            self.pending
+                .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
+            self.caught_up(now);
         }
     }
 
@@ -243,10 +237,14 @@ impl Engine {
             let acts = matches!(
                 effect,
                 Effect::Sign {
-                    domain: Domain::Vote | Domain::Decision | Domain::Abort | Domain::Observation,
+                    domain: Domain::Vote
+                        | Domain::Decision
+                        | Domain::Abort
+                        | Domain::Observation
+                        | Domain::Report,
                     ..
                 } | Effect::Chain {
-                    ask: ChainAsk::Send { .. } | ChainAsk::Deliver(_),
+                    ask: ChainAsk::Deliver(_),
                     ..
                 }
             );

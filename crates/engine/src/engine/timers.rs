@@ -15,6 +15,7 @@ pub(super) enum Timer {
     Greeting(StreamId),
     Resync(StreamId),
     Mesh,
+    Report,
     Transaction(TxId),
 }
 
@@ -40,6 +41,7 @@ impl Engine {
                 Timer::Quarantine => self.end_quarantine(now),
                 Timer::Greeting(stream) => self.end_greeting(stream),
                 Timer::Resync(stream) => self.resync(now, stream),
+                Timer::Report => self.sign_reports(now),
                 Timer::Mesh => self.tick_mesh(now),
                 Timer::Transaction(tx_id) => {
                     if let Some(local) = self.locals.get_mut(&tx_id) {

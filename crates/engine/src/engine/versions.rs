@@ -1,17 +1,18 @@
 //! Negotiates the protocol version. Two nodes use the highest version that both name in their
-//! hellos.
+//! hellos. Which kinds of statement they may use follows from the replicated log alone.
 
 use quorate_protocol::NodeId;
+use quorate_protocol::state::{FIRST_PROTOCOL, WITH_REPORTS};
 use quorate_protocol::statement::HelloBody;
 
-use super::Engine;
+use super::{Engine, Signing};
 use crate::api::Alert;
 
-/// The greatest protocol version that this engine speaks; 3 brought the log of segments.
-pub const PROTOCOL_VERSION: u32 = 3;
+/// The newest protocol version that this engine supports.
+pub const PROTOCOL_VERSION: u32 = WITH_REPORTS;
 
 /// The lowest protocol version that this engine supports. Older versions use an incompatible log.
-pub const PROTOCOL_MIN: u32 = 3;
+pub const PROTOCOL_MIN: u32 = FIRST_PROTOCOL;
 
 impl Engine {
     /// Sets the range of supported protocol versions, to test older and newer engines against each
@@ -28,10 +29,30 @@ impl Engine {
         Some(stream.version)
     }
 
+    /// The lowest and the highest version that this node names in its hello. A node that does not
+    /// support the version in force derives a different state, so it is refused.
+    pub(super) fn versions(&self) -> (u32, u32) {
+        let (least, greatest) = self.speaks;
+        (self.state.protocol().min(greatest).max(least), greatest)
+    }
+
     /// The greatest version that both ends speak.
     pub(super) fn common_version(&self, hello: &HelloBody) -> Option<u32> {
-        let version = self.speaks.1.min(hello.protocol_max);
-        (version >= self.speaks.0.max(hello.protocol_min)).then_some(version)
+        let (least, greatest) = self.versions();
+        let version = greatest.min(hello.protocol_max);
+        (version >= least.max(hello.protocol_min)).then_some(version)
+    }
+
+    /// Stops signing if the cluster uses a version that this engine does not support. That happens
+    /// to a new member that starts with old software.
+    pub(super) fn stop_if_outdated(&mut self) {
+        let (in_force, greatest) = (self.state.protocol(), self.speaks.1);
+        if in_force > greatest.max(FIRST_PROTOCOL) {
+            self.signing = Signing::Stopped(format!(
+                "the cluster uses protocol version {in_force}, but this node supports only \
+                 versions up to {greatest}: upgrade this node"
+            ));
+        }
     }
 
     /// Tells an operator, once until there is a stream with this peer.

@@ -9,10 +9,7 @@ impl Engine {
     pub fn view(&self, tx_id: &TxId) -> Option<wire::Ballot> {
         let mut view = self.state.view(tx_id)?;
         if let (Some(submission), Some(local)) = (&mut view.submission, self.locals.get(tx_id)) {
-            submission.attempts = local.submission.attempts;
-            if submission.tx_hash.is_empty() {
-                submission.tx_hash = local.submission.tx_hash();
-            }
+            submission.attempts = local.handover.attempts;
         }
         Some(view)
     }

@@ -1,7 +1,7 @@
 //! Reads and writes the replicated log.
 //!
 //! There is no elected leader. The node that wrote the last segment writes the next one, and the
-//! next node in turn takes over if a message that it holds stays out of the log for too long. Two
+//! next node in turn takes over if the log stalls or skips a message that this node holds. Two
 //! concurrent writers do no harm, because only one gets the segment number and the other reads its
 //! segment.
 
@@ -15,7 +15,9 @@ use quorate_protocol::segment::{Head, Void, pack};
 
 use quorate_protocol::statement::{BatchBody, SignedHead};
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{BallotState, BoardEntry, LogBatch, LogMessage, SignedStatement};
+use quorate_protocol::wire::{
+    BallotState, BoardEntry, LogBatch, LogMessage, SignedStatement, Supports,
+};
 use quorate_protocol::{NodeId, TxId};
 
 use super::evaluate::earlier;
@@ -38,6 +40,12 @@ const HEAD_EVERY_MS: u64 = 10_000;
 /// How long votes wait for the heads that bring the log's time up to the clocks.
 const HEADS_MS: u64 = 250;
 
+/// A writer that has left a message out of so many segments is skipping it, and is not just busy.
+const SKIPS: usize = 4;
+
+/// With a vote timeout up to this length, a busy writer gets no extra time.
+const SHORT_TIMEOUT_MS: u64 = 2_000;
+
 /// How many recent segment digests are kept for comparison with other members' heads.
 const DIGESTS: usize = 4_096;
 
@@ -53,8 +61,10 @@ pub(super) struct Writer {
     taker: Option<NodeId>,
     /// See [`Engine::turn`].
     turn: u64,
-    /// When the last segment was read.
-    read_mono: u64,
+    /// The member that is first in turn.
+    pub(super) first: Option<NodeId>,
+    /// When the last segments were read, the latest first.
+    reads_mono: [u64; SKIPS],
     /// The digest of the log that earlier versions kept, as far as there is one.
     before: Option<[u8; 32]>,
     /// The last head of each member.
@@ -65,6 +75,8 @@ pub(super) struct Writer {
     /// No head is signed before this time, because one is being signed or the key was unavailable.
     next_head_mono: u64,
     told_mono: Option<u64>,
+    /// From when on the next head goes through the mesh.
+    spread_mono: u64,
     /// When the store was asked last where the log ends.
     looked_mono: u64,
     /// Ballots whose decision waits until t hold the log.
@@ -168,7 +180,7 @@ impl Engine {
     pub(super) fn begin_log(&mut self) {
         let Head { number, digest } = self.state.head();
         self.writer.digests.insert(number, digest);
-        self.writer.turn = self.find_turn();
+        self.find_turn();
     }
 
     /// This node's turn to write: 0 for whoever wrote last, then in the members' order,
@@ -177,19 +189,38 @@ impl Engine {
         self.writer.turn
     }
 
-    fn find_turn(&self) -> u64 {
+    fn find_turn(&mut self) {
         let members = self.state.rules().members().map(|member| &member.node_id);
         let free = members.filter(|node_id| !self.state.is_banned(node_id));
         let free: Vec<&NodeId> = free.collect();
         let place = |node_id: &NodeId| free.iter().position(|other| *other == node_id);
         let first = self.writer.taker.as_ref().and_then(place).unwrap_or(0);
         let own = place(&self.config.node_id).unwrap_or(free.len());
-        ((own + free.len() - first) % free.len().max(1)) as u64
+        self.writer.first = free.get(first).copied().cloned();
+        self.writer.turn = ((own + free.len() - first) % free.len().max(1)) as u64;
+    }
+
+    /// How long a message or an alarm must be overdue before this node writes. While the log
+    /// advances, the writer also gets some segments to catch up. Under load the nodes would
+    /// otherwise take the log from each other all the time. That extra wait is limited, so that a
+    /// writer that skips a vote cannot make it miss a short deadline.
+    fn patience(&self, now: Now) -> u64 {
+        let least = self.turn() * self.stagger_ms();
+        let timeout = self.state.rules().vote_timeout_ms();
+        let extra = timeout.saturating_sub(SHORT_TIMEOUT_MS) / 8;
+        let [latest, .., earliest] = self.writer.reads_mono;
+        match now.mono_ms < latest + least {
+            true => now
+                .mono_ms
+                .saturating_sub(earliest)
+                .clamp(least, least + extra),
+            false => least,
+        }
     }
 
     /// Reads the log on.
     pub(super) fn segments(&mut self, now: Now, from: u64, segments: Vec<Vec<u8>>) {
-        let mut believed = Vec::new();
+        let (mut believed, writer) = (Vec::new(), self.writer.first.clone());
         for (number, segment) in (from..).zip(segments) {
             if number != self.position() + 1 || self.writer.left {
                 continue;
@@ -210,6 +241,9 @@ impl Engine {
             }
         }
         self.look_at_unheld();
+        if self.writer.first != writer {
+            self.writer_changed(now);
+        }
         if !believed.is_empty() {
             self.out.push(Effect::Believed {
                 entries: believed,
@@ -233,7 +267,8 @@ impl Engine {
             }
         }
         let writer = &mut self.writer;
-        writer.read_mono = now.mono_ms;
+        writer.reads_mono.rotate_right(1);
+        writer.reads_mono[0] = now.mono_ms;
         writer.taker = applied.taker.or(writer.taker.take());
         writer.writing.take_if(|writing| writing.behind < number);
         writer.backlog.read(&applied.messages);
@@ -241,12 +276,13 @@ impl Engine {
         if writer.digests.len() > DIGESTS {
             writer.digests.pop_first();
         }
-        self.writer.turn = self.find_turn();
+        self.find_turn();
         for entry in &applied.entries {
             for event in &entry.events {
                 self.happened(now, event, entry);
             }
         }
+        self.stop_if_outdated();
         applied.entries
     }
 
@@ -257,7 +293,8 @@ impl Engine {
             return;
         }
         self.tell_head(now);
-        let patience = self.turn() * self.stagger_ms();
+        let patience = self.patience(now);
+        let stalls = self.writer.reads_mono[0] + self.turn() * self.stagger_ms();
         let threshold = self.state.rules().threshold();
         let (state, writer) = (&self.state, &mut self.writer);
         let wake = writer.told_mono.map(|at| at + HEAD_EVERY_MS);
@@ -293,7 +330,7 @@ impl Engine {
         // Write a segment so that the dates that the last writer accepted are compared with a
         // second clock.
         let other = state.awaits_another_clock(&self.config.node_id);
-        let due = earlier(due, other.then_some(writer.read_mono + patience));
+        let due = earlier(due, other.then_some(stalls));
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
             let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
             let next = state.next_alarm_ms(passed);
@@ -304,7 +341,16 @@ impl Engine {
                 false => (at_ms + patience).saturating_sub(now.wall_ms).max(50),
             });
             let next = next.map(|in_ms| now.mono_ms.saturating_add(in_ms));
-            let next = earlier(earlier(wake, due), next);
+            let next = earlier(due, next);
+            // The patience is shorter once the log has stalled.
+            let next = next.map(|at| {
+                if stalls > now.mono_ms {
+                    at.min(stalls)
+                } else {
+                    at
+                }
+            });
+            let next = earlier(wake, next);
             let certain = state.certain_ms().unwrap_or(0).min(state.time_ms());
             let rung = state.next_alarm_ms(certain);
             writer.rests = Some(Rests {
@@ -323,6 +369,16 @@ impl Engine {
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }
         messages.extend(writer.backlog.batch(state, now));
+        if messages
+            .iter()
+            .any(|it| matches!(it.said, Some(Said::Boot(_))))
+        {
+            let (generation, protocol) = (self.generation, self.speaks.1);
+            messages.push(message(Said::Supports(Supports {
+                generation,
+                protocol,
+            })));
+        }
         let behind = state.head();
         writer.writing = Some(Writing {
             behind: behind.number,
@@ -332,7 +388,7 @@ impl Engine {
         let body = BatchBody {
             time_ms: now.wall_ms,
             messages_digest,
-            submits: self.config.submits,
+            submits: false,
         };
         let rules = self.state.rules().clone();
         let pending = |_| Pending::SignBatch(behind, now.wall_ms, messages);

@@ -68,6 +68,7 @@ pub(super) async fn page(mut view: View) -> Page {
             dl {
                 @match &info.chain_status {
                     Some(chain) => (account(chain)),
+                    None if info.chain == "none" => { dt { "Chain" } dd { "none, because this cluster only issues decision certificates" } }
                     None => { dt { "Chain" } dd { "the embedded ledger, which has no balance and no fees" } }
                 }
                 dt { "Payments under way" } dd { a href="./?state=SUBMITTED" { (waiting) " SUBMITTED" } }

@@ -4,7 +4,7 @@
 //! a restart reads only one file. The file holds [`MAGIC`], followed by groups of records. A group
 //! consists of its length, the complement of the length and a CRC-32 (four bytes each,
 //! little-endian), and then length-delimited `PbftRecord`s. A group is applied completely or not at
-//! all.
+//! all. The content of a batch is compressed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -20,6 +20,7 @@ use quorate_pbft::{Archive, Digest, Record, Replica};
 use quorate_protocol::wire::{PbftRecord, PbftVotes, Segment, SegmentHeader};
 
 use super::lock;
+use crate::packed::{pack, unpack};
 
 const MAGIC: &[u8] = b"quorate.pbft.wal.v1\n";
 const GROUP_HEAD: usize = 12;
@@ -125,7 +126,11 @@ impl Index {
             records.push(PbftRecord::decode_length_delimited(&mut rest)?);
         }
         self.note(&records);
-        Ok(Some(records.into_iter().filter_map(|it| it.kind).collect()))
+        let known = records.into_iter().filter(|it| it.kind.is_some());
+        let records = known.map(unpacked).collect::<Option<_>>();
+        records
+            .map(Some)
+            .ok_or_else(|| io::Error::other("a batch cannot be decompressed"))
     }
 
     /// Whether a whole group follows the unreadable one at `self.len`.
@@ -180,7 +185,7 @@ impl Index {
     fn record(&self, at: &Range<u64>) -> Option<Record> {
         let mut bytes = vec![0; (at.end - at.start) as usize];
         self.file.read_exact_at(&mut bytes, at.start).ok()?;
-        PbftRecord::decode(Bytes::from(bytes)).ok()?.kind
+        unpacked(PbftRecord::decode(Bytes::from(bytes)).ok()?)
     }
 
     fn part(&self, digest: &[u8]) -> Option<Bytes> {
@@ -297,11 +302,26 @@ pub(super) struct Writer {
     dir: File,
 }
 
+fn packed(mut record: Record) -> PbftRecord {
+    let packed = matches!(record, Record::Batch(_));
+    if let Record::Batch(part) = &mut record {
+        part.content = pack(&part.content).into();
+    }
+    PbftRecord {
+        kind: Some(record),
+        packed,
+    }
+}
+
+fn unpacked(mut record: PbftRecord) -> Option<Record> {
+    if let (Some(Record::Batch(part)), true) = (&mut record.kind, record.packed) {
+        part.content = unpack(&part.content)?.into();
+    }
+    record.kind
+}
+
 fn encode(records: Vec<Record>, buffer: &mut Vec<u8>) -> io::Result<Vec<PbftRecord>> {
-    let group: Vec<_> = records
-        .into_iter()
-        .map(|it| PbftRecord { kind: Some(it) })
-        .collect();
+    let group: Vec<_> = records.into_iter().map(packed).collect();
     buffer.resize(GROUP_HEAD, 0);
     for record in &group {
         record.encode_length_delimited(buffer)?;

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use quorate_chain::ethereum::{Endpoint, Requests};
-use quorate_protocol::Rules;
 use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::{Rules, Settlement};
 
 use super::reader::{Reader, text_of};
 use super::source::Raw;
@@ -39,6 +39,8 @@ const ETHEREUM: [(&str, &str); 14] = [
 pub struct ChainSection {
     /// Whether this node submits decided values. Submitting needs a key.
     pub submit: bool,
+    /// See [`ChainSection::audits_first`]. The default depends on the chain.
+    audit_first: Option<bool>,
     /// The key of the paying account on the embedded ledger. Without it, this node only
     /// observes.
     pub key_path: Option<PathBuf>,
@@ -66,30 +68,41 @@ pub struct ChainSection {
 }
 
 impl ChainSection {
+    /// Whether a payment waits until the audit store has its row.
+    pub(crate) fn audits_first(&self, rules: &Rules) -> bool {
+        self.audit_first.unwrap_or(match rules.settlement() {
+            Settlement::Ledger => true,
+            Settlement::Ethereum(_) | Settlement::Certificate => false,
+        })
+    }
+
     /// Whether this section and `keys` fit the chain that the rules name.
     pub(super) fn check(&self, keys: &KeysSection, rules: &Rules) -> Result<(), ConfigError> {
-        let pays = rules.safe().is_some();
-        let (other, why) = match pays {
-            true => (
-                &self.of_ledger,
-                "applies only to the embedded ledger, but the rules pay on Ethereum: remove it. \
-                 On Ethereum, keys.chain_key_path approves payments and chain.wallet_key_path \
-                 pays for gas",
-            ),
-            false => (
-                &self.of_ethereum,
-                "is for payments on Ethereum, but the rules pay on the embedded ledger: remove \
-                 it",
-            ),
+        let settlement = rules.settlement();
+        let (of_ledger, of_ethereum) = match settlement {
+            Settlement::Ledger => (None, self.of_ethereum.as_ref()),
+            Settlement::Ethereum(_) => (self.of_ledger.as_ref(), None),
+            Settlement::Certificate => (self.of_ledger.as_ref(), self.of_ethereum.as_ref()),
         };
-        if let Some((key, place)) = other {
+        let of_ledger = of_ledger.map(|key| (key, "applies only to the embedded ledger"));
+        let of_ethereum = of_ethereum.map(|key| (key, "is for payments on Ethereum"));
+        let advice = match settlement.has_owners() {
+            true => {
+                ". On Ethereum, keys.chain_key_path approves payments and chain.wallet_key_path pays for gas"
+            }
+            false => "",
+        };
+        if let Some(((key, place), why)) = of_ledger.or(of_ethereum) {
             return Err(ConfigError::Value {
                 place: place.clone(),
                 key: key.clone(),
-                reason: why.to_owned(),
+                reason: format!(
+                    "{why}, but the rules pay {}: remove it{advice}",
+                    settlement.place()
+                ),
             });
         }
-        if !pays {
+        if !settlement.has_owners() {
             return Ok(());
         }
         let approves = keys.chain_key_path.is_some() || keys.chain_signer_url.is_some();
@@ -127,13 +140,16 @@ impl Reader {
         if wallet_password_path.is_some() {
             Self::need("chain", "wallet_key_path", wallet_key_path.as_ref())?;
         }
-        let submit = self.take("chain", "submit", |raw| match raw {
-            Raw::Flag(flag) => Ok(*flag),
-            _ => Err("must be true or false".to_owned()),
-        })?;
+        let flag = |key| {
+            let read = self.take("chain", key, |raw| match raw {
+                Raw::Flag(flag) => Ok(*flag),
+                _ => Err("must be true or false".to_owned()),
+            });
+            read.map(|read| read.map(|(flag, _)| flag))
+        };
+        let submit = flag("submit")?;
         let of_ethereum = ETHEREUM.iter().find_map(|key| self.written(key));
         let pays = wallet_key_path.is_some() || wallet_signer.is_some();
-        let submit = submit.map(|(submit, _)| submit);
         if submit == Some(true) && !pays {
             match of_ethereum {
                 Some(_) => Self::need("chain", "wallet_key_path", None)?,
@@ -166,6 +182,7 @@ impl Reader {
             },
             explorer_url: explorer_url.map(|(url, _)| url),
             submit: submit.unwrap_or(key_path.is_some() || pays),
+            audit_first: flag("audit_first")?,
             of_ledger: self.written(&("chain", "key_path")),
             key_path,
             endpoints: self.endpoints()?,

@@ -88,6 +88,7 @@ pub(super) const KEYS: &[Key] = &[
         Some("VOTE_TIMEOUT_SECS"),
     ),
     ("chain", "submit", Kind::Flag, None),
+    ("chain", "audit_first", Kind::Flag, None),
     ("chain", "key_path", Kind::Text, None),
     ("chain", "endpoints", Kind::List, None),
     ("chain", "endpoints_path", Kind::Text, None),

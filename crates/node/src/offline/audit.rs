@@ -10,6 +10,7 @@ use quorate_audit::{AuditStore, Lineage, VerifyError};
 use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
+use quorate_protocol::Settlement;
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::{LogState, RETENTION_MS};
 use quorate_protocol::wire::{BoardEntry, Reservation};
@@ -86,7 +87,10 @@ pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
         let (genesis, lineage) = rules_of(&config)?;
         let (store, audit, _) = open_stores(&config, &genesis, lineage.clone(), Purpose::Look)?;
         // Opening a ledger that is not there would make it.
-        let is_there = genesis.safe().is_some() || ledger(&config).exists();
+        let is_there = match genesis.settlement() {
+            Settlement::Ledger => ledger(&config).exists(),
+            Settlement::Ethereum(_) | Settlement::Certificate => true,
+        };
         let chain = is_there.then(|| look_at_chain(&config, &genesis));
         let chain = chain.transpose()?;
         let log = Log::new(

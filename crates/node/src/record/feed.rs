@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::record::replica::{Marked, Replica};
 
 /// How many entries are kept in memory.
-pub(crate) const RECENT: usize = 4096;
+pub(crate) const RECENT: usize = 2048;
 
 /// Why entries could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -241,10 +241,13 @@ mod tests {
     #[tokio::test]
     async fn a_file_cannot_show_what_was_not_believed() {
         let (directory, feed) = feed();
-        let file = rusqlite::Connection::open(directory.path().join("log.db")).unwrap();
-        let damage = "UPDATE entries SET time_ms = 9 WHERE revision = 2;
-                      DELETE FROM entries WHERE revision = 5";
-        file.execute_batch(damage).unwrap();
+        let mut forged: Vec<Marked> = (1..=4)
+            .map(|at| (Arc::new(entry(at)), feed.digest(at).unwrap()))
+            .collect();
+        Arc::make_mut(&mut forged[1].0).time_ms = 9;
+        let file = Replica::open(directory.path()).unwrap();
+        file.give_up_after(0, 0).unwrap();
+        file.keep(&forged).unwrap();
         assert!(matches!(feed.read(1, 3).await, Err(FeedError::Differs(2))));
         // Nor what it lacks.
         assert!(matches!(feed.read(4, 5).await, Err(FeedError::Differs(5))));

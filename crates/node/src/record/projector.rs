@@ -13,6 +13,7 @@ use quorate_audit::fork::{Divergence, LostFork};
 use quorate_audit::{AuditError, Mark, VerifyError};
 use quorate_log::LogStore;
 use quorate_protocol::NodeId;
+use quorate_protocol::state::WITH_REPORTS;
 use quorate_protocol::wire::BoardEntry;
 use rand::Rng as _;
 use tokio::sync::watch;
@@ -32,8 +33,13 @@ use crate::watch::traces::Rows;
 /// Entries projected in one SQL transaction.
 const CHUNK: usize = 1024;
 
-/// What comes within this time is projected together: no submission waits for that.
-const TOGETHER: Duration = Duration::from_millis(50);
+/// What comes within this time is projected together. A ballot's rows are then written less often.
+const TOGETHER: Duration = Duration::from_millis(250);
+
+/// The same while payments wait for their rows. It applies only after a projection of more than
+/// [`FEW`] entries, so that a single payment is not delayed.
+const AWAITED: Duration = Duration::from_millis(40);
+const FEW: usize = 8;
 
 /// Stretches the timeouts in tests, which advance time themselves, so that a slow machine
 /// cannot trigger them.
@@ -112,7 +118,11 @@ pub(crate) async fn project(
                     }
                 }
                 if !more {
-                    tokio::time::sleep(TOGETHER).await;
+                    match (projector.own.is_awaited, projector.is_busy) {
+                        (false, _) => tokio::time::sleep(TOGETHER).await,
+                        (true, true) => tokio::time::sleep(AWAITED).await,
+                        (true, false) => {}
+                    }
                 }
             }
             Ok(Progress::Others) => {
@@ -122,8 +132,8 @@ pub(crate) async fn project(
             }
             Err(Halt::Away(why)) => {
                 if !std::mem::replace(&mut away, true) {
-                    tracing::warn!(%why, "audit.away: votes are still accepted, and submissions \
-                         to the development ledger wait");
+                    tracing::warn!(%why, "audit.away: votes are still accepted, and payments \
+                         wait if chain.audit_first is on");
                 }
                 projector.cursor = None;
                 tokio::time::sleep(AWAY).await;
@@ -206,6 +216,8 @@ pub(crate) struct Own {
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) pulse: watch::Receiver<Pulse>,
     pub(crate) mailbox: Mailbox,
+    /// Whether payments wait for their rows.
+    pub(crate) is_awaited: bool,
 }
 
 struct Projector {
@@ -227,6 +239,10 @@ struct Projector {
     apart: bool,
     /// A head of the log that this node has not reached yet, and since when.
     trails: Option<(u64, Instant)>,
+    /// Whether the last step found more than [`FEW`] entries.
+    is_busy: bool,
+    /// When this node last tried to exclude earlier versions from the store.
+    excluded: Option<Instant>,
     /// When this node last began to archive.
     archived: Option<Instant>,
     /// What it has begun, and not ended.
@@ -254,6 +270,8 @@ impl Projector {
             prolonged: None,
             apart: false,
             trails: None,
+            is_busy: false,
+            excluded: None,
             archived: None,
             round: None,
         }
@@ -276,6 +294,7 @@ impl Projector {
         self.agreed |= believed.is_some();
         // Read first, so that a node that cannot read the entries does not renew the lease.
         let entries = self.feed.read(from.revision, CHUNK).await?;
+        self.is_busy = entries.len() > FEW;
         if !self.leads(entries.is_empty()).await? {
             return Ok(Progress::Others);
         }
@@ -283,6 +302,7 @@ impl Projector {
         let Some(mark) = believed.filter(|_| !entries.is_empty()) else {
             return Ok(Progress::UpToDate);
         };
+        self.exclude_older().await;
         let entries: Vec<_> = entries.into_iter().map(Arc::unwrap_or_clone).collect();
         let known = self.audit.known();
         let began = Instant::now();
@@ -310,6 +330,23 @@ impl Projector {
             Err(AuditError::Contradiction(why)) => Ok(Progress::Contradicted { entries, why }),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Once the cluster uses reports, earlier versions derive different entries and must not
+    /// project them. This is repeated, because the store may have been restored from a backup.
+    async fn exclude_older(&mut self) {
+        let is_due = self.excluded.is_none_or(|at| at.elapsed() >= ARCHIVE_EVERY);
+        if !is_due || self.own.pulse.borrow().protocol < WITH_REPORTS {
+            return;
+        }
+        match self.audit.store().exclude_older().await {
+            Ok(()) => {}
+            Err(AuditError::Unavailable(_)) => return,
+            Err(error) => tracing::warn!(%error, "audit.open_to_older: a node of an earlier \
+                 version could still write wrong rows; run `quorate audit migrate` as the owner \
+                 of the tables"),
+        }
+        self.excluded = Some(Instant::now());
     }
 
     /// Whether the audit store, which is ahead of this node, already differs from the log at
@@ -358,9 +395,8 @@ impl Projector {
     }
 
     /// Quarantines rows that contradict the next entries, although the store is a projection of
-    /// the same log. Either somebody other than a node wrote them, or an engine wrote them for
-    /// entries that the log has lost. Otherwise a single row would block the audit record, and
-    /// everything that waits for it, permanently.
+    /// the same log. Somebody other than a node has written them. Otherwise a single row would
+    /// block the audit record, and everything that waits for it, permanently.
     async fn put_right(&mut self, entries: &[BoardEntry], why: String) -> Result<Progress, Halt> {
         let before = entries.first().map(|entry| entry.revision - 1);
         if std::mem::take(&mut self.put_right) == before {

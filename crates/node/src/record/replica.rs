@@ -7,6 +7,7 @@
 //! The file also holds the [`snapshots`]. Writes do not wait for the disk, because entries
 //! that a crash loses are derived again.
 
+mod pages;
 mod snapshots;
 
 use std::collections::BTreeSet;
@@ -27,7 +28,7 @@ use crate::record::feed::Feed;
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
 
 /// The version of the tables.
-const SCHEMA: i64 = 4;
+const SCHEMA: i64 = 5;
 
 /// The first version in which segments follow the entries.
 const WITH_SEGMENTS: i64 = 3;
@@ -36,18 +37,19 @@ const WITH_SEGMENTS: i64 = 3;
 const BLOCK: u64 = 1024;
 
 /// Entries read or written at once.
-const CHUNK: usize = 2048;
+const CHUNK: usize = 1024;
 
 /// What comes within this time is written together.
-const TOGETHER: Duration = Duration::from_millis(100);
+const TOGETHER: Duration = Duration::from_millis(500);
 
 /// The pause after an error.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What leads to each version from the one before. `events` is a `BoardEntry` with nothing
-/// else in it; NULL where they are not derived yet. `begins` says after which entry the
-/// segments go on; `mentions` in which blocks of revisions a transaction has events.
-const STEPS: [&str; 4] = [
+/// What leads to each version from the one before. `pages` holds all entries with their events.
+/// `begins` says after which entry the segments go on, and `entries` holds the operations up to
+/// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
+/// events.
+const STEPS: [&str; 5] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -64,6 +66,8 @@ const STEPS: [&str; 4] = [
     // Without its snapshot a node derives all entries anew, and so fills the table.
     "DROP TABLE opened;
      CREATE TABLE mentions (tx_id TEXT, block INTEGER, PRIMARY KEY (tx_id, block)) WITHOUT ROWID;
+     DELETE FROM snapshot;",
+    "CREATE TABLE pages (number INTEGER PRIMARY KEY, page BLOB NOT NULL);
      DELETE FROM snapshot;",
 ];
 
@@ -153,9 +157,11 @@ impl Replica {
 
     /// The digest of the log up to an entry that is kept.
     pub(crate) fn digest(&self, revision: u64) -> Option<[u8; 32]> {
-        let sql = "SELECT digest FROM entries WHERE revision = ?1";
-        self.select(sql, [column(revision)], |row| row.get(0))
-            .pop()?
+        let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        pages::digest(&reader, revision).unwrap_or_else(|error| {
+            self.failure.get_or_init(|| error.to_string());
+            None
+        })
     }
 
     /// Skips the kept entries after a revision that have no event of a transaction, but for
@@ -204,13 +210,23 @@ impl Replica {
         let whole = self.whole();
         let transaction = connection.transaction()?;
         {
-            let sql = "INSERT OR REPLACE INTO entries VALUES (?1, ?2, ?3, ?4, ?5)";
+            let entries = &entries[entries.partition_point(|(it, _)| it.revision <= whole)..];
+            pages::put(&transaction, entries)?;
+            let begins = begins(&transaction)?.unwrap_or(u64::MAX);
+            // Earlier versions kept a row for every entry. Pages replace those that segments give.
+            let last = entries.last().map_or(0, |(last, _)| last.revision);
+            let sql = "DELETE FROM entries WHERE revision > ?1 AND revision <= ?2";
+            transaction
+                .prepare_cached(sql)?
+                .execute([begins, last].map(column))?;
+            let sql = "REPLACE INTO entries (revision, time_ms, op) VALUES (?1, ?2, ?3)";
             let mut insert = transaction.prepare_cached(sql)?;
             let mut mentions = BTreeSet::new();
-            for (entry, digest) in entries.iter().filter(|(entry, _)| entry.revision > whole) {
-                let (revision, time_ms) = (to_sql(entry.revision)?, to_sql(entry.time_ms)?);
-                let (op, events) = (log::operation(entry), events_bytes(entry));
-                insert.execute(params![revision, time_ms, op, events, digest])?;
+            for (entry, _) in entries {
+                if entry.revision <= begins {
+                    let (revision, time_ms) = (to_sql(entry.revision)?, to_sql(entry.time_ms)?);
+                    insert.execute(params![revision, time_ms, log::operation(entry)])?;
+                }
                 let block = column(entry.revision.saturating_sub(1) / BLOCK);
                 let named = entry.events.iter().filter(|event| !event.tx_id.is_empty());
                 mentions.extend(named.map(|event| (&event.tx_id, block)));
@@ -241,7 +257,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The entries after a revision, without their events, at most `limit`.
+    /// The entries from before segments after a revision, without their events, at most `limit`.
     pub(crate) fn read(&self, after: u64, limit: usize) -> Result<Vec<BoardEntry>, JournalError> {
         read(&self.connection(), after, limit)
     }
@@ -256,6 +272,22 @@ impl Replica {
             "INSERT INTO given_up SELECT ?1, revision, time_ms, op FROM entries WHERE revision > ?2",
             params![to_sql(at_ms)?, after],
         )?;
+        let mut from = revision.max(begins(&transaction)?.unwrap_or(i64::MAX.cast_unsigned()));
+        while let [entries @ .., last] = &pages::get(&transaction, from, CHUNK)?[..] {
+            let mut insert =
+                transaction.prepare_cached("INSERT INTO given_up VALUES (?1, ?2, ?3, ?4)")?;
+            for entry in entries.iter().chain([last]) {
+                let (revision, time_ms) = (column(entry.revision), column(entry.time_ms));
+                insert.execute(params![
+                    column(at_ms),
+                    revision,
+                    time_ms,
+                    log::operation(entry)
+                ])?;
+            }
+            from = last.revision;
+        }
+        pages::cut(&transaction, revision)?;
         // Their mentions may stay, because an extra one only causes a needless read of a block.
         transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])?;
         transaction.commit()?;
@@ -349,41 +381,15 @@ impl ReplicaCopy {
             .await
     }
 
-    /// The same entries with their events; none from the first on
-    /// that has none.
+    /// At most `limit` entries after a revision, with their events.
     pub(crate) async fn derived(
         &self,
         after: u64,
         limit: usize,
     ) -> Result<Vec<BoardEntry>, StoreError> {
-        let read = move |connection: &Connection| {
-            let mut entries = read(connection, after, limit)?;
-            let mut events =
-                connection.prepare_cached("SELECT events FROM entries WHERE revision = ?1")?;
-            for at in 0..entries.len() {
-                let entry = &mut entries[at];
-                let revision = to_sql(entry.revision)?;
-                let found: Option<Vec<u8>> = events.query_row([revision], |row| row.get(0))?;
-                let Some(found) = found else {
-                    entries.truncate(at);
-                    break;
-                };
-                let found = BoardEntry::decode(&*found)
-                    .map_err(|e| JournalError::Corrupt(format!("events of {revision}: {e}")))?;
-                entry.events = found.events;
-            }
-            Ok(entries)
-        };
-        self.read(read).await
+        self.read(move |connection| pages::get(connection, after, limit))
+            .await
     }
-}
-
-fn events_bytes(entry: &BoardEntry) -> Vec<u8> {
-    let events = BoardEntry {
-        events: entry.events.clone(),
-        ..BoardEntry::default()
-    };
-    events.encode_to_vec()
 }
 
 /// Writes applied entries to `log.db` for as long as the node runs.
@@ -484,6 +490,40 @@ mod tests {
         assert_eq!(copy.derived(0, 9).await.unwrap().len(), 5);
         kept.begin_after(5).unwrap();
         assert_eq!(copy.begins().await, Ok(Some(5)));
+    }
+
+    #[tokio::test]
+    async fn entries_that_segments_give_are_kept_in_pages_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = Replica::open(dir.path()).unwrap();
+        kept.begin_after(2).unwrap();
+        let mut all = some(1..=1_000);
+        all.iter_mut()
+            .for_each(|(entry, digest)| digest[0] = entry.revision as u8);
+        // Portions of any size, across the ends of pages.
+        for portion in [0..1, 1..255, 255..256, 256..700, 600..1_000] {
+            kept.keep(&all[portion]).unwrap();
+        }
+        assert_eq!(kept.read(0, 9).unwrap().len(), 2);
+        let entries: Vec<_> = all.iter().map(|(entry, _)| (**entry).clone()).collect();
+        assert_eq!(kept.copy().derived(0, 2_000).await.unwrap(), entries);
+        assert_eq!(
+            kept.copy().derived(255, 2).await.unwrap(),
+            entries[255..257]
+        );
+        assert_eq!(kept.digest(513), Some(all[512].1));
+        assert_eq!((kept.digest(0), kept.digest(1_001)), (None, None));
+        kept.give_up_after(300, 99).unwrap();
+        assert_eq!(kept.copy().derived(0, 2_000).await.unwrap(), entries[..300]);
+        let count = |row: &Row<'_>| row.get::<_, i64>(0);
+        assert_eq!(
+            kept.select("SELECT count(*) FROM given_up", [], count),
+            [700]
+        );
+        kept.connection()
+            .execute("UPDATE pages SET page = substr(page, 1, 40)", [])
+            .unwrap();
+        assert!(kept.digest(1).is_none() && kept.failure().is_some());
     }
 
     #[test]

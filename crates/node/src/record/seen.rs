@@ -2,15 +2,12 @@
 //!
 //! A store that is older than that was restored from a backup or replaced, which is
 //! reported as `STORE_ROLLBACK`. Projection brings its rows back, because the replicated
-//! log has them all. Until then, the engine's requests to the audit store are refused. The
-//! signed transactions that only engines write are not in the log, so the chain is asked
-//! for them once the rows are back.
+//! log has them all.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_audit::{AuditError, AuditStore, Mark};
-use quorate_engine::{AuditAnswer, AuditAsk};
 
 use crate::record::journal::{JournalError, Reached, SharedJournal};
 use crate::watch::alerts::{Alerts, Name};
@@ -18,6 +15,11 @@ use crate::watch::alerts::{Alerts, Name};
 /// How often the highest seen revision is made durable. Each write makes the sign guard
 /// wait for the disk. A smaller rollback is detected only while the node keeps running.
 const KEEP_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a payment waits for its audit row before the engine is told to try again, and the
+/// first and the longest pause between two looks.
+const ROW: Duration = Duration::from_secs(2);
+const LOOK: (Duration, Duration) = (Duration::from_millis(4), Duration::from_millis(100));
 
 /// The audit store, with a check that it has not been rolled back.
 pub(crate) struct SeenAudit {
@@ -38,12 +40,10 @@ struct Seen {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stands {
-    /// It was not looked at since the start.
-    Unknown,
     /// Where it was seen, or further.
     Well,
     /// Before.
-    Behind { at: u64 },
+    Behind,
 }
 
 impl SeenAudit {
@@ -62,7 +62,7 @@ impl SeenAudit {
                 reached,
                 kept: reached,
                 kept_at: None,
-                stands: Stands::Unknown,
+                stands: Stands::Well,
             }),
         })
     }
@@ -113,14 +113,13 @@ impl SeenAudit {
             seen.stands = Stands::Well;
         } else if at.fork <= known.fork && cursor < known.revision {
             let known = known.revision;
-            seen.stands = Stands::Behind { at: cursor };
-            if !matches!(before, Stands::Behind { .. }) {
+            seen.stands = Stands::Behind;
+            if before != Stands::Behind {
                 tracing::error!(
                     cursor,
                     seen = known,
                     "alert.store_rollback: the audit store is older than this node last saw it; \
-                     it is being rebuilt from the log, and submissions to the development \
-                     ledger wait until then"
+                     it is being rebuilt from the log"
                 );
                 self.alerts.raise(
                     Name::StoreRollback,
@@ -137,7 +136,7 @@ impl SeenAudit {
                 seen.reached = at;
             }
             seen.stands = Stands::Well;
-            if matches!(before, Stands::Behind { .. }) {
+            if before == Stands::Behind {
                 tracing::warn!(
                     cursor,
                     "audit.caught_up: the audit store has recovered from the rollback"
@@ -167,25 +166,33 @@ impl SeenAudit {
         }
     }
 
-    /// Asks the store, unless it is older than it was.
-    pub(crate) async fn ask_all(&self, asks: Vec<AuditAsk>) -> Vec<AuditAnswer> {
-        let away = |why| vec![AuditAnswer::Unavailable(why); asks.len()];
-        if self.lock().stands == Stands::Unknown
-            && let Err(error) = self.cursor().await
-        {
-            return away(error.to_string());
-        }
-        let (stands, seen) = {
-            let seen = self.lock();
-            (seen.stands, seen.reached.revision)
+    /// Waits until the store has projected this node's log up to `mark`.
+    ///
+    /// # Errors
+    /// Why a payment must wait longer.
+    pub(crate) async fn reaches(&self, mark: Mark) -> Result<(), String> {
+        let (began, mut pause) = (Instant::now(), LOOK.0);
+        let why = loop {
+            match self.store.digests(mark.revision.saturating_sub(1), 1).await {
+                // A store that has a different entry there still shows a lost fork.
+                Ok(found)
+                    if found
+                        .first()
+                        .is_some_and(|(at, digest)| !Mark::of(*at, *digest).contradicts(&mark)) =>
+                {
+                    return Ok(());
+                }
+                Ok(_) if began.elapsed() < ROW => tokio::time::sleep(pause).await,
+                Ok(_) => {
+                    break format!("the audit store has not reached revision {}", mark.revision);
+                }
+                Err(error) => break error.to_string(),
+            }
+            pause = LOOK.1.min(3 * pause / 2);
         };
-        match stands {
-            Stands::Behind { at } => away(format!(
-                "STORE_ROLLBACK: the audit store is at revision {at}, but this node has already \
-                 seen it at revision {seen}; the missing rows must be rebuilt first"
-            )),
-            Stands::Unknown | Stands::Well => self.store.ask_all(asks).await,
-        }
+        Err(format!(
+            "the payment waits for its row in the audit store (chain.audit_first): {why}"
+        ))
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
@@ -205,7 +212,7 @@ mod tests {
     use quorate_audit::SqliteAudit;
     use quorate_protocol::NodeId;
     use quorate_protocol::wire::BoardEntry;
-    use quorate_testkit::{Cluster, tx};
+    use quorate_testkit::Cluster;
 
     use super::*;
     use crate::record::journal::Journal;
@@ -223,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_asked_of_a_store_that_is_older_than_it_was() {
+    async fn a_store_that_is_older_than_it_was_is_reported_once() {
         let directory = tempfile::tempdir().unwrap();
         let cluster = Cluster::new(4, 3);
         let rules = Arc::clone(cluster.rules());
@@ -236,19 +243,10 @@ mod tests {
         let alerts = Alerts::new(meter.clone(), own, cluster.rules(), None);
         let audit = SeenAudit::new(Arc::new(store), journal.clone(), Arc::new(alerts)).unwrap();
 
-        let ask = async || {
-            let asks = vec![AuditAsk::Variants {
-                tx_id: tx("a"),
-                nonce: 0,
-            }];
-            audit.ask_all(asks).await.remove(0)
-        };
+        let is_behind = || audit.lock().stands == Stands::Behind;
         for _ in 0..2 {
-            let AuditAnswer::Unavailable(why) = ask().await else {
-                panic!("it was asked");
-            };
-            assert!(why.contains("STORE_ROLLBACK"), "{why}");
-            assert!(why.contains('2'), "{why}");
+            assert_eq!(audit.cursor().await.unwrap(), 0);
+            assert!(is_behind());
         }
         assert_eq!(meter.counts().alerts, 1, "told once");
 
@@ -258,46 +256,49 @@ mod tests {
                 .project(Mark::at(revision - 1), &[entry(revision)])
                 .await;
             audit.note(at(reached.unwrap()), audit.known());
-            let answer = ask().await;
-            match revision {
-                1 => assert!(matches!(answer, AuditAnswer::Unavailable(_)), "{answer:?}"),
-                _ => assert_eq!(answer, AuditAnswer::Variants(Vec::new())),
-            }
+            assert_eq!(is_behind(), revision == 1);
         }
         assert_eq!(audit.cursor().await.unwrap(), 3);
         assert_eq!(meter.counts().alerts, 1);
         audit.keep().await;
         assert_eq!(journal.lock().audit_seen().unwrap(), at(3));
+        // A payment needs the very entry that this node has applied.
+        let third = audit.mark().await.unwrap();
+        assert_eq!(audit.reaches(third).await, Ok(()));
+        for mark in [Mark::of(3, [9; 32]), Mark::at(4)] {
+            let why = audit.reaches(mark).await.unwrap_err();
+            assert!(why.contains("waits for its row"), "{why}");
+        }
         // While the node runs, it finds out by itself.
         audit.note(at(1), audit.known());
-        assert!(matches!(ask().await, AuditAnswer::Unavailable(_)));
+        assert!(is_behind());
         assert_eq!(meter.counts().alerts, 2);
         // An answer from before the store advanced is not a rollback.
         audit.note(at(3), at(3));
         audit.note(at(9), at(3));
         audit.note(at(3), at(3));
         assert_eq!(meter.counts().alerts, 2);
-        assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
+        assert!(!is_behind());
 
         // The store lost a fork, so a lower revision is correct.
         let lost = |revision| Reached { fork: 1, revision };
         audit.note(lost(2), audit.known());
-        assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
+        assert!(!is_behind());
         assert_eq!(meter.counts().alerts, 2);
         assert_eq!(audit.known(), lost(2));
         audit.note(lost(1), audit.known());
-        assert!(matches!(ask().await, AuditAnswer::Unavailable(_)));
+        assert!(is_behind());
         assert_eq!(meter.counts().alerts, 3);
         // Looks from before, and from before it was lost, say nothing.
         audit.note(lost(2), at(9));
         audit.note(at(9), at(9));
-        assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
+        assert!(!is_behind());
         assert_eq!((meter.counts().alerts, audit.known()), (3, lost(2)));
         // A backup from before that is complete when it is where the log is.
         audit.note(at(1), audit.known());
-        assert!(matches!(ask().await, AuditAnswer::Unavailable(_)));
+        assert!(is_behind());
         audit.note(at(2), audit.known());
-        assert_eq!(ask().await, AuditAnswer::Variants(Vec::new()));
+        assert!(!is_behind());
         assert_eq!(audit.known(), at(2));
     }
 }

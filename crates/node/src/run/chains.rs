@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_chain::ethereum::{self, Endpoint, Ethereum, Signer, Web3Signer};
-use quorate_chain::{Chain, ChainError, ChainKey, Ledger, LedgerOptions};
+use quorate_chain::{Chain, ChainError, ChainKey, Ledger, LedgerOptions, NoChain};
 use quorate_crypto::EthereumKey;
-use quorate_protocol::Rules;
 use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::{Rules, Settlement};
 use tokio::runtime::Handle;
 
 use crate::config::Config;
@@ -19,17 +19,20 @@ pub(crate) fn open_chain(
     config: &Config,
     rules: &Arc<Rules>,
 ) -> Result<Arc<dyn Chain>, StartError> {
-    if rules.safe().is_none() {
-        let key = match &config.chain.key_path {
-            Some(path) if config.chain.submit => Some(ChainKey::read(path)?),
-            _ => None,
-        };
-        let options = LedgerOptions::for_target(rules.chain(), key);
-        return Ok(Arc::new(Ledger::open(ledger(config), options)?));
-    }
-    let runtime = runtime()?;
-    let options = runtime.block_on(payments(config, rules))?;
-    Ok(Arc::new(runtime.block_on(Ethereum::open(options))?))
+    Ok(match rules.settlement() {
+        Settlement::Ledger => {
+            let key = config.chain.key_path.as_deref();
+            let key = key.filter(|_| config.chain.submit).map(ChainKey::read);
+            let options = LedgerOptions::for_target(rules.chain(), key.transpose()?);
+            Arc::new(Ledger::open(ledger(config), options)?)
+        }
+        Settlement::Ethereum(_) => {
+            let runtime = runtime()?;
+            let options = runtime.block_on(payments(config, rules))?;
+            Arc::new(runtime.block_on(Ethereum::open(options))?)
+        }
+        Settlement::Certificate => Arc::new(NoChain),
+    })
 }
 
 /// Opens the chain read-only, whether or not the node is running. Nothing is signed, sent
@@ -38,12 +41,16 @@ pub(crate) fn look_at_chain(
     config: &Config,
     rules: &Arc<Rules>,
 ) -> Result<Box<dyn Chain>, StartError> {
-    if rules.safe().is_some() {
-        let opened = runtime()?.block_on(Ethereum::open(looks(config, rules)));
-        return Ok(Box::new(opened?));
-    }
-    let options = LedgerOptions::for_target(rules.chain(), None);
-    Ok(Box::new(Ledger::open(ledger(config), options)?))
+    Ok(match rules.settlement() {
+        Settlement::Ledger => {
+            let options = LedgerOptions::for_target(rules.chain(), None);
+            Box::new(Ledger::open(ledger(config), options)?)
+        }
+        Settlement::Ethereum(_) => {
+            Box::new(runtime()?.block_on(Ethereum::open(looks(config, rules)))?)
+        }
+        Settlement::Certificate => Box::new(NoChain),
+    })
 }
 
 /// The path of the embedded ledger.

@@ -56,6 +56,8 @@ pub(crate) struct Ports {
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) switch: Arc<Switch>,
     pub(crate) audit: Arc<SeenAudit>,
+    /// Whether a payment waits until the audit store has its row.
+    pub(crate) audits_first: bool,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) vote_key: Option<Arc<SigningKey>>,
@@ -94,6 +96,7 @@ pub(crate) struct Driver {
     clock: Clock,
     ports: Ports,
     traces: Traces,
+    tracer: crate::peers::exchange::Tracer,
     mailbox: Mailbox,
     inbox: mpsc::Receiver<Message>,
     streams: HashMap<StreamId, Queue>,
@@ -130,6 +133,7 @@ impl Driver {
             clock,
             ports,
             traces,
+            tracer: Default::default(),
             mailbox,
             inbox,
             streams: HashMap::new(),
@@ -172,6 +176,8 @@ impl Driver {
             if self.engine.next_wake().is_some_and(|at| at <= now.mono_ms) {
                 self.handle(now, Event::Tick, Span::current(), &mut effects);
             }
+            let finished = self.engine.finish(now).into_iter();
+            effects.extend(finished.map(|effect| (effect, Span::none())));
             if let Err(stopped) = self.carry_out(effects).await {
                 return self.end(stopped);
             }
@@ -238,7 +244,7 @@ impl Driver {
 
     fn handle(&mut self, now: Now, event: Event, span: Span, effects: &mut Vec<(Effect, Span)>) {
         let began = Instant::now();
-        let given = span.in_scope(|| self.engine.handle(now, event));
+        let given = span.in_scope(|| self.engine.handle_more(now, event));
         self.traces.handled(began, Instant::now());
         effects.extend(given.into_iter().map(|effect| (effect, span.clone())));
     }
@@ -256,7 +262,6 @@ impl Driver {
                 self.traces.answered(*request, None);
             }
             Event::Written { ticket, result } => self.traces.written(*ticket, result),
-            Event::Audit { ticket, answer } => self.traces.audit_answered(*ticket, answer),
             Event::Chain { ticket, answer } => self.traces.chain_answered(*ticket, answer),
             _ => {}
         }
@@ -364,12 +369,17 @@ impl Driver {
             in_service: self.engine.is_in_service(),
             revision: self.engine.state().revision(),
             position: self.engine.position(),
+            protocol: self.engine.state().protocol(),
             room: true,
         };
         self.ports.roster.connected(self.engine.connected());
         let was = self.pulse.borrow().in_service;
         if pulse.in_service != was {
             tracing::info!(in_service = pulse.in_service, "node.service");
+        }
+        let before = self.pulse.borrow().protocol;
+        if was && pulse.protocol > before {
+            tracing::info!(protocol = pulse.protocol, "cluster.upgraded");
         }
         self.pulse.send_if_modified(|old| {
             let changed = *old != pulse;

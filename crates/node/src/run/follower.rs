@@ -46,7 +46,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const ALERT_AGAIN: Duration = Duration::from_secs(60);
 
 /// How many entries the engine may be ahead of `log.db`. Those entries stay in memory.
-const AHEAD: u64 = RECENT as u64;
+const AHEAD: u64 = 2 * RECENT as u64;
 
 /// Why the log cannot be fed any more.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,7 @@ use quorate_crypto::{CachedVerifier, EthereumKeyError, KeyError, SigningKey};
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::KeyRole;
-use quorate_protocol::{Address, NodeId, Rules};
+use quorate_protocol::{Address, NodeId, Rules, Settlement};
 use quorate_telemetry::LogHandle;
 use quorate_tls::{OutwardTls, TlsError, TlsMaterial};
 
@@ -170,6 +170,8 @@ pub struct Parts {
     pub chain: Arc<dyn Chain>,
     /// This node submits decided values.
     pub submits: bool,
+    /// Whether a payment waits until the audit store has its row.
+    pub audits_first: bool,
     /// The node's verifier with its cache.
     pub verifier: Arc<CachedVerifier>,
     /// Where traces go.
@@ -197,7 +199,7 @@ impl Parts {
         let storage = &config.storage;
         let embeds = storage.coordinator == StoreKind::Embedded
             || storage.postgres_url.is_none()
-            || rules.safe().is_none();
+            || matches!(rules.settlement(), Settlement::Ledger);
         if embeds {
             prepare_shared_dir(storage)?;
         }
@@ -229,6 +231,7 @@ impl Parts {
         Ok(Self {
             node_id: config.node.node_id.clone(),
             data_dir: config.node.data_dir.clone(),
+            audits_first: config.chain.audits_first(&rules),
             rules,
             vote_key: vote_key.transpose()?,
             node_key,

@@ -172,6 +172,8 @@ pub(crate) struct Pulse {
     pub(crate) revision: u64,
     /// The number of the last segment that was read.
     pub(crate) position: u64,
+    /// The protocol version in force.
+    pub(crate) protocol: u32,
     /// The journal can be written.
     pub(crate) room: bool,
 }
@@ -182,6 +184,7 @@ impl Default for Pulse {
             in_service: false,
             revision: 0,
             position: 0,
+            protocol: 0,
             room: true,
         }
     }

@@ -11,7 +11,7 @@ use quorate_crypto::{CachedVerifier, VerifyItem};
 use quorate_protocol::Rules;
 use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, BatchBody, Body, BootBody, DecisionBody, HeadBody, HelloBody,
-    KeyRole, ObservationBody, OperatorActBody, VoteBody,
+    KeyRole, ObservationBody, OperatorActBody, ReportBody, VoteBody,
 };
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
@@ -31,6 +31,7 @@ pub(crate) struct Prewarmer {
 /// Signatures found so far.
 struct Found<'a> {
     rules: &'a Arc<Rules>,
+    verifier: &'a CachedVerifier,
     items: Vec<VerifyItem>,
 }
 
@@ -49,6 +50,7 @@ impl Prewarmer {
     pub(crate) fn small_frames<'a>(&self, frames: impl Iterator<Item = &'a Frame>) {
         let mut found = Found {
             rules: &self.rules.get(),
+            verifier: &self.verifier,
             items: Vec::new(),
         };
         frames.for_each(|frame| found.frame(frame));
@@ -77,6 +79,7 @@ impl Prewarmer {
         let work = move || {
             let mut found = Found {
                 rules: &this.rules.get(),
+                verifier: &this.verifier,
                 items: Vec::new(),
             };
             shared.iter().for_each(|thing| collect(&mut found, thing));
@@ -110,6 +113,9 @@ pub(crate) fn messages(batch: &LogBatch) -> impl Iterator<Item = Said> + use<> {
 
 impl Found<'_> {
     fn signed<B: Body>(&mut self, signed: &SignedStatement) {
+        if self.verifier.has_seen(&signed.signature) {
+            return;
+        }
         let Ok((header, _)) = statement::parse::<B>(&signed.statement) else {
             return;
         };
@@ -163,6 +169,7 @@ impl Found<'_> {
         self.all::<AccusationBody>(&batch.accusations);
         self.all::<OperatorActBody>(&batch.operator_acts);
         self.all::<HeadBody>(&batch.heads);
+        self.all::<ReportBody>(&batch.reports);
         batch.evidence.iter().for_each(|m| self.misbehaviour(m));
     }
 
@@ -183,7 +190,12 @@ impl Found<'_> {
             Said::Act(signed) => self.signed::<OperatorActBody>(signed),
             Said::Boot(signed) => self.signed::<BootBody>(signed),
             Said::Head(signed) => self.signed::<HeadBody>(signed),
-            Said::Proposal(_) | Said::Note(_) | Said::Move(_) | Said::Equivocation(_) => {}
+            Said::Report(signed) => self.signed::<ReportBody>(signed),
+            Said::Proposal(_)
+            | Said::Supports(_)
+            | Said::Note(_)
+            | Said::Move(_)
+            | Said::Equivocation(_) => {}
         }
     }
 

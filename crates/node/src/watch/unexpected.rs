@@ -93,11 +93,14 @@ impl Watch {
             }
         };
         let target = self.rules.chain().clone();
+        // Nonces are reserved in order, so one question covers nearly all transactions.
+        let reserved = self.mailbox.look(|engine, _| engine.state().reservations());
+        let unreserved = target.first_nonce.saturating_add(reserved.await?);
         let mut reached = from;
         for block in blocks.iter().filter(|block| block.number > from) {
             reached = reached.max(block.number);
             for sent in &block.transactions {
-                let ours = sent.account == target.account && sent.nonce >= target.first_nonce;
+                let ours = sent.account == target.account && sent.nonce >= unreserved;
                 if !ours || told.contains(&sent.tx_hash) {
                     continue;
                 }

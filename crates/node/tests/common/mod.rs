@@ -56,6 +56,8 @@ pub struct Cluster {
     pub etcd: Option<String>,
     /// Where nodes that pay on Ethereum ask; nobody listens there at first.
     pub endpoint: String,
+    /// Settings that override every node's configuration file, as `--set` does.
+    pub settings: Vec<(String, String)>,
     /// Held from the start, so that nobody else takes a port before its node starts.
     sockets: Vec<Option<TcpListener>>,
 }
@@ -158,6 +160,7 @@ impl Cluster {
             postgres_url: postgres_url(),
             etcd: etcd(),
             endpoint: format!("http://127.0.0.1:{}", free_port()),
+            settings: Vec::new(),
             sockets: sockets.into_iter().map(Some).collect(),
         }
     }
@@ -200,7 +203,8 @@ impl Cluster {
 
     pub fn config(&self, i: usize) -> Config {
         let toml = self.config_text(i, "127.0.0.1:0");
-        Config::from_parts(Some(("test.toml", &toml)), &Default::default(), &[]).unwrap()
+        let file = Some(("test.toml", toml.as_str()));
+        Config::from_parts(file, &Default::default(), &self.settings).unwrap()
     }
 
     /// Gives node `i`'s port up to a process of its own, whose configuration this is.
@@ -508,9 +512,18 @@ pub fn handed(tx_id: &str, statement: SignedStatement) -> SubmitRequest {
 /// a vote just now, or in time, and a slow machine may lose a connection, which is an
 /// answer that no node gave: then the vote is repeated.
 pub async fn vote_at(cluster: &Cluster, at: impl IntoIterator<Item = usize>, tx_id: &str, n: u64) {
+    submit_at(cluster, at, number(tx_id, n)).await;
+}
+
+/// Does the same as [`vote_at`] with any request.
+pub async fn submit_at(
+    cluster: &Cluster,
+    at: impl IntoIterator<Item = usize>,
+    request: SubmitRequest,
+) {
     for i in at {
         let mut client = cluster.client(i);
-        let vote = async || client.submit(number(tx_id, n)).await;
+        let vote = async || client.submit(request.clone()).await;
         let not_now = |status: &Status| {
             let code = status.code();
             matches!(code, Code::Unavailable | Code::DeadlineExceeded)

@@ -6,6 +6,7 @@ use super::CALL_GAS;
 use super::{MAX_MEMBERS, Member, RulesError, open_member, within, wrong};
 use crate::evm::{ChainAddress, Safe, Template};
 use crate::ids::NodeId;
+use crate::settlement::Settlement;
 use crate::verifier::Verifier;
 use crate::wire::{self, ChainKind, PayloadEncoding, RulesDocument};
 
@@ -39,7 +40,7 @@ pub(super) fn read_members(
 
 /// Checks that every member has a distinct chain key if the trustees own the paying account, and
 /// that no member has one otherwise.
-pub(super) fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), RulesError> {
+fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), RulesError> {
     let mut owners = BTreeSet::new();
     for (node_id, member) in members {
         let why = match member.chain_address {
@@ -56,7 +57,7 @@ pub(super) fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Resu
     Ok(())
 }
 
-pub(super) fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
+fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
     let chain_id = chain.chain_id.parse::<u64>().ok();
     let chain_id = chain_id.filter(|id| id.to_string() == chain.chain_id && *id != 0);
     let Some(chain_id) = chain_id else {
@@ -102,16 +103,21 @@ pub(super) fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
 
 pub(super) fn read_chain(
     chain: Option<&wire::ChainTarget>,
-) -> Result<wire::ChainTarget, RulesError> {
+    members: &BTreeMap<NodeId, Member>,
+) -> Result<(wire::ChainTarget, Settlement), RulesError> {
     let Some(chain) = chain else {
         return wrong("chain", "is missing");
     };
-    if chain.kind() == ChainKind::Unspecified {
-        return wrong("chain.kind", "unknown or unspecified");
-    }
-    if chain.kind() == ChainKind::Ethereum {
-        return Ok(chain.clone());
-    }
+    let (settlement, depths) = match chain.kind() {
+        ChainKind::Unspecified => return wrong("chain.kind", "unknown or unspecified"),
+        ChainKind::Ethereum => {
+            // Check the owners first, because the account is derived from them.
+            read_owners(members, true)?;
+            return Ok((chain.clone(), Settlement::Ethereum(read_safe(chain)?)));
+        }
+        ChainKind::Ledger => (Settlement::Ledger, (1, 1000)),
+        ChainKind::None => (Settlement::Certificate, (0, 0)),
+    };
     if chain.encoding() != PayloadEncoding::QuorateV1
         && chain.encoding() != PayloadEncoding::Unspecified
     {
@@ -125,6 +131,12 @@ pub(super) fn read_chain(
     within("chain.chain_id", chain.chain_id.len() as u64, 1, 64)?;
     within("chain.account", chain.account.len() as u64, 1, 128)?;
     within("chain.destination", chain.destination.len() as u64, 0, 128)?;
-    within("chain.confirmations", chain.confirmations.into(), 1, 1000)?;
-    Ok(chain.clone())
+    within(
+        "chain.confirmations",
+        chain.confirmations.into(),
+        depths.0,
+        depths.1,
+    )?;
+    read_owners(members, false)?;
+    Ok((chain.clone(), settlement))
 }

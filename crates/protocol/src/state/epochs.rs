@@ -180,14 +180,14 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    /// Row 10 for a change of rules on the ledger, which takes no nonce.
+    /// Row 10 for a change of rules that hands no account over, and therefore takes no nonce.
     pub(super) fn decide_change(
         &mut self,
         tx_id: &TxId,
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let ballot = self.known_ballot(tx_id)?;
-        if self.proposal(tx_id).is_none() || ballot.rules.safe().is_some() {
+        if self.proposal(tx_id).is_none() || ballot.rules.settlement().has_owners() {
             return malformed("the reservation is missing");
         }
         if ballot.state != BallotState::ThresholdReached {
@@ -229,16 +229,16 @@ impl LogState {
     /// not after a handover, because its approvals would come from the old owners.
     pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
         let hands_over = self.changing.is_some() || ballot.rules != self.rules;
-        !(ballot.given_up || hands_over && ballot.rules.safe().is_some())
+        !(ballot.given_up || hands_over && ballot.rules.settlement().has_owners())
     }
 
     /// The change that comes into force now, and its ballot.
     pub(super) fn due_change(&self) -> Option<(&Proposal, &Ballot)> {
         let proposal = self.changing()?;
         let ballot = self.ballot(&proposal.tx_id)?;
-        let is_done = match ballot.rules.safe() {
-            Some(_) => ballot.state == BallotState::Confirmed,
-            None => ballot.certificate.is_some(),
+        let is_done = match ballot.rules.settlement().has_owners() {
+            true => ballot.state == BallotState::Confirmed,
+            false => ballot.certificate.is_some(),
         };
         let is_under_way =
             |other: &Ballot| other.state == BallotState::Submitted && other.tx_id != ballot.tx_id;
@@ -302,7 +302,7 @@ impl LogState {
         if ballot.rules == self.rules || ballot.is_proven() {
             return None;
         }
-        if ballot.is_open() && ballot.rules.safe().is_some() {
+        if ballot.is_open() && ballot.rules.settlement().has_owners() {
             return Some(
                 "the rules changed before it had a nonce, and nothing was paid: vote again, under a new tx_id",
             );

@@ -33,7 +33,7 @@ impl Due {
 }
 
 impl LogState {
-    /// The operations that are due for a ballot at `now_ms`: rows 2 to 8, 10, 15 and 16, and bans
+    /// The operations that are due for a ballot at `now_ms`: rows 2 to 8, 10 to 13, 15 and 16, and bans
     /// for proven misbehaviour.
     pub fn due(&self, ballot: &Ballot, now_ms: u64) -> Due {
         let now_ms = now_ms.max(self.time_ms);
@@ -57,6 +57,9 @@ impl LogState {
                 reservation: self.next_reservation(ballot),
                 observations: Vec::new(),
             }));
+        }
+        if let Some(seen) = ballot.reported().filter(|_| self.takes_reports(ballot)) {
+            due.ops.push(self.conclusion(ballot, seen, Vec::new()));
         }
         due.ops.extend(self.bans_for_lies(ballot).map(Op::Ban));
         if ballot.roll_called {

@@ -345,6 +345,8 @@ impl LogState {
             return Err(Refusal::StaleGeneration { current, found });
         }
         member.generation = found;
+        // The node may have been downgraded. If not, it announces its version again.
+        member.protocol = super::FIRST_PROTOCOL;
         member.boot = Some(boot.signed);
         let booted = Booted {
             node_id: boot.node_id.to_string(),

@@ -12,7 +12,9 @@
 //!
 //! - `votes`: rows 1, 9 and 14.
 //! - `moves`: rows 2 to 8 and 15, and the collection of old ballots.
-//! - `submission`: rows 10 to 13, certificates and leases.
+//! - `submission`: rows 10 to 13 and 18, certificates and leases.
+//! - `reports`: observations that are signed together.
+//! - `upgrade`: the protocol version in force.
 //! - `members`: bans, accusations and boots.
 //! - `epochs`: rows 16 and 17.
 //!
@@ -29,11 +31,13 @@ mod follow;
 mod members;
 mod moves;
 mod refusal;
+mod reports;
 mod segment;
 mod snapshot;
 mod step;
 mod stored;
 mod submission;
+mod upgrade;
 mod view;
 mod votes;
 mod wants;
@@ -63,6 +67,7 @@ pub use refusal::Refusal;
 pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
+pub use upgrade::{FIRST_PROTOCOL, WITH_REPORTS};
 
 /// The most unstarted ballots that a trustee may have open.
 pub const MAX_UNSTARTED: usize = 10_000;
@@ -158,6 +163,8 @@ pub struct MemberState {
     pub further_accusations: BTreeMap<(NodeId, AccusationKind), Accusation>,
     /// The statement of its latest start.
     pub boot: Option<SignedStatement>,
+    /// The newest protocol version that its node has announced since that start.
+    pub protocol: u32,
 }
 
 impl Default for MemberState {
@@ -175,6 +182,7 @@ impl Default for MemberState {
             accusations: BTreeMap::new(),
             further_accusations: BTreeMap::new(),
             boot: None,
+            protocol: FIRST_PROTOCOL,
         }
     }
 }
@@ -207,6 +215,8 @@ pub struct LogState {
     custody: Custody,
     /// Each member's latest request to move the log, with its time.
     wishes: BTreeMap<NodeId, (u64, StoreKind)>,
+    /// The protocol version in force.
+    protocol: u32,
 }
 
 impl LogState {
@@ -227,6 +237,7 @@ impl LogState {
                 base: Head::first(rules.cluster_id()),
             },
             wishes: BTreeMap::new(),
+            protocol: FIRST_PROTOCOL,
             rules,
             revision: 0,
             time_ms: 0,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::ballot::{Ballot, abort_reason, is_final};
 use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Void, read, unpack};
+use crate::settlement::Settlement;
 use crate::state::clocks::Clocks;
 use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
 use crate::statement::{
@@ -21,9 +22,8 @@ use crate::wire::board_event::Event;
 use crate::wire::board_op::Op;
 use crate::wire::log_message::Said;
 use crate::wire::{
-    AccuseOp, BoardEntry, BoardOp, BootOp, CertifyOp, ChainOutcome, CollectOp, ConcludeOp, EnactOp,
-    GiveUpOp, LeaseOp, LogMessage, ProveAbortOp, RecordVoteOp, ReleaseOp, ReserveOp,
-    SignedStatement, UnbanOp,
+    AccuseOp, BoardEntry, BoardOp, BootOp, CertifyOp, CollectOp, EnactOp, GiveUpOp, LeaseOp,
+    LogMessage, ProveAbortOp, RecordVoteOp, ReleaseOp, SignedStatement, UnbanOp,
 };
 
 /// The result of applying a segment.
@@ -130,6 +130,7 @@ impl LogState {
             self.follow(&mut step);
             self.hand_over(self.custody.store);
         }
+        self.upgrade();
         applied.entries = step.entries;
         applied.taker = Some(batch.taker.node_id);
         applied.messages.extend(batch.messages);
@@ -222,6 +223,12 @@ impl LogState {
                 }
             }
             Said::Move(act) => self.take_wish(act, step.verifier),
+            Said::Supports(supports) => self.take_supports(step.taker, supports),
+            Said::Report(signed) => {
+                if let Ok(report) = open(signed, &self.rules, step.verifier) {
+                    step.touched.extend(self.take_report(report));
+                }
+            }
             // Heads were taken with the time.
             Said::Head(_) | Said::Note(_) => {}
         }
@@ -233,8 +240,11 @@ impl LogState {
             return;
         };
         let threshold = ballot.rules.threshold();
-        let takes_lease =
-            step.submits && ballot.rules.safe().is_none() && ballot.reservation.is_some();
+        // Only earlier versions write batches that ask for a lease. Nothing uses the lease, but its
+        // entries have revisions, so it must still be derived.
+        let takes_lease = step.submits
+            && matches!(ballot.rules.settlement(), Settlement::Ledger)
+            && ballot.reservation.is_some();
         let tx_id = said.body.tx_id.clone();
         if !ballot.awaits_decision(&said.body) {
             return;
@@ -278,24 +288,9 @@ impl LogState {
         if !ballot.awaits_observation(&seen) {
             return;
         }
-        let anew = seen.outcome == ChainOutcome::NonceTaken && self.may_reserve_anew(ballot);
-        let reservation = anew.then(|| self.next_reservation(ballot)).flatten();
-        let tx_id = seen.tx_id.to_string();
-        let Some(observations) = step.together(Matter::Seen(seen), said, threshold) else {
-            return;
-        };
-        let op = match anew {
-            true => Op::Reserve(ReserveOp {
-                tx_id,
-                reservation,
-                observations,
-            }),
-            false => Op::Conclude(ConcludeOp {
-                tx_id,
-                observations,
-            }),
-        };
-        self.order(op, step);
+        if let Some(observations) = step.together(Matter::Seen(seen.clone()), said, threshold) {
+            self.order(self.conclusion(ballot, &seen, observations), step);
+        }
     }
 
     fn take_act(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {

@@ -25,7 +25,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v3\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v4\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -224,14 +224,39 @@ converted! {
     bool => u64: |it| u64::from(*it), Some(it != 0);
     u32, usize => u64: |it| *it as u64, it.try_into().ok();
     [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
-    String => Vec<u8>: |it| it.clone().into_bytes(), Self::from_utf8(it).ok();
-    NodeId, TxId => String: |it| it.as_str().to_owned(), Self::new(&it).ok();
     Value => wire::Choice: |it| it.into(), Self::try_from(&it).ok();
     wire::AccusationKind, wire::BallotState, wire::ChainOutcome, wire::ViolationType
         => u32: |it| *it as u32, it.cast_signed().try_into().ok();
+}
+
+/// Implements `Stored` for types that are stored as length-delimited bytes, without copying them
+/// first.
+macro_rules! delimited {
+    ($($($type:ty),+: |$it:ident, $out:ident| $there:expr, $back:expr;)+) => {$($(
+        impl Stored for $type {
+            fn put(&self, $out: &mut Vec<u8>) {
+                let $it = self;
+                $there;
+            }
+            fn take(input: &mut Input<'_>) -> Option<Self> {
+                let $it = Vec::<u8>::take(input)?;
+                $back
+            }
+        }
+    )+)+};
+}
+
+fn put_text(text: &str, out: &mut Vec<u8>) {
+    text.len().put(out);
+    out.extend(text.as_bytes());
+}
+
+delimited! {
+    String: |it, out| put_text(it, out), Self::from_utf8(it).ok();
+    NodeId, TxId: |it, out| put_text(it.as_str(), out), Self::new(str::from_utf8(&it).ok()?).ok();
     wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour, wire::Reservation,
-    wire::RulesChain, wire::SignedStatement, wire::StatePassed
-        => Vec<u8>: |it| it.encode_to_vec(), Self::decode(&*it).ok();
+    wire::RulesChain, wire::SignedStatement, wire::StatePassed:
+        |it, out| { it.encoded_len().put(out); it.encode_raw(out) }, Self::decode(&*it).ok();
 }
 
 /// Collections: their length, then the parts of each item.
@@ -274,16 +299,16 @@ macro_rules! structures {
 
 structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
-        head, clocks, ahead, proposals, changing, custody, wishes;
+        head, clocks, ahead, proposals, changing, custody, wishes, protocol;
     Custody: store, base;
     Head: number, digest;
     Clocks: heads, moved;
     MemberState: ban, reputation, generation, total_votes, latest_vote_ms, violations, absences,
-        unstarted, accusations, further_accusations, boot;
+        unstarted, accusations, further_accusations, boot, protocol;
     Ban: kind, since_ms, proof;
     Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
-        struck, value, reservation, certificate, aborts, observed, round, given_up, cancellation,
-        superseded, lease, roll_called, silent, violations;
+        struck, value, reservation, certificate, aborts, observed, round, reports, given_up,
+        cancellation, superseded, lease, roll_called, silent, violations;
     RecordedVote: vote, time_ms, late;
     Violation: node_id, kind, detected_ms, misbehaviour;
     Lease: holder, until_ms;

@@ -1,5 +1,5 @@
 //! Applies the operations that take a ballot from its decided value to its result on the chain
-//! (rows 10 to 13). They cover reservations, certificates, observations, abort proofs, giving up
+//! (rows 10 to 13 and 18). They cover reservations, certificates, observations, abort proofs, giving up
 //! and leases.
 
 use std::sync::Arc;
@@ -89,6 +89,7 @@ impl LogState {
         if anew {
             ballot.certificate = None;
             ballot.observed = None;
+            ballot.reports.clear();
             ballot.reason = format!("a stranger took the nonce; {reason}");
             return Ok(Effect::Changed);
         }
@@ -200,12 +201,22 @@ impl LogState {
             votes: ballot.deciding_votes(),
             decisions: op.decisions.clone(),
         };
-        if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
-            ballot.certificate = Some(proof.clone());
-            ballot.revision = step.revision;
-        }
+        let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {
+            return Ok(Effect::None);
+        };
+        ballot.certificate = Some(proof.clone());
+        ballot.revision = step.revision;
         let certified = Certified { proof: Some(proof) };
         step.event(Some(&tx_id), Event::Certified(certified));
+        if ballot.reservation.is_some() && !ballot.rules.settlement().is_observed() {
+            let next = Move {
+                row: 18,
+                to: BallotState::Confirmed,
+                value: ballot.value.clone(),
+                reason: format!("{} trustees signed its certificate", decisions.len()),
+            };
+            step.enter(ballot, next);
+        }
         Ok(Effect::Changed)
     }
 
@@ -254,7 +265,8 @@ impl LogState {
                 return unproven("there is no certificate in the log yet");
             }
             // Owners of the account can cancel by hand, too.
-            ChainOutcome::Cancelled if ballot.given_up || ballot.rules.safe().is_some() => {}
+            ChainOutcome::Cancelled
+                if ballot.given_up || ballot.rules.settlement().has_owners() => {}
             ChainOutcome::NonceTaken if !self.may_reserve_anew(ballot) => {}
             ChainOutcome::Cancelled | ChainOutcome::NonceTaken if !ballot.given_up => {
                 return unproven("the submission was not given up");
@@ -269,13 +281,14 @@ impl LogState {
         };
         let reason = format!(
             "{} trustees {what}, block {}",
-            op.observations.len(),
+            ballot.rules.threshold(),
             seen.block_number
         );
         step.event(Some(&tx_id), Event::Concluded(concluded));
         self.conclude_change(&tx_id, to, &op.observations);
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
             ballot.observed = Some(seen);
+            ballot.reports = Default::default();
             ballot.round = ballot.round.saturating_add(1);
             let value = ballot.value.clone();
             let next = Move {
@@ -335,14 +348,14 @@ impl LogState {
         }
         let threshold = ballot.rules.threshold();
         let acts = step.open_list::<OperatorActBody>(&op.acts, threshold, &ballot.rules)?;
-        let nonce = match (ballot.rules.safe(), &ballot.reservation) {
-            (Some(_), Some(reservation)) => reservation.nonce,
-            _ => 0,
-        };
+        let nonce = ballot
+            .rules
+            .settlement()
+            .nonce_to_give_up(ballot.reservation.as_ref());
         let about = |body: &OperatorActBody| {
             body.kind == OperatorActKind::GiveUp
                 && body.subject == tx_id.as_str()
-                && body.nonce == nonce
+                && Some(body.nonce) == nonce
         };
         if let Some(act) = acts.iter().find(|act| !about(&act.body)) {
             return unproven(format!(
@@ -442,8 +455,8 @@ fn check_round(ballot: &Ballot, seen: &ObservationBody) -> Result<(), Refusal> {
     }
 }
 
-/// What t members observed: exactly t equal observations of the ballot's
-/// reservation.
+/// What t members observed: exactly t equal observations of the ballot's reservation, or without
+/// `observations` the reports that the ballot holds.
 fn agreed_observation(
     ballot: &Ballot,
     observations: &[SignedStatement],
@@ -452,6 +465,12 @@ fn agreed_observation(
     let Some(reservation) = &ballot.reservation else {
         return unproven("nothing is reserved for this ballot yet");
     };
+    if !ballot.rules.settlement().is_observed() {
+        return unproven("this cluster has no chain to observe");
+    }
+    if let ([], Some(reported)) = (observations, ballot.reported()) {
+        return Ok(reported.clone());
+    }
     let opened = step.open_threshold::<ObservationBody>(observations, &ballot.rules)?;
     let Some(seen) = opened.first().map(|first| first.body.clone()) else {
         return unproven("there is no observation");

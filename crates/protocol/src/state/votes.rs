@@ -216,6 +216,7 @@ fn opened(tx_id: &TxId, rules: Arc<Rules>, now_ms: u64) -> Ballot {
         aborts: Vec::new(),
         observed: None,
         round: 0,
+        reports: Default::default(),
         given_up: false,
         cancellation: Vec::new(),
         superseded: false,

@@ -7,7 +7,7 @@ use crate::ids::{NodeId, TxId};
 use crate::state::LogState;
 use crate::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, HeadBody, Header, ObservationBody,
-    OperatorActBody, VoteBody, parse,
+    OperatorActBody, ReportBody, VoteBody, parse,
 };
 use crate::wire::log_message::Said;
 use crate::wire::{LogMessage, OperatorActKind, SignedStatement};
@@ -16,13 +16,8 @@ impl LogState {
     /// Whether a message would still change the state. Nothing is verified.
     pub fn wants(&self, message: &LogMessage) -> bool {
         match &message.said {
-            Some(Said::Vote(vote)) => {
-                self.counting::<VoteBody>(vote)
-                    .is_some_and(|(header, body)| {
-                        self.check_proposed(&body.tx_id, &body.choice).is_ok()
-                            && self.wants_vote(&header.node_id, &body, self.time_ms)
-                    })
-            }
+            Some(Said::Vote(vote)) => parse::<VoteBody>(&vote.statement)
+                .is_ok_and(|(header, body)| self.wants_parsed_vote(&header, &body)),
             Some(Said::Decision(signed)) => {
                 let said = self.counting::<DecisionBody>(signed);
                 said.is_some_and(|(_, body)| {
@@ -86,9 +81,23 @@ impl LogState {
                     self.may_propose(&header.node_id, body.time_ms).is_ok()
                 })
             }
-            Some(Said::Note(_) | Said::Equivocation(_)) => true,
+            Some(Said::Report(signed)) => {
+                let said = self.counting::<ReportBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    let mut all = body.observations.iter();
+                    all.any(|seen| self.is_news(&header.node_id, body.time_ms, seen))
+                })
+            }
+            Some(Said::Note(_) | Said::Equivocation(_) | Said::Supports(_)) => true,
             None => false,
         }
+    }
+
+    /// [`Self::wants`] for a vote that is already parsed.
+    pub fn wants_parsed_vote(&self, header: &Header, body: &VoteBody) -> bool {
+        self.rules_for(header, body).is_some()
+            && self.check_proposed(&body.tx_id, &body.choice).is_ok()
+            && self.wants_vote(&header.node_id, body, self.time_ms)
     }
 
     /// Whether a member's head would still change the state.

@@ -75,6 +75,14 @@ pub(super) fn digest(name: &'static str, bytes: &[u8]) -> Result<[u8; 32], State
     field(name, bytes.try_into().map_err(|_| "must be 32 bytes"))
 }
 
+pub(super) fn hash(name: &'static str, bytes: Vec<u8>) -> Result<Vec<u8>, StatementError> {
+    let fits = bytes.len() <= MAX_HASH_LEN;
+    field(
+        name,
+        fits.then_some(bytes).ok_or("must be at most 64 bytes"),
+    )
+}
+
 pub(super) fn enumeration<E: TryFrom<i32> + PartialEq + Default>(
     name: &'static str,
     number: i32,
@@ -144,10 +152,10 @@ impl Body for VoteBody {
     }
 
     fn approves(&self, rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
-        if let (Some(safe), Choice::Value(value)) = (rules.safe(), &self.choice)
+        if let Choice::Value(value) = &self.choice
             && !self.tx_id.is_rules()
         {
-            safe.call(value)?;
+            rules.settlement().check(value)?;
         }
         Ok(None)
     }
@@ -215,8 +223,8 @@ impl Body for DecisionBody {
     }
 
     fn approves(&self, rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
-        let payment = rules.safe().zip(self.reservation.as_ref());
-        Ok(payment.map(|(safe, reservation)| safe.approval(reservation)))
+        let reservation = self.reservation.as_ref();
+        Ok(reservation.and_then(|reservation| rules.settlement().approval(reservation)))
     }
 }
 
@@ -297,19 +305,16 @@ impl Body for ObservationBody {
     }
 
     fn from_wire(wire: Self::Wire) -> Result<(Header, Self), StatementError> {
-        for (name, bytes) in [("tx_hash", &wire.tx_hash), ("block_hash", &wire.block_hash)] {
-            if bytes.len() > MAX_HASH_LEN {
-                return field(name, Err("must be at most 64 bytes"));
-            }
-        }
+        let tx_hash = hash("tx_hash", wire.tx_hash)?;
+        let block_hash = hash("block_hash", wire.block_hash)?;
         let body = Self {
             tx_id: field("tx_id", TxId::new(&wire.tx_id))?,
             account: wire.account,
             nonce: wire.nonce,
             outcome: enumeration("outcome", wire.outcome)?,
-            tx_hash: wire.tx_hash,
+            tx_hash,
             block_number: wire.block_number,
-            block_hash: wire.block_hash,
+            block_hash,
             round: wire.round,
         };
         Ok((
@@ -560,10 +565,8 @@ impl Body for OperatorActBody {
     }
 
     fn approves(&self, rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
-        match (self.kind, rules.safe()) {
-            (wire::OperatorActKind::GiveUp, Some(safe)) => {
-                Ok(Some(safe.message(&safe.cancellation(self.nonce))))
-            }
+        match (self.kind, rules.settlement().cancellation(self.nonce)) {
+            (wire::OperatorActKind::GiveUp, Some(message)) => Ok(Some(message)),
             _ if self.nonce != 0 => field(
                 "nonce",
                 Err("must be 0 unless the act gives up a payment on Ethereum"),

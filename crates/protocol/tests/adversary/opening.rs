@@ -12,11 +12,12 @@ use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
 use crate::kit::{cluster, record, say_as};
 
-const DOMAINS: [Domain; 12] = [
+const DOMAINS: [Domain; 13] = [
     Domain::Vote,
     Domain::Decision,
     Domain::Abort,
     Domain::Observation,
+    Domain::Report,
     Domain::Accusation,
     Domain::Boot,
     Domain::Hello,

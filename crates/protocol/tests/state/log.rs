@@ -3,6 +3,7 @@
 
 mod custody;
 mod epochs;
+mod reports;
 
 use proptest::prelude::*;
 use quorate_protocol::state::{

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::{ChainAnswer, ChainAsk, Effect, Event, Sighting, Ticket};
 use quorate_protocol::Domain;
-use quorate_protocol::statement::ObservationBody;
+use quorate_protocol::statement::{ObservationBody, ReportBody};
 use quorate_protocol::wire::ChainOutcome;
 
 use super::parsed::parse;
@@ -58,24 +58,28 @@ impl Invariant for Eyes {
                 place,
                 effect:
                     Effect::Sign {
-                        domain: Domain::Observation,
+                        domain: domain @ (Domain::Observation | Domain::Report),
                         statement,
                         ..
                     },
             } => {
-                let parsed = parse::<ObservationBody>(statement);
-                let (_, body) = parsed.map_err(|error| error.to_string())?;
-                let shown = self.shown.get(&(*place, body.nonce));
-                match fits(world, *place, &body, shown) {
-                    true => Ok(()),
-                    false => Err(format!(
-                        "{} observes {:?} for {}, nonce {}, but the chain showed it {shown:?}",
-                        world.node_id(*place),
-                        body.outcome,
-                        body.tx_id,
-                        body.nonce
-                    )),
+                let said = match domain {
+                    Domain::Report => parse::<ReportBody>(statement).map(|(_, it)| it.observations),
+                    _ => parse::<ObservationBody>(statement).map(|(_, body)| vec![body]),
+                };
+                for body in said.map_err(|error| error.to_string())? {
+                    let shown = self.shown.get(&(*place, body.nonce));
+                    if !fits(world, *place, &body, shown) {
+                        return Err(format!(
+                            "{} observes {:?} for {}, nonce {}, but the chain showed it {shown:?}",
+                            world.node_id(*place),
+                            body.outcome,
+                            body.tx_id,
+                            body.nonce
+                        ));
+                    }
                 }
+                Ok(())
             }
             Happening::Died { place, .. } => {
                 self.looks.retain(|(asked, _), _| asked != place);

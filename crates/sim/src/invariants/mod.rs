@@ -8,7 +8,7 @@
 use quorate_engine::Now;
 use quorate_protocol::statement::{Body, KeyRole};
 use quorate_protocol::wire::{self, BoardEntry, SignedStatement};
-use quorate_protocol::{NodeId, Verifier};
+use quorate_protocol::{NodeId, Rules, Verifier};
 use quorate_testkit::FakeVerifier;
 
 use crate::world::World;
@@ -17,6 +17,7 @@ use parsed::parse;
 
 mod ledger;
 mod parsed;
+mod reported;
 #[cfg(test)]
 mod tests;
 
@@ -46,11 +47,20 @@ fn verified<B: Body + Clone + 'static>(
     world: &World,
     signed: &SignedStatement,
 ) -> Result<(NodeId, B), String> {
+    verified_under(signed, |body: &B| {
+        body.ballot()
+            .map_or(world.rules(), |tx_id| world.rules_of(tx_id.as_str()))
+    })
+}
+
+/// Like [`verified`], under the rules that the caller chooses.
+fn verified_under<'a, B: Body + Clone + 'static>(
+    signed: &SignedStatement,
+    rules: impl FnOnce(&B) -> &'a Rules,
+) -> Result<(NodeId, B), String> {
     let parsed = parse::<B>(&signed.statement);
     let (header, body) = parsed.map_err(|error| error.to_string())?;
-    let rules = body
-        .ballot()
-        .map_or(world.rules(), |tx_id| world.rules_of(tx_id.as_str()));
+    let rules = rules(&body);
     if header.cluster_id != rules.cluster_id() || header.rules_digest != rules.digest() {
         return Err(format!("{} signed under other rules", header.node_id));
     }
@@ -117,7 +127,6 @@ invariants! {
     pardoned Pardoned,
     rounds Rounds,
     paid Paid,
-    afresh Afresh,
     drained Drained,
     lawful Lawful,
     welcome Welcome,
@@ -125,7 +134,6 @@ invariants! {
     acknowledged Acknowledged,
     burned Burned,
     order Order,
-    audit Audit,
     bounded Bounded,
     epochs Epochs,
     liveness Liveness,

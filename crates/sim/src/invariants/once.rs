@@ -1,6 +1,5 @@
 //! A decided value takes effect on the chain at most once. A node submits only when the replicated
-//! log has t decisions, stores every signed variant of the transaction before sending it, and never
-//! sends a payload that was given up.
+//! log has t decisions, and never sends a payload that was given up.
 //!
 //! On the ledger, anyone who holds the chain key can send alone, and some liars do. Their
 //! transactions are marked as foreign, and only the engines' transactions are checked. The use of
@@ -12,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::{ChainAsk, Delivery, Effect, Prepared};
+use quorate_engine::{ChainAsk, Delivery, Effect};
 use quorate_protocol::TxId;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
@@ -20,7 +19,7 @@ use quorate_protocol::wire::board_event::Event;
 
 use super::{honest_store, is_binding};
 use crate::world::World;
-use crate::world::chain::{Mined, read};
+use crate::world::chain::Mined;
 use crate::world::happening::{Happening, Invariant, Sort};
 
 /// At most one effective action per transaction.
@@ -68,10 +67,14 @@ impl Invariant for Once {
             Happening::Mined(mined) => self.mined(world, mined),
             Happening::Effect {
                 place,
-                effect: Effect::Chain { ask, .. },
-            } => match ask {
-                ChainAsk::Deliver(delivery) => self.delivers(world, *place, delivery),
-                ask => asks(world, *place, ask),
+                effect:
+                    Effect::Chain {
+                        ask: ChainAsk::Deliver(delivery),
+                        ..
+                    },
+            } => match world.safe() {
+                Some(_) => self.delivers(world, *place, delivery),
+                None => sends(world, *place, delivery),
             },
             _ => Ok(()),
         }
@@ -199,16 +202,9 @@ impl Once {
     }
 }
 
-/// An engine is about to sign or send a chain transaction.
-fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
-    let (nonce, payload) = match ask {
-        ChainAsk::Look { .. } | ChainAsk::Deliver(_) => return Ok(()),
-        ChainAsk::Prepare { reservation, .. } => (reservation.nonce, &*reservation.payload),
-        ChainAsk::Send { raw } => match read(raw) {
-            Some((nonce, _, payload)) => (nonce, payload),
-            None => return Err("the bytes sent are not a valid transaction".into()),
-        },
-    };
+/// An engine is about to send a transaction to the ledger.
+fn sends(world: &World, place: usize, delivery: &Delivery) -> Result<(), String> {
+    let (nonce, payload) = (delivery.nonce, &*delivery.call);
     let name = world.node_id(place);
     let engine = world.places()[place].engine();
     let ballot = engine.and_then(|engine| {
@@ -235,18 +231,6 @@ fn asks(world: &World, place: usize, ask: &ChainAsk) -> Result<(), String> {
             "{name} submits {tx_id} in state {:?}",
             ballot.state
         ));
-    }
-    if let ChainAsk::Send { raw } = ask {
-        // If the store shows two logs, the audit store has read only one of them.
-        let variants = world.audit().variants().iter();
-        let mut variants = variants.filter(|((of, _), _)| of == tx_id);
-        let is_it = |(_, prepared): &(u32, Prepared)| prepared.raw == *raw;
-        if !variants.any(|(_, variants)| variants.iter().any(is_it)) {
-            return Err(format!("{name} sends {tx_id} before it is stored"));
-        }
-        if !world.audit().rows().contains_key(tx_id) {
-            return Err(format!("{name} sends {tx_id} before its audit row exists"));
-        }
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use quorate_protocol::wire::board_op::Op;
 
 use super::honest_store;
 use super::parsed::parse;
+use super::reported::reporters;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -39,6 +40,16 @@ impl Invariant for Rounds {
             return Ok(());
         }
         let round = self.concluded.entry(op.tx_id.clone()).or_default();
+        if op.observations.is_empty() {
+            let reporters = reporters(world, entry);
+            let current = reporters.iter().filter(|(of, _)| of == round).count();
+            if current < world.rules_of(&op.tx_id).threshold() {
+                return Err(format!(
+                    "{} is concluded in round {round} by these reports: {reporters:?}",
+                    op.tx_id
+                ));
+            }
+        }
         for signed in &op.observations {
             let parsed = parse::<ObservationBody>(&signed.statement);
             let (header, body) = parsed.map_err(|error| format!("an observation: {error}"))?;

@@ -13,6 +13,7 @@ use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use super::ledger::{Counted, Ledger, Ledgers};
 use super::parsed::parse;
+use super::reported::reporters;
 use super::verified;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -273,6 +274,9 @@ fn judge_observers(world: &World, t: usize, entry: &BoardEntry) -> Result<(), St
         return Err("no observation says so".into());
     };
     let mut observers = std::collections::BTreeSet::new();
+    if op.observations.is_empty() {
+        observers.extend(reporters(world, entry).into_iter().map(|(_, by)| by));
+    }
     let mut first = None;
     for signed in &op.observations {
         let (by, seen) = verified::<ObservationBody>(world, signed)?;

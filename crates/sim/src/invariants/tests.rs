@@ -66,7 +66,7 @@ fn names_of(sort: Sort) -> Vec<String> {
             "Event",
             &[
                 "Submit", "Abandon", "Operate", "BadFrame", "Signed", "Kept", "Start", "Found",
-                "Audit", "Segments", "Written",
+                "Segments", "Written",
             ],
         ),
         Sort::Sign => ("Effect", &["Sign"]),
@@ -77,8 +77,8 @@ fn names_of(sort: Sort) -> Vec<String> {
         Sort::OtherEffect => (
             "Effect",
             &[
-                "Persist", "Lookup", "ReadHead", "Audit", "Close", "Admit", "Reach", "Answer",
-                "Operated", "Message", "Alert", "PutBack", "Leave",
+                "Persist", "Lookup", "ReadHead", "Close", "Admit", "Reach", "Answer", "Operated",
+                "Message", "Alert", "PutBack", "Leave",
             ],
         ),
         _ => return vec![format!("Happening::{sort:?}")],

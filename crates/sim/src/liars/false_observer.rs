@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::TxId;
-use quorate_protocol::statement::ObservationBody;
-use quorate_protocol::wire::{self, ChainOutcome, Reservation, SignedStatement};
+use quorate_protocol::statement::{ObservationBody, ReportBody};
+use quorate_protocol::wire::{self, ChainOutcome, Reservation};
 use quorate_protocol::wire::{BallotState, board_event::Event};
 use quorate_testkit::ops;
 
@@ -28,6 +28,8 @@ const OUTCOMES: [ChainOutcome; 5] = [
 pub(super) struct FalseObserver {
     /// Reservation and round of each transaction.
     submitted: BTreeMap<TxId, (Reservation, u32)>,
+    /// The time of its latest report.
+    time_ms: u64,
     budget: Budget<600>,
 }
 
@@ -36,7 +38,7 @@ impl Liar for FalseObserver {
         let Cue::Entries(entries) = cue else {
             return Vec::new();
         };
-        let mut observations = Vec::new();
+        let (mut observations, mut reports) = (Vec::new(), Vec::new());
         let mut lies = Vec::new();
         for (tx_id, event) in told(entries) {
             match event {
@@ -67,7 +69,9 @@ impl Liar for FalseObserver {
             let outcomes = OUTCOMES.iter().cycle().skip(first).take(OUTCOMES.len());
             for round in [round.saturating_sub(1), round + 1, *round] {
                 for outcome in outcomes.clone() {
-                    let seen = observation(stage, &tx_id, reservation, *outcome, round);
+                    let seen = observation(&tx_id, reservation, *outcome, round);
+                    reports.push(seen.clone());
+                    let seen = stage.state(&seen);
                     lies.push(stage.propose(ops::conclude(
                         &tx_id,
                         vec![seen.clone(); stage.rules.threshold()],
@@ -79,8 +83,18 @@ impl Liar for FalseObserver {
         // A few of the operations do: the log refuses each alike.
         lies.truncate(5);
         if !observations.is_empty() && !self.budget.is_spent() {
+            let report = |chunk: &[ObservationBody]| {
+                self.time_ms += 1;
+                stage.state(&ReportBody {
+                    time_ms: self.time_ms,
+                    observations: chunk.to_vec(),
+                })
+            };
+            // A report counts for each ballot with its first observation of the current round.
+            let reports = reports.chunks(3 * OUTCOMES.len()).map(report).collect();
             lies.extend(stage.to_all(&batch(wire::Batch {
                 observations,
+                reports,
                 ..wire::Batch::default()
             })));
         }
@@ -89,17 +103,16 @@ impl Liar for FalseObserver {
 }
 
 fn observation(
-    stage: &Stage<'_>,
     tx_id: &TxId,
     reservation: &Reservation,
     outcome: ChainOutcome,
     round: u32,
-) -> SignedStatement {
+) -> ObservationBody {
     let hash = |what: &str| {
         let text = format!("{what}/{tx_id}/{}/{outcome:?}", reservation.nonce);
         blake3::hash(text.as_bytes()).as_bytes().to_vec()
     };
-    stage.state(&ObservationBody {
+    ObservationBody {
         tx_id: tx_id.clone(),
         account: reservation.account.clone(),
         nonce: reservation.nonce,
@@ -108,5 +121,5 @@ fn observation(
         block_number: 1,
         block_hash: hash("block"),
         round,
-    })
+    }
 }

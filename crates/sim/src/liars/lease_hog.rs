@@ -1,13 +1,12 @@
-//! This liar takes every submission lease that it can get and then submits nothing. Its engine is
-//! honest, but the world drops its submissions ([`super::Beside::Idler`]). The liar itself adds
-//! nothing.
+//! This liar takes its turn to deliver and then delivers nothing. Its engine is honest, but the
+//! world drops its deliveries ([`super::Beside::Idler`]). The liar itself adds nothing.
 //!
-//! Expected result: a lease is only advisory, so another node submits after 60 s, and the
-//! transaction is sent once. Holding a lease is not punished.
+//! Expected result: the next node in turn delivers, and the transaction is executed once. Doing
+//! nothing is not punished.
 
 use super::{Cue, Liar, Lie, Stage};
 
-/// The liar that holds leases without using them.
+/// The liar that never delivers.
 #[derive(Debug, Default)]
 pub(super) struct LeaseHog;
 

@@ -341,7 +341,7 @@ liars! {
     Accuser "accuser" accuser Beside::Engine,
     /// Votes on transactions that can be guessed, before anybody asks.
     Squatter "squatter" squatter Beside::Nothing,
-    /// Takes every submission lease and does nothing with it.
+    /// Takes its turn to deliver, and delivers nothing.
     LeaseHog "lease-hog" lease_hog Beside::Idler,
     /// Votes and decides alone, under a rules document of its own with t = 1.
     SelfMade "self-made-rules" self_made Beside::Nothing,

@@ -1,9 +1,9 @@
 //! A model of a ledger with one account. It has blocks at a fixed interval, pending transactions,
-//! fees, reorganisations and unexpected transactions. Nonces are used in order, as on Ethereum.
+//! reorganisations and unexpected transactions. Nonces are used in order, as on Ethereum.
 
 use std::collections::BTreeMap;
 
-use quorate_engine::{ChainAnswer, ChainAsk, Prepared, SendOutcome, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
 use quorate_protocol::evm::ChainAddress;
 
 use super::blocks::{BLOCK_MS, Blocks};
@@ -32,7 +32,6 @@ pub struct Mined {
 struct Waiting {
     payload: Vec<u8>,
     tx_hash: Vec<u8>,
-    fee: u32,
     foreign: bool,
 }
 
@@ -47,7 +46,6 @@ pub struct Chain {
     mined: BTreeMap<u64, Mined>,
     waiting: BTreeMap<u64, Waiting>,
     blocks: Blocks,
-    least_fee: u32,
     /// Payloads that the chain reverts.
     pub(super) reverted: std::collections::BTreeSet<Vec<u8>>,
 }
@@ -123,7 +121,6 @@ impl Chain {
                 let waiting = Waiting {
                     payload: mined.payload.clone(),
                     tx_hash: mined.tx_hash.clone(),
-                    fee: u32::MAX,
                     foreign: mined.foreign,
                 };
                 self.waiting.insert(mined.nonce, waiting);
@@ -137,71 +134,35 @@ impl Chain {
         self.waiting.clear();
     }
 
-    pub(super) fn set_fee(&mut self, attempt: u32) {
-        self.least_fee = attempt;
-        self.waiting.retain(|_, waiting| waiting.fee >= attempt);
-    }
-
     /// Somebody with the chain key sends what no reservation explains.
-    pub(super) fn transact(&mut self, nonce: u64, payload: Vec<u8>) -> SendOutcome {
-        let tx_hash = hash_of(nonce, u32::MAX, &payload);
-        let waiting = Waiting {
-            payload,
-            tx_hash,
-            fee: u32::MAX,
-            foreign: true,
-        };
-        self.take(nonce, waiting)
+    pub(super) fn transact(&mut self, nonce: u64, payload: Vec<u8>) {
+        self.take(nonce, payload, true);
     }
 
-    fn take(&mut self, nonce: u64, new: Waiting) -> SendOutcome {
-        if nonce < self.next_nonce() {
-            return SendOutcome::NonceTooLow;
+    /// Lets a transaction wait for a block. Only a foreign transaction can replace one of the
+    /// nodes' transactions.
+    fn take(&mut self, nonce: u64, payload: Vec<u8>, foreign: bool) {
+        let there = self.waiting.get(&nonce);
+        if nonce >= self.next_nonce() && there.is_none_or(|there| foreign && !there.foreign) {
+            let tx_hash = hash_of(nonce, foreign, &payload);
+            self.waiting.insert(
+                nonce,
+                Waiting {
+                    payload,
+                    tx_hash,
+                    foreign,
+                },
+            );
         }
-        if new.fee < self.least_fee {
-            return SendOutcome::Underpriced;
-        }
-        match self.waiting.get(&nonce) {
-            Some(there) if there.tx_hash == new.tx_hash => return SendOutcome::Accepted,
-            Some(there) if there.fee >= new.fee => return SendOutcome::Underpriced,
-            _ => {}
-        }
-        self.waiting.insert(nonce, new);
-        SendOutcome::Accepted
     }
 
     /// Answers an engine.
     pub(super) fn answer(&mut self, ask: ChainAsk) -> ChainAnswer {
         match ask {
             ChainAsk::Look { reservation, .. } => ChainAnswer::Seen(self.look(reservation.nonce)),
-            ChainAsk::Deliver(_) => {
-                ChainAnswer::Unavailable("this chain does not accept approvals".into())
-            }
-            ChainAsk::Prepare {
-                reservation,
-                attempt,
-            } => {
-                let mut raw = reservation.nonce.to_be_bytes().to_vec();
-                raw.extend(attempt.to_be_bytes());
-                raw.extend(&reservation.payload);
-                ChainAnswer::Prepared(Prepared {
-                    tx_hash: hash_of(reservation.nonce, attempt, &reservation.payload),
-                    raw,
-                })
-            }
-            ChainAsk::Send { raw } => {
-                let Some((nonce, attempt, payload)) = read(&raw) else {
-                    return ChainAnswer::Unavailable(
-                        "these bytes are not a valid transaction".into(),
-                    );
-                };
-                let waiting = Waiting {
-                    payload: payload.to_vec(),
-                    tx_hash: hash_of(nonce, attempt, payload),
-                    fee: attempt,
-                    foreign: false,
-                };
-                ChainAnswer::Sent(self.take(nonce, waiting))
+            ChainAsk::Deliver(delivery) => {
+                self.take(delivery.nonce, delivery.call, false);
+                ChainAnswer::Delivered
             }
         }
     }
@@ -232,21 +193,10 @@ impl Chain {
     }
 }
 
-/// Nonce, attempt and payload of a transaction's signed bytes.
-pub fn read(raw: &[u8]) -> Option<(u64, u32, &[u8])> {
-    let (nonce, rest) = raw.split_first_chunk::<8>()?;
-    let (attempt, payload) = rest.split_first_chunk::<4>()?;
-    Some((
-        u64::from_be_bytes(*nonce),
-        u32::from_be_bytes(*attempt),
-        payload,
-    ))
-}
-
-fn hash_of(nonce: u64, attempt: u32, payload: &[u8]) -> Vec<u8> {
+fn hash_of(nonce: u64, foreign: bool, payload: &[u8]) -> Vec<u8> {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&nonce.to_be_bytes());
-    hasher.update(&attempt.to_be_bytes());
+    hasher.update(&[u8::from(foreign)]);
     hasher.update(payload);
     hasher.finalize().as_bytes().to_vec()
 }

@@ -1,6 +1,6 @@
-//! Carries out the engines' effects on the simulated keys, journal, log, chain and audit store.
+//! Carries out the engines' effects on the simulated keys, journal, log and chain.
 
-use quorate_engine::{ChainAnswer, Effect, Event, SendOutcome};
+use quorate_engine::{ChainAnswer, Effect, Event};
 
 use super::World;
 
@@ -49,23 +49,11 @@ impl World {
             Effect::Leave { after } => self.log_leave(place, after),
             Effect::ReadHead { ticket } => self.ask_head(place, ticket, lag),
             Effect::Chain { ticket, ask } => {
-                let answer = self.ask_chain(place, ask);
-                let wait = match answer {
-                    ChainAnswer::Sent(SendOutcome::Unknown(_)) => REPLY_MS,
-                    _ => self.span(self.plan.noise.answer_ms),
+                let (answer, wait) = match self.ask_chain(place, ask) {
+                    Some(answer) => (answer, self.span(self.plan.noise.answer_ms)),
+                    None => (ChainAnswer::Unavailable("no answer came".into()), REPLY_MS),
                 };
                 self.post(wait + lag, place, Event::Chain { ticket, answer });
-            }
-            Effect::Audit { ticket, ask } => {
-                let answer = match self.faults.audit_away(self.now) {
-                    true => quorate_engine::AuditAnswer::Unavailable("away".into()),
-                    false => {
-                        self.audit.project(self.store.views[0].log());
-                        self.audit.answer(ask)
-                    }
-                };
-                let wait = self.span(self.plan.noise.answer_ms) + lag;
-                self.post(wait, place, Event::Audit { ticket, answer });
             }
             Effect::Send { stream, frame } => self.send(place, stream, frame),
             Effect::Close { stream, goodbye } => self.close(place, stream, goodbye),

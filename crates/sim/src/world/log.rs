@@ -138,13 +138,11 @@ impl World {
         view.segments.push(segment.clone());
         view.kept += 1;
         let before_ms = view.state.time_ms();
-        let applied = view
-            .state
-            .apply_segment(&segment, &quorate_testkit::FakeVerifier);
+        let entries = view.apply(&segment);
         view.turned_back |= view.state.time_ms() < before_ms;
         self.fingerprint = mix(self.fingerprint, self.store.views[index].state().time_ms());
         self.log_judge(index, &news);
-        for entry in applied.entries {
+        for entry in entries {
             self.store.views[index].log.push(entry.clone());
             self.judge(&Happening::Entry {
                 view: index,
@@ -155,9 +153,6 @@ impl World {
                     self.cue_entry(place, &entry);
                 }
             }
-        }
-        if !self.faults.audit_away(self.now) && index == 0 {
-            self.audit.project(self.store.views[0].log());
         }
         self.log_news(index);
         Written::Here

@@ -4,7 +4,6 @@ use quorate_engine::Now;
 use quorate_protocol::{NodeId, Rules};
 use quorate_testkit::{Cluster, NOW};
 
-use super::audit::Audit;
 use super::chain::Mined;
 use super::safe::SafeChain;
 use super::store::Store;
@@ -118,11 +117,6 @@ impl World {
     /// Whether a member's own endpoint has made things up.
     pub fn is_misled(&self, member: usize) -> bool {
         self.faults.misled.contains(&member)
-    }
-
-    /// The audit store.
-    pub fn audit(&self) -> &Audit {
-        &self.audit
     }
 
     /// The clients so far.

@@ -3,11 +3,10 @@
 //!
 //! `process` starts and kills nodes, `effects` carries out the engines' effects, `faults` injects
 //! faults, and `net` carries frames. `clients` and `liars` drive the clients and the liars.
-//! `place`, `store`, `chain` and `audit` model the machines and services, and all requests to the
+//! `place`, `store` and `chain` model the machines and services, and all requests to the
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
 //! without a plan.
 
-pub mod audit;
 mod blocks;
 pub mod chain;
 mod clients;
@@ -42,7 +41,6 @@ use crate::plan::{Act, Disk, Plan, TimedAct};
 use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::panics::PANIC;
 use crate::world::story::Story;
-use audit::Audit;
 use chain::Chain;
 use faults::Faults;
 use hand::{Fate, Hand};
@@ -104,7 +102,6 @@ pub struct World {
     pub(super) chain: Chain,
     /// In the ledger's place, where trustees own the paying account.
     pub(super) safe: Option<SafeChain>,
-    pub(super) audit: Audit,
     net: Net,
     faults: Faults,
     pub(super) clients: Vec<Client>,
@@ -155,7 +152,6 @@ impl World {
             store: Store::new(cluster.rules().clone()),
             chain,
             safe: SafeChain::new(cluster.rules(), plan.seed),
-            audit: Audit::default(),
             net: Net::default(),
             faults: Faults::new(cluster.n()),
             clients: Vec::new(),
@@ -491,7 +487,7 @@ impl World {
         self.places[index].engine = Some(engine);
         self.fingerprint = mix(self.fingerprint, effects.len() as u64);
         for effect in effects {
-            if self.places[index].idles && matches!(effect, Effect::Audit { .. }) {
+            if self.places[index].idles && self.safe.is_none() && delivers(&effect) {
                 continue;
             }
             if let Some(doom) = self.places[index].doom {
@@ -553,4 +549,14 @@ impl World {
 fn mix(digest: u64, number: u64) -> u64 {
     let stirred = (digest ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     stirred ^ (stirred >> 29)
+}
+
+fn delivers(effect: &Effect) -> bool {
+    matches!(
+        effect,
+        Effect::Chain {
+            ask: quorate_engine::ChainAsk::Deliver(_),
+            ..
+        }
+    )
 }

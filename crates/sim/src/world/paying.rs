@@ -1,7 +1,7 @@
 //! Dispatches each request to the ledger or to the Safe, whichever the plan uses, so that the rest
 //! of the world can treat both kinds of chain alike.
 
-use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
+use quorate_engine::{ChainAnswer, ChainAsk};
 
 use super::World;
 use super::chain::Change;
@@ -26,26 +26,26 @@ impl World {
         }
     }
 
-    /// Answers an engine.
-    pub(super) fn ask_chain(&mut self, place: usize, ask: ChainAsk) -> ChainAnswer {
+    /// Answers an engine. Returns `None` if the answer is lost.
+    pub(super) fn ask_chain(&mut self, place: usize, ask: ChainAsk) -> Option<ChainAnswer> {
         self.advance_chain();
         if self.safe.is_some() {
-            return self.safe_answer(place, ask);
+            return Some(self.safe_answer(place, ask));
         }
-        let member = self.places[place].member;
-        let sends = matches!(ask, ChainAsk::Send { .. });
-        let prepares = matches!(ask, ChainAsk::Prepare { .. });
-        if !prepares && self.faults.chain_away(member, self.now) {
-            return ChainAnswer::Unavailable("the endpoint is unavailable".into());
+        let unavailable = |why: &str| Some(ChainAnswer::Unavailable(why.into()));
+        if self.faults.chain_away(self.places[place].member, self.now) {
+            return unavailable("the endpoint is unavailable");
         }
-        if let ChainAsk::Prepare { reservation, .. } = &ask {
-            self.mark_reverts(&reservation.payload);
+        if let ChainAsk::Deliver(delivery) = &ask {
+            // On the ledger, a node lets a payment wait for its audit row.
+            if self.faults.audit_away(self.now) {
+                return unavailable("the audit store is unavailable");
+            }
+            self.mark_reverts(&delivery.call);
         }
         let answer = self.chain.answer(ask);
-        if sends && self.chance(self.plan.noise.chain_lost) {
-            return ChainAnswer::Sent(SendOutcome::Unknown("no answer came".into()));
-        }
-        answer
+        let is_lost = answer == ChainAnswer::Delivered && self.chance(self.plan.noise.chain_lost);
+        (!is_lost).then_some(answer)
     }
 
     /// The ledger is told what it will revert, once the payload is known.
@@ -105,12 +105,12 @@ impl World {
         }
     }
 
-    /// The chain takes nothing below this attempt's fee.
+    /// Fees rise, unless `attempt` is 0. The ledger has no fees, and drops what waits instead.
     pub(super) fn set_fee(&mut self, attempt: u32) {
         self.advance_chain();
         match &mut self.safe {
             Some(safe) => safe.dear = attempt > 0,
-            None => self.chain.set_fee(attempt),
+            None => self.chain.drop_waiting(),
         }
     }
 

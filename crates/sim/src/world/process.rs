@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::{Config, Engine, Event};
+use quorate_engine::{Config, Engine, Event, PROTOCOL_MIN};
 use quorate_testkit::FakeVerifier;
 
 use super::{Due, Hand, Journal, Machine, World};
@@ -74,7 +74,13 @@ impl World {
         if let Some(address) = place.advertises.clone() {
             engine = engine.advertising(address);
         }
-        if let Some((least, greatest)) = place.speaks {
+        // In a quarter of all schedules, one node runs the previous version until it restarts. So
+        // these schedules begin with single observations, and many switch to reports under way.
+        let is_old = index == 0 && place.life == 1 && self.plan.seed % 4 == 3;
+        if let Some((least, greatest)) = place
+            .speaks
+            .or(is_old.then_some((PROTOCOL_MIN, PROTOCOL_MIN)))
+        {
             engine = engine.speaking(least, greatest);
         }
         place.engine = Some(Box::new(engine));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Event, OperatorAct, SendOutcome};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Event, OperatorAct};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::evm::{ChainAddress, SafeTx};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, parse};
@@ -314,10 +314,7 @@ impl World {
             ChainAsk::Deliver(delivery) => {
                 let turns = (place, self.places.len());
                 safe.deliver(turns, astray(Way::Dawdles), delivery);
-                ChainAnswer::Sent(SendOutcome::Accepted)
-            }
-            ChainAsk::Prepare { .. } | ChainAsk::Send { .. } => {
-                ChainAnswer::Unavailable("this account accepts only approvals".into())
+                ChainAnswer::Delivered
             }
         }
     }

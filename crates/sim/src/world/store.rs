@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use quorate_protocol::Rules;
 use quorate_protocol::state::LogState;
-use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{BoardEntry, SignedStatement};
 use quorate_testkit::FakeVerifier;
 
 /// One log of the store, and what it means.
@@ -13,6 +14,8 @@ use quorate_testkit::FakeVerifier;
 pub struct View {
     pub(super) state: LogState,
     pub(super) log: Vec<BoardEntry>,
+    /// Every report that was ever in one of its segments.
+    reports: Vec<SignedStatement>,
     /// All segments that were ever written, and how many of them the store has.
     pub(super) segments: Vec<Vec<u8>>,
     pub(super) kept: usize,
@@ -26,6 +29,7 @@ impl View {
         Self {
             state: LogState::new(rules),
             log: Vec::new(),
+            reports: Vec::new(),
             segments: Vec::new(),
             kept: 0,
             turned_back: false,
@@ -41,6 +45,22 @@ impl View {
     /// Its segments.
     pub fn segments(&self) -> &[Vec<u8>] {
         &self.segments
+    }
+
+    /// Every report that was ever in one of its segments.
+    pub fn reports(&self) -> &[SignedStatement] {
+        &self.reports
+    }
+
+    /// Applies the next segment, and returns its entries.
+    pub(super) fn apply(&mut self, segment: &[u8]) -> Vec<BoardEntry> {
+        let applied = self.state.apply_segment(segment, &FakeVerifier);
+        for message in applied.messages {
+            if let Some(Said::Report(report)) = message.said {
+                self.reports.push(report);
+            }
+        }
+        applied.entries
     }
 
     /// All that has happened on it.
@@ -69,9 +89,9 @@ impl View {
         self.segments.truncate(self.kept);
         self.state = LogState::new(self.state.rules().first().clone());
         let before = std::mem::take(&mut self.log);
-        for segment in &self.segments {
-            let applied = self.state.apply_segment(segment, &FakeVerifier);
-            self.log.extend(applied.entries);
+        for segment in self.segments.clone() {
+            let entries = self.apply(&segment);
+            self.log.extend(entries);
         }
         let same = before.iter().zip(&self.log).take_while(|(a, b)| a == b);
         self.log[same.count()..].to_vec()

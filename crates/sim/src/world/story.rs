@@ -5,9 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::{
-    AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Effect, Event, Reject, SendOutcome, StreamId,
-};
+use quorate_engine::{ChainAsk, Effect, Event, Reject, StreamId};
 use quorate_protocol::wire::board_event::Event as Happened;
 use quorate_protocol::wire::{BoardEntry, BoardEvent, GoodbyeReason};
 use quorate_protocol::words::{accusation_word, violation_word};
@@ -17,7 +15,7 @@ use crate::liars::Lie;
 use crate::plan::text::Member;
 use crate::plan::{Act, Disk, Handed};
 use crate::world::World;
-use crate::world::chain::{self, Mined};
+use crate::world::chain::Mined;
 use crate::world::happening::Happening;
 
 mod faults;
@@ -121,7 +119,11 @@ impl Story {
         self.catch_up(world);
         match what {
             Happening::Entry { view, entry } => self.entry(world, *view, entry),
-            Happening::Event { place, event } => self.event(world, *place, event),
+            Happening::Event { event, .. } => {
+                if let Event::StreamUp { stream, peer, .. } = event {
+                    self.peers.insert(*stream, peer.clone());
+                }
+            }
             Happening::Effect { place, effect } => self.effect(world, *place, effect),
             Happening::Lied { place, lie } => self.lie(world, *place, lie),
             Happening::Answered { client, result } => {
@@ -228,30 +230,6 @@ impl Story {
 
     // ---- engines
 
-    fn event(&mut self, world: &World, place: usize, event: &Event) {
-        let said = match event {
-            Event::StreamUp { stream, peer, .. } => {
-                self.peers.insert(*stream, peer.clone());
-                return;
-            }
-            Event::Chain {
-                answer: ChainAnswer::Sent(sent),
-                ..
-            } => match sent {
-                SendOutcome::Accepted => return,
-                SendOutcome::NonceTooLow => "hears from the chain: the nonce is used".into(),
-                SendOutcome::Underpriced => "hears from the chain: the fee is too low".into(),
-                SendOutcome::Unknown(_) => "hears nothing from the chain".into(),
-            },
-            Event::Audit {
-                answer: AuditAnswer::Conflict(why),
-                ..
-            } => format!("hears from the audit store: {why}"),
-            _ => return,
-        };
-        self.does(world, place, &said);
-    }
-
     fn effect(&mut self, world: &World, place: usize, effect: &Effect) {
         let said = match effect {
             Effect::Sign {
@@ -260,24 +238,10 @@ impl Story {
                 Some(said) => said,
                 None => return,
             },
-            Effect::Audit { ask, .. } => match ask {
-                AuditAsk::Pending { tx_id, .. } => format!("writes the PENDING row of {tx_id}"),
-                AuditAsk::Variant { tx_id, attempt, .. } => {
-                    format!("stores the signed bytes of {tx_id}{}", again(*attempt))
-                }
-                AuditAsk::Variants { .. } | AuditAsk::Attempted { .. } => return,
-            },
             Effect::Chain {
                 ask: ChainAsk::Deliver(delivery),
                 ..
             } => format!("hands over nonce {}", delivery.nonce),
-            Effect::Chain {
-                ask: ChainAsk::Send { raw },
-                ..
-            } => match chain::read(raw) {
-                Some((nonce, attempt, _)) => format!("sends nonce {nonce}{}", again(attempt)),
-                None => "sends an invalid transaction to the chain".into(),
-            },
             Effect::Close { stream, goodbye } => {
                 let Some(peer) = self.peers.get(stream) else {
                     return;
@@ -475,13 +439,6 @@ fn lies(said: &str, to: &str) -> String {
     match to {
         "" => format!("lies: {said}"),
         to => format!("lies: {said}, to {to}"),
-    }
-}
-
-fn again(attempt: u32) -> String {
-    match attempt {
-        0 => String::new(),
-        attempt => format!(", attempt {attempt}"),
     }
 }
 

@@ -154,6 +154,8 @@ fn a_replayer_repeats_each_statement_at_once_and_the_old_ones_later() {
         }],
         evidence: vec![wire::Misbehaviour::default()],
         heads: Vec::new(),
+        reports: Vec::new(),
+        direct: false,
     };
     let mut plain = heard.clone();
     plain.votes[0].traceparent.clear();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_crypto::{
     Ed25519Verifier, EthereumKey, GenesisParams, SigningKey, make_genesis, make_member_record,
 };
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, SendOutcome, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
 use quorate_protocol::evm::contracts::{COURIER, FACTORY, MULTI_SEND};
 use quorate_protocol::evm::{Amount, Call, ChainAddress, Safe, SafeTx, Word, abi, keccak};
 use quorate_protocol::wire::{ChainKind, ChainOutcome, ChainTarget, PayloadEncoding, Reservation};
@@ -381,8 +381,7 @@ async fn a_node_with_a_wallet_pays_by_itself() {
         gas: payment.gas,
         changes_owners: false,
     });
-    let accepted = ChainAnswer::Sent(SendOutcome::Accepted);
-    assert_eq!(ethereum.ask(ask).await, accepted);
+    assert_eq!(ethereum.ask(ask).await, ChainAnswer::Delivered);
     while chained.anvil.balance(ChainAddress([7; 20])) == 0 {
         chained.settle(&ethereum).await;
     }

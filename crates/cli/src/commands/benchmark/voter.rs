@@ -69,6 +69,10 @@ async fn carry(client: &Client, mut jobs: mpsc::UnboundedReceiver<Job>) -> Resul
                 let _ = votes.send(SubmitStreamRequest { id, submit, timeout_ms });
             }
             result = results.message() => {
+                if waiting.is_empty() && jobs.is_closed() {
+                    // The benchmark is over, and its connections are closing.
+                    return Ok(());
+                }
                 let result = result?.ok_or_else(|| Status::aborted("the stream ended"))?;
                 if let Some((answer, outcome)) = waiting.remove(&result.id).zip(result.result) {
                     let _ = answer.send(outcome);

@@ -89,6 +89,8 @@ enum ChainArg {
     Ledger,
     /// On Ethereum, from an account that the trustees own
     Ethereum,
+    /// On no chain, because the cluster only issues decision certificates
+    None,
 }
 
 /// A trustee's chain key, and where it is.
@@ -196,7 +198,7 @@ async fn make(args: &RequestArgs, chain: Option<&ChainKey>) -> Outcome<Requested
 /// Loads the chain key or creates one. A new key is on disk before its address is published.
 fn chain_key(args: &RequestArgs) -> Outcome<Option<ChainKey>> {
     let password = args.chain_password_file.as_deref();
-    if args.chain == ChainArg::Ledger {
+    if args.chain != ChainArg::Ethereum {
         let given = args.chain_key.is_some() || password.is_some() || args.chain_signer.is_some();
         return match given {
             false => Ok(None),

@@ -22,6 +22,8 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules
+A cluster without a chain only issues decision certificates:
+  quorate rules init --cluster oracle --threshold 4 --members members/ -o genesis.rules --chain none
 For a cluster that pays on Ethereum, the member records must contain chain keys. In the second
 example, the trustees vote on numbers that are passed to one contract:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
@@ -51,6 +53,10 @@ pub(super) struct InitArgs {
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
+    /// What happens with a decided value [default: ethereum with --chain-id, otherwise ledger]
+    #[arg(long, value_enum, requires_if("ethereum", "chain_id"))]
+    chain: Option<Chain>,
+
     #[command(flatten)]
     policy: PolicyArgs,
 
@@ -59,6 +65,16 @@ pub(super) struct InitArgs {
 
     #[command(flatten)]
     ethereum: EthereumArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Chain {
+    /// It is paid on the embedded ledger, a file for development that all nodes must share
+    Ledger,
+    /// It is paid from a Safe that the trustees own
+    Ethereum,
+    /// Nothing is paid. A ballot is CONFIRMED when it has its decision certificate
+    None,
 }
 
 /// The policies of a genesis, with the defaults of the protocol.
@@ -123,8 +139,9 @@ struct LedgerArgs {
     first_nonce: u64,
 
     /// The depth at which a block of the embedded ledger counts as final. 1 means the latest block
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    confirmations: u32,
+    /// [default: 1]
+    #[arg(long, value_name = "N")]
+    confirmations: Option<u32>,
 }
 
 /// Where the trustees pay on Ethereum, and what.
@@ -308,6 +325,12 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
     params.settle_window_ms = policy.settle_window_ms;
     params.clock_skew_ms = policy.clock_skew_ms;
     if let Some(chain_id) = args.ethereum.chain_id {
+        if args.chain.is_some_and(|chain| chain != Chain::Ethereum) {
+            return Err(
+                Failure::usage("--chain-id applies only to --chain ethereum")
+                    .hint("remove either --chain or --chain-id"),
+            );
+        }
         params.chain = args.ethereum.target(chain_id)?;
         return Ok(params);
     }
@@ -319,13 +342,24 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
         );
         return Err(Failure::usage(message).hint(
             "add --chain-id <N> --endpoint <URL>. The chain id is 1 for Ethereum mainnet and \
-                 11155111 for Sepolia",
+             11155111 for Sepolia. For any other cluster, create the records without `--chain \
+             ethereum`",
         ));
     }
     params.chain.account.clone_from(&ledger.account);
     params.chain.destination.clone_from(&ledger.destination);
     params.chain.first_nonce = ledger.first_nonce;
-    params.chain.confirmations = ledger.confirmations;
+    params.chain.confirmations = ledger.confirmations.unwrap_or(1);
+    if args.chain == Some(Chain::None) {
+        if ledger.confirmations.is_some() {
+            return Err(
+                Failure::usage("--confirmations does not apply to --chain none")
+                    .hint("remove --confirmations"),
+            );
+        }
+        params.chain.set_kind(ChainKind::None);
+        (params.chain.chain_id, params.chain.confirmations) = ("none".into(), 0);
+    }
     Ok(params)
 }
 

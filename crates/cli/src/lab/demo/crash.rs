@@ -1,10 +1,11 @@
 //! The demo scenario in which a node crashes just after it sent a transaction to the chain.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_engine::{AuditAsk, Effect};
+use quorate_engine::{ChainAsk, Effect};
 use quorate_node::{Faults, Stopped};
-use quorate_protocol::NodeId;
+use quorate_protocol::{Domain, NodeId};
 use quorate_wire::v1::{BallotState, Standing};
 
 use super::check::Report;
@@ -29,17 +30,25 @@ pub(super) async fn after_sending(report: &mut Report, theatre: &Theatre) -> Out
 }
 
 /// Crashes the first node that gets a transaction accepted by the chain, before that node can
-/// record that it sent the transaction.
+/// tell anybody what became of the transaction.
 fn crash_after_sending(node_id: NodeId, crashed: Crashed) -> Faults {
+    let has_sent = AtomicBool::new(false);
     Faults::crash_before(move |effect| {
-        let sent = matches!(
+        if let Effect::Chain {
+            ask: ChainAsk::Deliver(_),
+            ..
+        } = effect
+        {
+            has_sent.store(true, Ordering::Relaxed);
+        }
+        let observes = matches!(
             effect,
-            Effect::Audit {
-                ask: AuditAsk::Attempted { .. },
+            Effect::Sign {
+                domain: Domain::Observation | Domain::Report,
                 ..
             }
         );
-        if !sent {
+        if !observes || !has_sent.load(Ordering::Relaxed) {
             return false;
         }
         let mut first = crashed.lock().unwrap_or_else(PoisonError::into_inner);

@@ -77,7 +77,7 @@ enum Words {
 enum News {
     Met(NodeId),
     Refused(NodeId),
-    Heard(NodeId, frame::Body),
+    Heard(NodeId, Box<frame::Body>),
 }
 
 async fn lie(
@@ -261,7 +261,7 @@ async fn talk(
             }
             heard = session.receive() => match heard {
                 Ok(body) => {
-                    if tell.send(News::Heard(peer.clone(), body)).await.is_err() {
+                    if tell.send(News::Heard(peer.clone(), Box::new(body))).await.is_err() {
                         return;
                     }
                 }

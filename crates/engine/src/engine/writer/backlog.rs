@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::segment::{MAX_BATCH_LEN, MAX_MESSAGES};
 use quorate_protocol::state::LogState;
-use quorate_protocol::statement::{self, Vote, VoteBody};
+use quorate_protocol::statement::{self, Header, ReportBody, Signed, Vote, VoteBody};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{LogMessage, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
@@ -24,11 +24,21 @@ const OVERDUE_MS: u64 = 5_000;
 /// trustee can fill only its own.
 pub(in crate::engine) const MOST_HELD: usize = 65_536;
 
+/// How long a report waits for those of the other members, in milliseconds.
+const REPORTS_MS: u64 = 50;
+
+/// The most reports of one peer that are held. The peer writes any further ones itself.
+const MOST_REPORTS: usize = 64;
+
 /// A message that the log lacks.
 struct Waiting {
     message: LogMessage,
     digest: [u8; 32],
     vote: Option<(NodeId, TxId)>,
+    /// A vote's content, from the first time that it was compared with the state.
+    parsed: Option<Box<(Header, VoteBody)>>,
+    /// The peer whose report this is.
+    reporter: Option<NodeId>,
     /// The time that a vote bears.
     dated_ms: u64,
     /// When the message arrived, on the monotonic clock. It is 0 for messages that only this node
@@ -54,9 +64,10 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::Act(signed)
         | Said::Boot(signed)
         | Said::Move(signed)
+        | Said::Report(signed)
         | Said::Head(signed) => Some(signed),
         Said::Proposal(proposal) => proposal.act.as_ref(),
-        Said::Note(_) | Said::Equivocation(_) => None,
+        Said::Note(_) | Said::Equivocation(_) | Said::Supports(_) => None,
     }
 }
 
@@ -81,6 +92,8 @@ pub(in crate::engine) struct Backlog {
     votes: BTreeMap<(NodeId, TxId), usize>,
     /// How many of them are peers' votes, by trustee.
     shares: BTreeMap<NodeId, usize>,
+    /// How many of them are peers' reports, by member.
+    reports: BTreeMap<NodeId, usize>,
     /// Which of them are this node's own votes, each with its length; and the sum of those.
     own: BTreeMap<u64, usize>,
     own_bytes: usize,
@@ -102,13 +115,21 @@ impl Backlog {
             }
             _ => 0,
         };
-        self.add(now, said, None, dated_ms);
+        if let Some(digest) = signed_in(&said).map(digest_of) {
+            self.add(now, (said, digest), None, dated_ms);
+        }
     }
 
     /// Holds a peer's vote if its trustee is within its share. At most two votes per trustee and
     /// transaction are held, because evidence needs no more.
-    pub(in crate::engine) fn hold(&mut self, now: Now, vote: &Vote, share: usize) -> Holds {
-        if self.places.contains_key(&digest_of(&vote.signed)) {
+    pub(in crate::engine) fn hold(
+        &mut self,
+        now: Now,
+        vote: &Vote,
+        digest: [u8; 32],
+        share: usize,
+    ) -> Holds {
+        if self.places.contains_key(&digest) {
             return Holds::Already;
         }
         let key = (vote.node_id.clone(), vote.body.tx_id.clone());
@@ -118,14 +139,29 @@ impl Backlog {
             return Holds::NoRoom;
         }
         let said = Said::Vote(vote.signed.clone());
-        self.add(now, said, Some(key), vote.body.time_ms);
+        self.add(now, (said, digest), Some(key), vote.body.time_ms);
         Holds::New
     }
 
-    fn add(&mut self, now: Now, said: Said, vote: Option<(NodeId, TxId)>, dated_ms: u64) {
-        let Some(digest) = signed_in(&said).map(digest_of) else {
-            return;
-        };
+    /// Holds a peer's report, unless too many of that peer are waiting.
+    pub(in crate::engine) fn hold_report(&mut self, now: Now, report: Signed<ReportBody>) {
+        let next = self.arrived + 1;
+        if self.reports.get(&report.node_id) < Some(&MOST_REPORTS) {
+            self.put(now, Said::Report(report.signed));
+        }
+        if let Some(added) = self.waiting.get_mut(&next) {
+            *self.reports.entry(report.node_id.clone()).or_default() += 1;
+            added.reporter = Some(report.node_id);
+        }
+    }
+
+    fn add(
+        &mut self,
+        now: Now,
+        (said, digest): (Said, [u8; 32]),
+        vote: Option<(NodeId, TxId)>,
+        dated_ms: u64,
+    ) {
         if self.places.contains_key(&digest) {
             return;
         }
@@ -144,6 +180,8 @@ impl Backlog {
             message: message(said),
             digest,
             vote,
+            parsed: None,
+            reporter: None,
             dated_ms,
             since: if alone { 0 } else { now.mono_ms },
         };
@@ -155,13 +193,23 @@ impl Backlog {
         let number = state.head().number;
         let (at, arrived) = std::mem::replace(&mut self.sifted, (number, self.arrived));
         let from = if at == number { arrived + 1 } else { 0 };
-        self.keep(from, |message| state.wants(message));
+        self.retain(from, |waiting| {
+            if let (None, Some(Said::Vote(vote))) = (&waiting.parsed, &waiting.message.said) {
+                waiting.parsed = statement::parse(&vote.statement).ok().map(Box::new);
+            }
+            match waiting.parsed.as_deref() {
+                Some((header, body)) => state.wants_parsed_vote(header, body),
+                None => state.wants(&waiting.message),
+            }
+        });
     }
 
     pub(super) fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
-        let gone = self
-            .waiting
-            .extract_if(from.., |_, waiting| !keeps(&waiting.message));
+        self.retain(from, |waiting| keeps(&waiting.message));
+    }
+
+    fn retain(&mut self, from: u64, keeps: impl Fn(&mut Waiting) -> bool) {
+        let gone = self.waiting.extract_if(from.., |_, it| !keeps(it));
         for (_, gone) in gone.collect::<Vec<_>>() {
             self.forget(gone);
         }
@@ -170,6 +218,9 @@ impl Backlog {
     fn forget(&mut self, gone: Waiting) {
         let place = self.places.remove(&gone.digest);
         self.own_bytes -= place.and_then(|place| self.own.remove(&place)).unwrap_or(0);
+        if let Some(reporter) = &gone.reporter {
+            less(&mut self.reports, reporter);
+        }
         if let Some(vote) = gone.vote {
             less(&mut self.shares, &vote.0);
             less(&mut self.votes, &vote);
@@ -183,7 +234,10 @@ impl Backlog {
             return;
         }
         for said in messages.iter().filter_map(|message| message.said.as_ref()) {
-            if let Said::Vote(signed) | Said::Accusation(signed) | Said::Boot(signed) = said
+            if let Said::Vote(signed)
+            | Said::Accusation(signed)
+            | Said::Boot(signed)
+            | Said::Report(signed) = said
                 && let Some(place) = self.places.get(&digest_of(signed))
                 && let Some(gone) = self.waiting.remove(place)
             {
@@ -248,7 +302,13 @@ impl Backlog {
 
     /// Since when the oldest waits that can go into the log now.
     pub(super) fn oldest(&self, state: &LogState, now: Now) -> Option<u64> {
-        self.timely(state, now).map(|waiting| waiting.since).min()
+        // Fewer than t reports conclude nothing, so they wait a moment for the others.
+        let few = self.reports.len() + 1 < state.rules().threshold();
+        let since = |waiting: &Waiting| match waiting.message.said {
+            Some(Said::Report(_)) if few => waiting.since + REPORTS_MS,
+            _ => waiting.since,
+        };
+        self.timely(state, now).map(since).min()
     }
 
     /// Why no further ballot should be opened, if none should. This node writes itself after

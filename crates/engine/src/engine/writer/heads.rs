@@ -184,7 +184,13 @@ impl Engine {
             heads: vec![head.signed.clone()],
             ..wire::Batch::default()
         };
-        self.broadcast(now, batch);
+        // Nodes with few streams need heads too, so one head in each interval goes through the mesh.
+        if now.mono_ms >= self.writer.spread_mono {
+            self.writer.spread_mono = now.mono_ms + HEAD_EVERY_MS;
+            self.spread(now, batch);
+        } else {
+            self.broadcast(now, batch);
+        }
         // This node's latest head always replaces its previous one, even if the clock went back.
         self.writer.heads.insert(head.node_id.clone(), head);
         self.writer.heard += 1;

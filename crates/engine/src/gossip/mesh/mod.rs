@@ -195,6 +195,22 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         message: M,
         bytes: usize,
     ) {
+        self.take(now_ms, from, (id, author, message, bytes), true);
+    }
+
+    /// Like [`Self::accept`], for a message that its author has sent to everybody. It is not
+    /// pushed, but it is announced, so that a peer that has missed it can request it.
+    pub fn offer(&mut self, now_ms: u64, from: Option<&P>, message: (MessageId, P, M, usize)) {
+        self.take(now_ms, from, message, false);
+    }
+
+    fn take(
+        &mut self,
+        now_ms: u64,
+        from: Option<&P>,
+        (id, author, message, bytes): (MessageId, P, M, usize),
+        pushes: bool,
+    ) {
         if self.cache.has_seen(&id) {
             return;
         }
@@ -210,7 +226,8 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         let mut known_by: BTreeSet<P> = self.wants.came(&id).into_iter().collect();
         known_by.extend(from.cloned());
         known_by.insert(author.clone());
-        for to in self.eager(from.is_none()) {
+        let eager = pushes.then(|| self.eager(from.is_none()));
+        for to in eager.into_iter().flatten() {
             if !known_by.contains(&to) {
                 self.counts.pushed += 1;
                 self.sends.entry(to).or_default().push(message.clone());

@@ -30,9 +30,11 @@ const BASE: Head = Head {
 };
 
 fn order((replica, writer): &mut (Replica, Writer), len: usize) {
-    replica
-        .submit(0, vec![replica.head().number as u8; len].into())
-        .unwrap();
+    // The log is compressed, so only bytes without a pattern fill a file.
+    let (mut batch, seed) = (vec![0; len], replica.head().number.to_le_bytes());
+    let mut stream = blake3::Hasher::new().update(&seed).finalize_xof();
+    stream.fill(&mut batch);
+    replica.submit(0, batch.into()).unwrap();
     writer.write(replica.step(0).records, replica).unwrap();
 }
 

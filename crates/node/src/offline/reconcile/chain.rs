@@ -42,6 +42,9 @@ pub(crate) async fn compare(
     collected: Vec<Submission>,
 ) -> (Vec<Reserved>, Option<String>) {
     let mut all = Vec::new();
+    if !log_state.rules().settlement().is_observed() {
+        return (all, None);
+    }
     let ballots = log_state.ballots().filter_map(|ballot| {
         let reservation = ballot.reservation.clone()?;
         Some((ballot.tx_id.clone(), ballot.state, reservation))

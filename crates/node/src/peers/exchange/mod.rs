@@ -32,6 +32,7 @@ use crate::watch::metrics::Meter;
 pub use codec::RawCodec;
 pub(crate) use dial::Dialler;
 pub use pack::MAX_FRAME;
+pub(crate) use pack::Tracer;
 #[cfg(feature = "lab")]
 pub use raw::{RawError, RawSession, RawTarget, raw_session};
 pub(crate) use roster::Roster;

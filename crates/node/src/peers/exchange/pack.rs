@@ -23,25 +23,41 @@ fn len_of(said: &Said) -> usize {
         | Said::Observation(signed)
         | Said::Accusation(signed)
         | Said::OperatorAct(signed)
+        | Said::Report(signed)
         | Said::Head(signed) => signed.encoded_len(),
     }
 }
 
-/// Gives a vote the context of its transaction's trace, unless it has one.
-fn traced(mut said: Said) -> Said {
-    if let Said::Vote(vote) = &mut said
-        && vote.traceparent.is_empty()
-        && let Some(signed) = &vote.vote
-        && let Ok((header, body)) = statement::parse::<VoteBody>(&signed.statement)
-    {
-        let context = TraceContext::decision(&header.cluster_id, &body.tx_id);
-        vote.traceparent = context.to_string();
-    }
-    said
+/// Gives outgoing votes the context of their transaction's trace. A vote goes to all peers in a
+/// row, so the last context is remembered.
+#[derive(Default)]
+pub(crate) struct Tracer {
+    statement: Vec<u8>,
+    context: String,
 }
 
-/// A `traceparent` is this long.
-const TRACEPARENT: usize = 64;
+impl Tracer {
+    pub(crate) fn trace(&mut self, frame: &mut Frame) {
+        let Some(frame::Body::Batch(batch)) = &mut frame.body else {
+            return;
+        };
+        for vote in batch
+            .votes
+            .iter_mut()
+            .filter(|it| it.traceparent.is_empty())
+        {
+            let Some(signed) = &vote.vote else { continue };
+            if signed.statement != self.statement {
+                let Ok((header, body)) = statement::parse::<VoteBody>(&signed.statement) else {
+                    continue;
+                };
+                self.context = TraceContext::decision(&header.cluster_id, &body.tx_id).to_string();
+                self.statement.clone_from(&signed.statement);
+            }
+            vote.traceparent.clone_from(&self.context);
+        }
+    }
+}
 
 /// Packs frames that wait, in order: batches that follow each other become one, as
 /// long as that stays under `limit` bytes.
@@ -59,13 +75,17 @@ pub(crate) fn pack(frames: impl IntoIterator<Item = Frame>, limit: usize) -> Vec
     for frame in frames {
         match frame.body {
             Some(frame::Body::Batch(statements)) => {
+                let direct = statements.direct;
+                if direct != batch.direct {
+                    flush(&mut batch, &mut len, &mut packed);
+                }
                 for said in Said::all_of(statements) {
-                    let more = len_of(&said) + TRACEPARENT;
+                    let more = len_of(&said);
                     if len + more + MARGIN > limit {
                         flush(&mut batch, &mut len, &mut packed);
                     }
-                    len += more;
-                    traced(said).put_into(&mut batch);
+                    (len, batch.direct) = (len + more, direct);
+                    said.put_into(&mut batch);
                 }
             }
             body => {
@@ -139,6 +159,24 @@ mod tests {
     }
 
     #[test]
+    fn direct_statements_stay_apart_from_those_to_be_relayed() {
+        let cluster = Cluster::new(4, 3);
+        let frames = [false, true, true, false].map(|direct| {
+            let mut frame = votes(&cluster, 0, 1);
+            if let Some(frame::Body::Batch(batch)) = &mut frame.body {
+                batch.direct = direct;
+            }
+            frame
+        });
+        let packed = pack(frames, MAX_FRAME);
+        let found: Vec<_> = batches(&packed)
+            .iter()
+            .map(|it| (it.direct, it.votes.len()))
+            .collect();
+        assert_eq!(found, [(false, 1), (true, 2), (false, 1)]);
+    }
+
+    #[test]
     fn no_packed_frame_is_larger_than_the_limit() {
         let cluster = Cluster::new(4, 3);
         let limit = 4096;
@@ -154,10 +192,16 @@ mod tests {
     #[test]
     fn every_vote_carries_the_trace_of_its_transaction() {
         let cluster = Cluster::new(4, 3);
-        let packed = pack([votes(&cluster, 0, 1)], MAX_FRAME);
-        let found: TraceContext = batches(&packed)[0].votes[0].traceparent.parse().unwrap();
-        let expected = TraceContext::decision(&cluster.rules().cluster_id(), &tx("tx0"));
-        assert_eq!(found, expected);
+        let mut tracer = Tracer::default();
+        for count in [1, 1, 2] {
+            let mut frames = [votes(&cluster, 0, count)];
+            tracer.trace(&mut frames[0]);
+            for (i, vote) in batches(&frames)[0].votes.iter().enumerate() {
+                let tx_id = tx(&format!("tx{i}"));
+                let expected = TraceContext::decision(&cluster.rules().cluster_id(), &tx_id);
+                assert_eq!(vote.traceparent.parse(), Ok(expected));
+            }
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prost::Message as _;
 use quorate_engine::{Durable, JournalEntry, Record};
+use quorate_log::packed::pack;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
 use quorate_protocol::{Choice, ClusterId, Domain, NodeId, TxId};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, params};
@@ -23,7 +24,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, param
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 5;
+const SCHEMA: i64 = 6;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,6 +181,11 @@ INSERT INTO floor VALUES (1, 1);
 DROP TABLE seen;
 ";
 
+/// What version 6 adds: new segments are compressed. Those that are stored already stay as they are.
+const V6: &str = "
+ALTER TABLE segment ADD COLUMN packed INTEGER NOT NULL DEFAULT 0;
+";
+
 impl Journal {
     /// Opens the journal in `data_dir`, makes directory and journal if there are
     /// none, and keeps every other process out of the directory.
@@ -219,7 +225,7 @@ impl Journal {
                 params![node_id.as_str(), cluster_id.as_bytes()],
             )?;
         }
-        for (since, tables) in [(2, V2), (3, V3), (4, V4), (5, V5)] {
+        for (since, tables) in [(2, V2), (3, V3), (4, V4), (5, V5), (6, V6)] {
             if version < since {
                 transaction.execute_batch(tables)?;
             }
@@ -355,7 +361,15 @@ impl Journal {
     /// # Errors
     /// [`JournalError`].
     pub fn lookup(&self, tx_id: &TxId) -> Result<JournalEntry, JournalError> {
+        // Most transactions are new. One query finds that out, and takes the read lock only once.
+        let mut any = self.connection.prepare_cached(
+            "SELECT 1 FROM guard WHERE tx_id = ?1 UNION ALL SELECT 1 FROM verdict WHERE tx_id = ?1
+             UNION ALL SELECT 1 FROM final WHERE tx_id = ?1",
+        )?;
         let key = params![tx_id.as_str()];
+        if !any.exists(key)? {
+            return Ok(JournalEntry::default());
+        }
         let mut guard = self
             .connection
             .prepare_cached("SELECT choice, statement FROM guard WHERE tx_id = ?1")?;
@@ -486,8 +500,14 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             segment,
         } => run(
             "INSERT OR REPLACE INTO segment VALUES (?1, ?2, ?3,
-                 length(?4) + ifnull((SELECT total FROM segment WHERE number = ?1 - 1), 0), ?4)",
-            params![to_sql(*number)?, previous, column(*time_ms), segment],
+                 ?5 + ifnull((SELECT total FROM segment WHERE number = ?1 - 1), 0), ?4, 1)",
+            params![
+                to_sql(*number)?,
+                previous,
+                column(*time_ms),
+                pack(segment),
+                column(segment.len() as u64)
+            ],
         ),
     }
 }

@@ -4,9 +4,10 @@
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use quorate_log::packed::unpack;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::ReadLogResponse;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::{Connection, OpenFlags, Row};
 
 use super::{Journal, JournalError, column, from_sql, to_sql};
 
@@ -55,7 +56,7 @@ impl Journal {
     ) -> Result<u64, JournalError> {
         let floor = self.floor()?;
         let mut old = self.connection.prepare(
-            "SELECT number, previous, segment FROM segment
+            "SELECT * FROM segment
              WHERE number > ?1 AND number <= ifnull((
                  SELECT min(number) FROM segment WHERE number BETWEEN ?1 AND ?2
                      AND time_ms >= ?3
@@ -73,7 +74,7 @@ impl Journal {
             };
             // A new node verifies older segments against the store's first one, so that segment
             // must name its predecessor correctly.
-            if Head::before(&row.get::<_, Vec<u8>>(2)?) == Some(before) {
+            if Head::before(&segment_in(row)?) == Some(before) {
                 let sql = "UPDATE floor SET number = ?1";
                 self.connection.execute(sql, [to_sql(number)?])?;
                 return Ok(number);
@@ -99,6 +100,17 @@ impl Journal {
     }
 }
 
+/// The bytes of the segment in a whole row. Commands also read journals that no node of this version
+/// has opened, and those lack the column `packed`.
+fn segment_in(row: &Row<'_>) -> Result<Vec<u8>, JournalError> {
+    let stored: Vec<u8> = row.get("segment")?;
+    if !row.get("packed").unwrap_or(false) {
+        return Ok(stored);
+    }
+    let number: i64 = row.get("number")?;
+    unpack(&stored).ok_or_else(|| JournalError::Corrupt(format!("segment {number} cannot be read")))
+}
+
 /// Some of these segments in an `order`, and the digest before the last that was read.
 fn page(
     connection: &Connection,
@@ -106,12 +118,12 @@ fn page(
     order: &str,
 ) -> Result<(Vec<Vec<u8>>, Vec<u8>), JournalError> {
     let mut select = connection.prepare_cached(&format!(
-        "SELECT segment, previous FROM segment WHERE number BETWEEN ?1 AND ?2 ORDER BY number {order}"
+        "SELECT * FROM segment WHERE number BETWEEN ?1 AND ?2 ORDER BY number {order}"
     ))?;
     let mut rows = select.query([*numbers.start(), *numbers.end()].map(column))?;
     let (mut segments, mut previous, mut len) = (Vec::new(), Vec::new(), 0);
     while let Some(row) = rows.next()? {
-        let segment: Vec<u8> = row.get(0)?;
+        let segment = segment_in(row)?;
         len += segment.len();
         if len > MOST_READ && !segments.is_empty() {
             break;

@@ -90,6 +90,7 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     state.set(Some(1));
     let pulse = watch::Sender::new(Pulse::default());
     let following = Own {
+        is_awaited: true,
         node_id: own.clone(),
         store: state.clone(),
         pulse: pulse.subscribe(),

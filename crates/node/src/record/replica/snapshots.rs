@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use quorate_log::packed::{pack, unpack};
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{Archive, Archived, ListCursor, LogState, Snapshot, Whole};
 use quorate_protocol::wire::BallotState;
@@ -27,6 +28,7 @@ impl Replica {
             .select("SELECT state FROM snapshot", [], |row| row.get(0))
             .pop();
         if let Some(state) = state {
+            let state = unpack(&state).unwrap_or_default();
             if let Some(log_state) = LogState::restore(&state, rules, self.clone())
                 && self.digest(log_state.revision()).is_some()
                 && holds(log_state.head())?
@@ -51,7 +53,10 @@ impl Replica {
     pub(crate) fn store(&self, snapshot: &Snapshot) -> Result<(), JournalError> {
         let mut connection = self.connection();
         let all = connection.transaction()?;
-        all.execute("REPLACE INTO snapshot VALUES (1, ?1)", [&snapshot.state])?;
+        all.execute(
+            "REPLACE INTO snapshot VALUES (1, ?1)",
+            [pack(&snapshot.state)],
+        )?;
         for (tx_id, row) in &snapshot.ballots {
             let Some(Archived { state, whole }) = row else {
                 let mut delete = all.prepare_cached("DELETE FROM ballots WHERE tx_id = ?1")?;
@@ -65,7 +70,7 @@ impl Replica {
                 i32::from(*state),
                 whole.map(|whole| column(whole.opened_ms)),
                 whole.map(|whole| column(whole.alarm_ms)),
-                whole.map(|whole| &whole.bytes),
+                whole.map(|whole| pack(&whole.bytes)),
             ])?;
         }
         for (nonce, tx_id) in &snapshot.nonces {
@@ -90,12 +95,13 @@ impl Archive for Replica {
         let read = |row: &Row<'_>| {
             let state =
                 BallotState::try_from(row.get::<_, i32>(0)?).map_err(FromSqlError::other)?;
-            let whole = match row.get(3)? {
+            let whole = match row.get_ref(3)?.as_blob_or_null()? {
                 None => None,
                 Some(bytes) => Some(Whole {
                     opened_ms: time(row, 1)?,
                     alarm_ms: time(row, 2)?,
-                    bytes,
+                    // The state notices that empty bytes are damaged.
+                    bytes: unpack(bytes).unwrap_or_default(),
                 }),
             };
             Ok(Archived { state, whole })

@@ -5,26 +5,21 @@
 use std::time::Duration;
 
 use quorate_chain::{Chain, ChainError};
-use quorate_engine::{ChainAnswer, ChainAsk, SendOutcome};
+use quorate_engine::{ChainAnswer, ChainAsk};
 use quorate_protocol::wire::SignedStatement;
 use tokio::time::timeout;
 
 /// How long an endpoint of the chain may take.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// Returns the chain's answers. If a send times out, its outcome is unknown.
+/// Returns the chain's answers.
 pub(super) async fn answered(chain: &dyn Chain, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
-    let sends = asks.iter().map(|ask| matches!(ask, ChainAsk::Send { .. }));
-    let sends: Vec<bool> = sends.collect();
-    let silence = |sends| {
-        let why = format!("no answer within {} s", ANSWER.as_secs());
-        match sends {
-            true => ChainAnswer::Sent(SendOutcome::Unknown(why)),
-            false => ChainAnswer::Unavailable(why),
-        }
-    };
+    let count = asks.len();
     let answers = timeout(ANSWER, chain.ask_all(asks)).await;
-    answers.unwrap_or_else(|_| sends.into_iter().map(silence).collect())
+    answers.unwrap_or_else(|_| {
+        let why = format!("no answer within {} s", ANSWER.as_secs());
+        vec![ChainAnswer::Unavailable(why); count]
+    })
 }
 
 /// Adds the chain key's approval to a signed statement.
@@ -82,14 +77,8 @@ mod tests {
             reservation,
             hint: Default::default(),
         };
-        let answers = answered(&Hangs, vec![look, ChainAsk::Send { raw: vec![1] }]).await;
-        let unknown = matches!(
-            answers[..],
-            [
-                ChainAnswer::Unavailable(_),
-                ChainAnswer::Sent(SendOutcome::Unknown(_))
-            ]
-        );
-        assert!(unknown, "{answers:?}");
+        let answers = answered(&Hangs, vec![look.clone(), look]).await;
+        let silence = ChainAnswer::Unavailable("no answer within 10 s".into());
+        assert_eq!(answers, [silence.clone(), silence]);
     }
 }

@@ -111,10 +111,6 @@ impl Driver {
                 self.traces.asks_chain(ticket, &ask, self.engine.state());
                 self.questions.chain.push((ticket, ask));
             }
-            Effect::Audit { ticket, ask } => {
-                self.traces.asks_audit(ticket, &ask);
-                self.questions.audit.push((ticket, ask));
-            }
             Effect::Send { stream, frame } => self.send(stream, frame, span),
             Effect::Close { stream, goodbye } => {
                 self.traces.closes(stream, &goodbye);
@@ -222,10 +218,11 @@ impl Driver {
         tokio::spawn(ask.instrument(span));
     }
 
-    fn send(&mut self, stream: StreamId, frame: quorate_protocol::wire::Frame, span: Span) {
+    fn send(&mut self, stream: StreamId, mut frame: quorate_protocol::wire::Frame, span: Span) {
         let Some(queue) = self.streams.get(&stream) else {
             return;
         };
+        self.tracer.trace(&mut frame);
         match queue.offer(frame) {
             Enqueued::Yes => {}
             Enqueued::Dropped => {

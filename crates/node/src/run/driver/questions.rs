@@ -2,7 +2,7 @@
 //! iteration are sent and answered together. Ballots that share a segment therefore share
 //! each commit on their way to the chain.
 
-use quorate_engine::{AuditAsk, ChainAsk, Event, Ticket};
+use quorate_engine::{ChainAnswer, ChainAsk, Event, Ticket};
 use quorate_protocol::TxId;
 use tracing::Span;
 
@@ -14,7 +14,6 @@ use crate::shared::mailbox::Message;
 pub(super) struct Questions {
     pub(super) journal: Vec<(Ticket, TxId, Span)>,
     pub(super) head: Vec<Ticket>,
-    pub(super) audit: Vec<(Ticket, AuditAsk)>,
     pub(super) chain: Vec<(Ticket, ChainAsk)>,
 }
 
@@ -24,7 +23,6 @@ impl Driver {
         let Questions {
             journal,
             head,
-            audit,
             chain,
         } = std::mem::take(&mut self.questions);
         if !head.is_empty() {
@@ -38,21 +36,13 @@ impl Driver {
                 head.into_iter().map(answer).collect()
             });
         }
-        if !audit.is_empty() {
-            let store = self.ports.audit.clone();
-            let (tickets, asks): (Vec<_>, _) = audit.into_iter().unzip();
-            self.ask_all(async move {
-                let answers = tickets.into_iter().zip(store.ask_all(asks).await);
-                answers
-                    .map(|(ticket, answer)| Event::Audit { ticket, answer })
-                    .collect()
-            });
-        }
-        if self.engine.state().rules().safe().is_some() {
-            // Ethereum requests share no commit, and one slow answer must not delay the others.
-            chain.into_iter().for_each(|ask| self.ask_chain(vec![ask]));
-        } else if !chain.is_empty() {
-            self.ask_chain(chain);
+        let is_look = |(_, ask): &(Ticket, ChainAsk)| matches!(ask, ChainAsk::Look { .. });
+        let (looks, deliveries): (Vec<_>, Vec<_>) = chain.into_iter().partition(is_look);
+        self.ask_chain(deliveries);
+        match self.engine.state().rules().settlement().is_immediate() {
+            true => self.ask_chain(looks),
+            // One slow answer of an endpoint must not delay the others.
+            false => looks.into_iter().for_each(|ask| self.ask_chain(vec![ask])),
         }
         for (ticket, tx_id, span) in journal {
             // Reading three rows by key takes less time than waking another thread.
@@ -64,10 +54,27 @@ impl Driver {
     }
 
     fn ask_chain(&self, asks: Vec<(Ticket, ChainAsk)>) {
-        let chain = self.ports.chain.clone();
-        let (tickets, asks): (Vec<_>, _) = asks.into_iter().unzip();
+        if asks.is_empty() {
+            return;
+        }
+        let (chain, audit) = (self.ports.chain.clone(), self.ports.audit.clone());
+        let (tickets, asks): (Vec<_>, Vec<_>) = asks.into_iter().unzip();
+        let reserved = asks.iter().filter_map(|ask| match ask {
+            ChainAsk::Deliver(delivery) if self.ports.audits_first => {
+                Some(self.engine.reserved_at(delivery.nonce))
+            }
+            _ => None,
+        });
+        let needed = reserved.max().and_then(|at| self.ports.feed.mark(at));
         self.ask_all(async move {
-            let answers = asked::answered(chain.as_ref(), asks).await;
+            let audited = match needed {
+                Some(mark) => audit.reaches(mark).await,
+                None => Ok(()),
+            };
+            let answers = match audited {
+                Ok(()) => asked::answered(chain.as_ref(), asks).await,
+                Err(why) => vec![ChainAnswer::Unavailable(why); asks.len()],
+            };
             let answers = tickets.into_iter().zip(answers);
             answers
                 .map(|(ticket, answer)| Event::Chain { ticket, answer })

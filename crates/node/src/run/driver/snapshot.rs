@@ -4,14 +4,16 @@
 use super::Driver;
 use crate::record::journal::JournalError;
 
-/// Entries and segments between two snapshots: some 500 ballots.
-const EVERY: u64 = 6_000;
+/// A snapshot is taken after about so many ballots. Each takes one entry for each member's vote,
+/// and four more.
+const BALLOTS: u64 = 500;
 
 impl Driver {
     /// Takes one if it is due. The segments up to here are durable.
     pub(super) async fn take_snapshot(&mut self) {
         let progress = self.engine.state().revision() + self.engine.position();
-        if progress < *self.snapshot_due.get_or_insert(progress + EVERY) {
+        let every = BALLOTS * (self.engine.state().rules().total() as u64 + 4).min(32);
+        if progress < *self.snapshot_due.get_or_insert(progress + every) {
             return;
         }
         let Some(snapshot) = self.engine.snapshot() else {
@@ -33,6 +35,6 @@ impl Driver {
         }
         // Each snapshot contains all open ballots, so take fewer when there are very many.
         let resident = self.engine.state().ballots().count() as u64;
-        self.snapshot_due = Some(progress + EVERY.max(4 * resident));
+        self.snapshot_due = Some(progress + every.max(4 * resident));
     }
 }

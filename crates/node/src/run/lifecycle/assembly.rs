@@ -156,6 +156,7 @@ pub(super) async fn assemble(
         beats: Arc::new(Beats::new(parts.health_limits.silence)),
         quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
         faults: parts.faults,
+        audits_first: parts.audits_first,
         shows_values: parts.telemetry.trace_values,
         stopping,
         ending,

@@ -92,6 +92,7 @@ pub(super) struct Common {
     pub(super) quota: Arc<Quota>,
     pub(super) faults: Faults,
     pub(super) shows_values: bool,
+    pub(super) audits_first: bool,
     pub(super) stopping: CancellationToken,
     pub(super) ending: CancellationToken,
     pub(super) drain: CancellationToken,
@@ -114,6 +115,7 @@ impl Common {
             rules: self.rules.clone(),
             store: self.store.clone(),
             audit: self.audit.clone(),
+            audits_first: self.audits_first,
             chain: self.chain.clone(),
             payments: self.payments.clone(),
             vote_key: vote_key.map(Arc::new),
@@ -350,6 +352,7 @@ impl Common {
             alerts: self.alerts.clone(),
         };
         let own = projector::Own {
+            is_awaited: self.audits_first,
             node_id: self.node_id.clone(),
             store: self.store.clone(),
             pulse: self.pulse.clone(),

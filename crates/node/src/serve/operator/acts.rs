@@ -219,10 +219,13 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
     else {
         return Some(ApiError::UnknownTransaction(tx_id));
     };
-    if log_state.rules().safe().is_none() {
-        let why = "this cluster pays on the embedded ledger, where a transaction cannot get \
-             stuck, so there is nothing to give up";
-        return refused(why.to_owned());
+    let settlement = log_state.rules().settlement();
+    if settlement.cancellation(0).is_none() {
+        return refused(format!(
+            "this cluster pays {}, where a transaction cannot get stuck, so there is nothing to \
+             give up",
+            settlement.place()
+        ));
     }
     let state_name = state_name(state);
     match state {

@@ -23,6 +23,8 @@ struct Seen {
     in_service: bool,
     signing_stopped: Option<String>,
     revision: u64,
+    protocol: u32,
+    holding_back: Vec<String>,
     ballots: Vec<BallotCount>,
     load: quorate_engine::Load,
 }
@@ -30,12 +32,15 @@ struct Seen {
 pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
     let look = node.mailbox.look(|engine, now| {
         let ballots = engine.state().census().into_iter();
+        let older = engine.state().holding_back(PROTOCOL_VERSION);
         Seen {
             wall_ms: now.wall_ms,
             generation: engine.generation(),
             in_service: engine.is_in_service(),
             signing_stopped: engine.signing_stopped(now),
             revision: engine.state().revision(),
+            protocol: engine.state().protocol(),
+            holding_back: older.map(ToString::to_string).collect(),
             ballots: ballots
                 .map(|(state, count)| BallotCount {
                     state: state.into(),
@@ -76,6 +81,8 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         generation: seen.generation,
         protocol_min: PROTOCOL_MIN,
         protocol_max: PROTOCOL_VERSION,
+        protocol: seen.protocol,
+        holding_back: seen.holding_back,
         in_service: seen.in_service,
         signing_stopped: seen.signing_stopped.unwrap_or_default(),
         ready: readiness.is_ready(),

@@ -13,9 +13,7 @@ use quorate_audit::rows::{
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{Block, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report};
-use quorate_engine::{
-    AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, Delivery, SendOutcome, Written,
-};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
 use quorate_protocol::evm::{Call, Word};
 use quorate_protocol::wire::{BallotState, BoardEntry};
@@ -150,18 +148,13 @@ impl<S: LogStore + ?Sized> LogStore for Timed<S> {
 fn chain_operation(ask: &ChainAsk) -> &'static str {
     match ask {
         ChainAsk::Look { .. } => "look",
-        ChainAsk::Prepare { .. } => "prepare",
-        ChainAsk::Send { .. } => "send",
         ChainAsk::Deliver(_) => "deliver",
     }
 }
 
 fn of_chain(answer: &ChainAnswer) -> &'static str {
     match answer {
-        ChainAnswer::Seen(_) | ChainAnswer::Prepared(_) => "ok",
-        ChainAnswer::Sent(SendOutcome::Accepted) => "ok",
-        ChainAnswer::Sent(SendOutcome::NonceTooLow | SendOutcome::Underpriced) => "refused",
-        ChainAnswer::Sent(SendOutcome::Unknown(_)) => "unknown",
+        ChainAnswer::Seen(_) | ChainAnswer::Delivered => "ok",
         ChainAnswer::Unavailable(_) => "unavailable",
     }
 }
@@ -236,35 +229,11 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
     }
 }
 
-/// What the audit store was asked about a submission.
-fn audit_operation(ask: &AuditAsk) -> &'static str {
-    match ask {
-        AuditAsk::Pending { .. } => "pending",
-        AuditAsk::Variant { .. } => "variant",
-        AuditAsk::Variants { .. } => "variants",
-        AuditAsk::Attempted { .. } => "attempted",
-    }
-}
-
-fn of_answer(answer: &AuditAnswer) -> &'static str {
-    match answer {
-        AuditAnswer::Done | AuditAnswer::Variants(_) => "ok",
-        AuditAnswer::Conflict(_) => "refused",
-        AuditAnswer::Unavailable(_) => "unavailable",
-    }
-}
-
 /// Methods that are handed through, timed under their own name.
 macro_rules! audit_methods {
     ($(fn $name:ident(&self $(, $arg:ident: $type:ty)*) -> $value:ty;)*) => {
         #[tonic::async_trait]
         impl<S: AuditStore + ?Sized> AuditStore for Timed<S> {
-            async fn ask_all(&self, asks: Vec<AuditAsk>) -> Vec<AuditAnswer> {
-                let operations = asks.iter().map(audit_operation).collect();
-                let family = &self.meter.audit_operation_duration;
-                timed_all(family, operations, of_answer, self.inner.ask_all(asks)).await
-            }
-
             async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError> {
                 let family = &self.meter.audit_operation_duration;
                 let asked = self.inner.project(from, entries);
@@ -298,6 +267,7 @@ audit_methods! {
     fn digests(&self, after: u64, limit: u32) -> Vec<(u64, [u8; 32])>;
     fn log(&self, after: u64, limit: u32) -> Vec<BoardEntry>;
     fn quarantine(&self, parting: Arc<Divergence>) -> LostFork;
+    fn exclude_older(&self) -> ();
     fn losses(&self) -> Losses;
     fn record_transactions(&self, found: &[ChainTransaction]) -> ();
     fn record_vote_requests(&self, rows: &[quorate_audit::rows::VoteRequest]) -> ();

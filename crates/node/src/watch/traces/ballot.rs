@@ -69,12 +69,6 @@ impl Track {
 pub(super) struct Submission {
     pub(super) began: Instant,
     pub(super) events: Vec<SpanEvent>,
-    /// How often this process sent it.
-    pub(super) sent: usize,
-    /// Signed forms that were there when it began: somebody was here before.
-    pub(super) found: usize,
-    /// The signed bytes, to know them again.
-    pub(super) raws: Vec<Vec<u8>>,
 }
 
 /// The tracing state of one ballot.
@@ -88,6 +82,8 @@ pub(super) struct Ballot {
     /// The log opened it at this time: milliseconds since the Unix epoch. What is
     /// under the root may go out.
     pub(super) opened_ms: Option<u64>,
+    /// It was open before this process came into service.
+    pub(super) is_old: bool,
     pub(super) state: BallotState,
     /// The log's votes.
     pub(super) voters: BTreeMap<NodeId, Choice>,
@@ -111,6 +107,7 @@ impl Ballot {
             tx,
             shown,
             opened_ms: None,
+            is_old: false,
             state: BallotState::Unspecified,
             voters: BTreeMap::new(),
             tracks: Vec::new(),

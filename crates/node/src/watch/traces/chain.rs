@@ -1,14 +1,15 @@
 //! Builds the spans from a ballot's decision certificate to its result on the chain. They
-//! cover this node's writes to the replicated log and its requests to the audit store and
-//! the chain.
+//! cover this node's writes to the replicated log and its deliveries to the chain.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use quorate_engine::{AuditAnswer, AuditAsk, ChainAnswer, ChainAsk, SendOutcome, Ticket, Written};
+use quorate_engine::{ChainAnswer, ChainAsk, Ticket, Written};
 use quorate_protocol::TxId;
 use quorate_protocol::state::LogState;
-use quorate_protocol::statement::{AbortBody, Body, DecisionBody, ObservationBody, parse};
+use quorate_protocol::statement::{
+    AbortBody, Body, DecisionBody, ObservationBody, ReportBody, parse,
+};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{LogBatch, SignedStatement};
 use quorate_telemetry::Stage;
@@ -47,7 +48,7 @@ impl Traces {
                 }
                 Said::Decision(signed) => {
                     let tx_id = named::<DecisionBody>(signed, |b| b.tx_id);
-                    // With the certificate its writer gets the lease.
+                    // The writer of the certificate is the first to deliver.
                     moves.extend(tx_id.clone().map(|tx_id| (tx_id, lock)));
                     (tx_id, "board.certify")
                 }
@@ -58,6 +59,12 @@ impl Traces {
                     named::<ObservationBody>(signed, |b| b.tx_id),
                     "board.conclude",
                 ),
+                Said::Report(signed) => {
+                    let report = parse::<ReportBody>(&signed.statement).into_iter();
+                    let seen = report.flat_map(|(_, report)| report.observations);
+                    moves.extend(seen.map(|seen| (seen.tx_id, "board.conclude")));
+                    continue;
+                }
                 _ => continue,
             };
             moves.extend(tx_id.map(|tx_id| (tx_id, name)));
@@ -97,113 +104,27 @@ impl Traces {
                     let span = self.span(root, &tx, (question.span, name), times);
                     self.emit(tx_id, vec![outcome(span, result)]);
                 }
-                Asked::Audit { .. } | Asked::Chain { .. } => {}
+                Asked::Chain { .. } => {}
             }
         }
     }
 
-    /// The audit store is asked.
-    pub(crate) fn asks_audit(&mut self, ticket: Ticket, ask: &AuditAsk) {
-        let (tx_id, step) = match ask {
-            AuditAsk::Pending { tx_id, .. } => (tx_id, "pending"),
-            AuditAsk::Variant {
-                tx_id, prepared, ..
-            } => {
-                let raw = prepared.raw.clone();
-                if let Some(ballot) = self.ballots.get_mut(tx_id)
-                    && let Some(submission) = &mut ballot.submission
-                {
-                    submission.raws.push(raw.clone());
-                    self.raws.insert(raw, tx_id.clone());
-                }
-                (tx_id, "variant")
-            }
-            AuditAsk::Variants { tx_id, .. } => (tx_id, "variants"),
-            AuditAsk::Attempted { tx_id, .. } => (tx_id, "attempted"),
-        };
-        let tx_id = tx_id.clone();
-        self.ask(ticket, Asked::Audit { tx_id, step });
-    }
-
-    /// The audit store has answered.
-    pub(crate) fn audit_answered(&mut self, ticket: Ticket, answer: &AuditAnswer) {
-        let Some(question) = self.questions.remove(&ticket) else {
-            return;
-        };
-        let Asked::Audit { tx_id, step } = &question.what else {
-            return;
-        };
-        let now = Instant::now();
-        if let AuditAnswer::Variants(variants) = answer {
-            if !variants.is_empty() {
-                let raws = variants.iter().map(|(_, prepared)| prepared.raw.clone());
-                self.begin_submission(tx_id, now, raws.collect());
-            }
-            return;
-        }
-        self.measure(Stage::SubmissionPersist, question.began, now);
-        if !self.is_on() {
-            return;
-        }
-        let Some(ballot) = self.ballots.get(tx_id) else {
-            return;
-        };
-        let (root, tx) = (ballot.root, ballot.tx.clone());
-        let name = (question.span, Stage::SubmissionPersist.name());
-        let span = self
-            .span(root, &tx, name, (question.began, now))
-            .with("quorate.step", *step);
-        let span = match answer {
-            AuditAnswer::Conflict(why) | AuditAnswer::Unavailable(why) => span.failed(&**why),
-            AuditAnswer::Done | AuditAnswer::Variants(_) => span,
-        };
-        self.emit(tx_id, vec![span]);
-    }
-
-    fn begin_submission(&mut self, tx_id: &TxId, began: Instant, raws: Vec<Vec<u8>>) {
-        let ballot = self.ballot(tx_id);
-        if ballot.submission.is_none() {
-            for raw in &raws {
-                self.raws.insert(raw.clone(), tx_id.clone());
-            }
-            let ballot = self.ballot(tx_id);
-            ballot.submission = Some(Submission {
-                began,
-                events: Vec::new(),
-                sent: 0,
-                found: raws.len(),
-                raws,
-            });
-        }
-    }
-
-    /// The chain is asked.
+    /// The chain is asked. Only deliveries are traced, because every node polls the chain all the
+    /// time.
     pub(crate) fn asks_chain(&mut self, ticket: Ticket, ask: &ChainAsk, state: &LogState) {
-        let (tx_id, step) = match ask {
-            // Not traced, because every node polls the chain all the time.
-            ChainAsk::Look { .. } => return,
-            ChainAsk::Prepare { reservation, .. } => {
-                let Some(tx_id) = state.reserved_for(reservation.nonce).cloned() else {
-                    return;
-                };
-                self.begin_submission(&tx_id, Instant::now(), Vec::new());
-                (tx_id, "chain.signed")
-            }
-            ChainAsk::Send { raw } => {
-                let Some(tx_id) = self.raws.get(raw).cloned() else {
-                    return;
-                };
-                (tx_id, "chain.sent")
-            }
-            ChainAsk::Deliver(delivery) => {
-                let Some(tx_id) = state.reserved_for(delivery.nonce).cloned() else {
-                    return;
-                };
-                self.begin_submission(&tx_id, Instant::now(), Vec::new());
-                (tx_id, "chain.sent")
-            }
+        let ChainAsk::Deliver(delivery) = ask else {
+            return;
         };
-        self.ask(ticket, Asked::Chain { tx_id, step });
+        let Some(tx_id) = state.reserved_for(delivery.nonce).cloned() else {
+            return;
+        };
+        self.ballot(&tx_id)
+            .submission
+            .get_or_insert_with(|| Submission {
+                began: Instant::now(),
+                events: Vec::new(),
+            });
+        self.ask(ticket, Asked::Chain { tx_id });
     }
 
     /// The chain has answered.
@@ -211,28 +132,24 @@ impl Traces {
         let Some(question) = self.questions.remove(&ticket) else {
             return;
         };
-        let Asked::Chain { tx_id, step } = &question.what else {
+        let Asked::Chain { tx_id } = &question.what else {
             return;
         };
         let at_ns = self.ns(Instant::now());
         let outcome = match answer {
-            ChainAnswer::Seen(_) | ChainAnswer::Prepared(_) => "done",
-            ChainAnswer::Sent(SendOutcome::Accepted) => "accepted",
-            ChainAnswer::Sent(SendOutcome::NonceTooLow) => "nonce too low",
-            ChainAnswer::Sent(SendOutcome::Underpriced) => "underpriced",
-            ChainAnswer::Sent(SendOutcome::Unknown(_)) => "unknown",
+            ChainAnswer::Seen(_) | ChainAnswer::Delivered => "accepted",
             ChainAnswer::Unavailable(_) => "unavailable",
         };
         if let Some(ballot) = self.ballots.get_mut(tx_id)
             && let Some(submission) = &mut ballot.submission
         {
-            submission.sent += usize::from(*step == "chain.sent");
+            let attempt = submission.events.len() + 1;
             submission.events.push(SpanEvent {
                 at_ns,
-                name: step,
+                name: "chain.sent",
                 attributes: vec![
                     ("quorate.outcome", outcome.into()),
-                    ("quorate.attempt", submission.sent.into()),
+                    ("quorate.attempt", attempt.into()),
                 ],
             });
         }
@@ -248,9 +165,7 @@ impl Traces {
             return;
         };
         let (root, tx) = (ballot.root, ballot.tx.clone());
-        for raw in &submission.raws {
-            self.raws.remove(raw);
-        }
+        let recovered = ballot.is_old || ballot.voters.is_empty();
         self.measure(Stage::SubmissionSubmit, submission.began, until);
         if !self.is_on() {
             return;
@@ -258,9 +173,9 @@ impl Traces {
         let name = (self.ids.next_id(), Stage::SubmissionSubmit.name());
         let mut span = self
             .span(root, &tx, name, (submission.began, until))
-            .with("quorate.attempt", submission.sent)
+            .with("quorate.attempt", submission.events.len())
             .with("quorate.state", state)
-            .with("quorate.recovered", submission.found > 0);
+            .with("quorate.recovered", recovered);
         span.events = submission.events;
         self.emit(tx_id, vec![span]);
     }

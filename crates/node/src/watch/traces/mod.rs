@@ -96,10 +96,8 @@ enum Asked {
     Vote(VoteKey),
     /// To move a ballot.
     Log { tx_id: TxId, name: &'static str },
-    /// The audit store.
-    Audit { tx_id: TxId, step: &'static str },
     /// The chain.
-    Chain { tx_id: TxId, step: &'static str },
+    Chain { tx_id: TxId },
 }
 
 /// When the engine handled what it handled last.
@@ -129,8 +127,6 @@ pub(crate) struct Traces {
     /// What is in the batches on their way to the log.
     writing: HashMap<Ticket, Vec<Question>>,
     requests: HashMap<RequestId, VoteKey>,
-    /// Signed transactions of submissions under way.
-    raws: HashMap<Vec<u8>, TxId>,
     streams: HashMap<StreamId, NodeId>,
     closed: VecDeque<(Instant, NodeId, Arc<str>)>,
     lies: HashMap<NodeId, VecDeque<TxId>>,
@@ -169,7 +165,6 @@ impl Traces {
             questions: HashMap::new(),
             writing: HashMap::new(),
             requests: HashMap::new(),
-            raws: HashMap::new(),
             streams: HashMap::new(),
             closed: VecDeque::new(),
             lies: HashMap::new(),
@@ -257,9 +252,6 @@ impl Traces {
             self.held -= ballot.held.len();
             if let Some((at, _)) = ballot.waits {
                 self.waits.remove(&(at, tx_id.clone()));
-            }
-            for raw in ballot.submission.iter().flat_map(|s| &s.raws) {
-                self.raws.remove(raw);
             }
         }
     }

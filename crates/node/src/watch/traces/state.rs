@@ -38,6 +38,7 @@ impl Traces {
             // What is open from before this start has lost its root if the collector
             // began anew too; the same again does no harm.
             let open: Vec<_> = self.ballots.keys().cloned().collect();
+            self.ballots.values_mut().for_each(|it| it.is_old = true);
             for tx_id in open {
                 self.root(&tx_id, state);
             }
@@ -111,7 +112,9 @@ impl Traces {
         who: Option<NodeId>,
     ) {
         let who = who.map(|who| ("quorate.submitter", self.names.of(&who).into()));
-        if let Some(ballot) = self.ballots.get_mut(tx_id) {
+        if self.is_on()
+            && let Some(ballot) = self.ballots.get_mut(tx_id)
+        {
             ballot.passes(event.time_ms, name, who.into_iter().collect());
         }
     }
@@ -152,7 +155,9 @@ impl Traces {
         let state = changed.to();
         ballot.state = state;
         ballot.since_ms = event.time_ms;
-        ballot.passes(event.time_ms, state_name(state), Vec::new());
+        if is_on {
+            ballot.passes(event.time_ms, state_name(state), Vec::new());
+        }
         let opens = changed.from() == BallotState::Unspecified;
         if opens {
             ballot.opened_ms = Some(event.time_ms);
@@ -172,7 +177,8 @@ impl Traces {
                 reason.then(|| quorate_protocol::words::shown_reason(&changed.reason).into());
             self.closed(tx_id, event, state_name(state), reason, round);
             self.ended.push_back(tx_id.clone());
-            while self.ended.len() > ENDED {
+            // Ended ballots are kept mainly for spans that finish late.
+            while self.ended.len() > if is_on { ENDED } else { ENDED / 8 } {
                 let Some(oldest) = self.ended.pop_front() else {
                     break;
                 };

@@ -1,0 +1,139 @@
+//! Stores entries in `log.db` as compressed pages. An entry mostly repeats the statements of its
+//! neighbours, so a page takes about a fifth of the room that its entries would take as rows.
+//!
+//! A page holds up to [`PAGE`] consecutive entries. Each is the digest of the log up to that entry,
+//! followed by the length-delimited `BoardEntry`.
+
+use prost::Message as _;
+use quorate_protocol::wire::BoardEntry;
+use rusqlite::{Connection, OptionalExtension as _, params};
+
+use super::Marked;
+use crate::record::journal::{JournalError, column};
+use quorate_log::packed::{pack, unpack};
+
+/// The entries in a full page.
+const PAGE: u64 = 256;
+
+/// The page that holds a revision, and the position in that page.
+fn place(revision: u64) -> (u64, usize) {
+    let before = revision.saturating_sub(1);
+    (before / PAGE, (before % PAGE) as usize)
+}
+
+fn damaged(number: u64) -> JournalError {
+    JournalError::Corrupt(format!("page {number} of the entries cannot be read"))
+}
+
+/// A page in memory. It is empty if it was never written.
+struct Page {
+    number: u64,
+    bytes: Vec<u8>,
+    /// Where each entry begins, and where the last one ends.
+    bounds: Vec<usize>,
+}
+
+impl Page {
+    fn read(connection: &Connection, number: u64) -> Result<Self, JournalError> {
+        let mut select = connection.prepare_cached("SELECT page FROM pages WHERE number = ?1")?;
+        let packed: Option<Vec<u8>> = select
+            .query_row([column(number)], |row| row.get(0))
+            .optional()?;
+        let bytes = packed.map_or(Some(Vec::new()), |packed| unpack(&packed));
+        let bytes = bytes.ok_or_else(|| damaged(number))?;
+        let (mut rest, mut bounds) = (&bytes[..], vec![0]);
+        while !rest.is_empty() {
+            let mut entry = rest.get(32..).ok_or_else(|| damaged(number))?;
+            let len = prost::decode_length_delimiter(&mut entry).map_err(|_| damaged(number))?;
+            rest = entry.get(len..).ok_or_else(|| damaged(number))?;
+            bounds.push(bytes.len() - rest.len());
+        }
+        Ok(Self {
+            number,
+            bytes,
+            bounds,
+        })
+    }
+
+    /// The page's bytes before and from a position.
+    fn split(&self, at: usize) -> (&[u8], &[u8]) {
+        self.bytes
+            .split_at(self.bounds.get(at).copied().unwrap_or(self.bytes.len()))
+    }
+
+    fn entry(&self, at: usize) -> Result<Option<BoardEntry>, JournalError> {
+        let entry = self
+            .split(at)
+            .1
+            .get(32..)
+            .map(BoardEntry::decode_length_delimited);
+        entry.transpose().map_err(|_| damaged(self.number))
+    }
+}
+
+fn write(connection: &Connection, number: u64, bytes: &[u8]) -> Result<(), JournalError> {
+    let mut put = connection.prepare_cached("REPLACE INTO pages VALUES (?1, ?2)")?;
+    put.execute(params![column(number), pack(bytes)])?;
+    Ok(())
+}
+
+/// Stores consecutive entries. All earlier entries must be stored already.
+pub(super) fn put(connection: &Connection, entries: &[Marked]) -> Result<(), JournalError> {
+    let page_of = |(entry, _): &Marked| place(entry.revision).0;
+    for together in entries.chunk_by(|a, b| page_of(a) == page_of(b)) {
+        let (number, at) = place(together[0].0.revision);
+        let page = Page::read(connection, number)?;
+        let mut bytes = Vec::with_capacity(page.bytes.len() + together.len() * 1_280);
+        bytes.extend(page.split(at).0);
+        for (entry, digest) in together {
+            bytes.extend(digest);
+            entry
+                .encode_length_delimited(&mut bytes)
+                .map_err(|_| damaged(number))?;
+        }
+        bytes.extend(page.split(at + together.len()).1);
+        write(connection, number, &bytes)?;
+    }
+    Ok(())
+}
+
+/// The digest of the log up to a stored entry.
+pub(super) fn digest(
+    connection: &Connection,
+    revision: u64,
+) -> Result<Option<[u8; 32]>, JournalError> {
+    let (number, at) = place(revision);
+    let page = Page::read(connection, number)?;
+    Ok(page
+        .split(at)
+        .1
+        .first_chunk()
+        .copied()
+        .filter(|_| revision > 0))
+}
+
+/// At most `limit` entries after a revision.
+pub(super) fn get(
+    connection: &Connection,
+    after: u64,
+    limit: usize,
+) -> Result<Vec<BoardEntry>, JournalError> {
+    let mut entries = Vec::new();
+    let mut page = Page::read(connection, place(after + 1).0)?;
+    for (number, at) in (after + 1..).take(limit).map(place) {
+        if number != page.number {
+            page = Page::read(connection, number)?;
+        }
+        let Some(entry) = page.entry(at)? else { break };
+        entries.push(entry);
+    }
+    Ok(entries)
+}
+
+/// Removes the entries after a revision.
+pub(super) fn cut(connection: &Connection, after: u64) -> Result<(), JournalError> {
+    let (number, at) = place(after + 1);
+    let page = Page::read(connection, number)?;
+    connection.execute("DELETE FROM pages WHERE number > ?1", [column(number)])?;
+    write(connection, number, page.split(at).0)
+}

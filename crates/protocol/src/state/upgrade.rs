@@ -1,0 +1,45 @@
+//! Switches the cluster to a newer protocol version, at the same point of the log on every node.
+//!
+//! A node announces the newest version that it supports in the batch that holds its boot. The
+//! version in force rises when all members have announced it, and never falls. Announcements take
+//! no revision, and versions before them skip them, so old and new nodes derive the same entries
+//! until the switch.
+
+use super::LogState;
+use crate::ids::NodeId;
+use crate::wire::Supports;
+
+/// The version that is in force from the start, and that a node supports if it announces none.
+pub const FIRST_PROTOCOL: u32 = 3;
+
+/// The version from which members sign reports instead of single observations.
+pub const WITH_REPORTS: u32 = 4;
+
+impl LogState {
+    /// The protocol version in force.
+    pub fn protocol(&self) -> u32 {
+        self.protocol
+    }
+
+    /// The members whose nodes have not announced `version`, and so keep it from taking effect.
+    pub fn holding_back(&self, version: u32) -> impl Iterator<Item = &NodeId> {
+        let members = self.members.iter();
+        let older = members.filter(move |(_, it)| it.protocol.max(self.protocol) < version);
+        older.map(|(node_id, _)| node_id)
+    }
+
+    /// Notes what the writer of a batch supports. Anybody can repeat an old batch, so the
+    /// announcement counts only for the boot that it names.
+    pub(super) fn take_supports(&mut self, writer: &NodeId, supports: &Supports) {
+        let member = self.members.get_mut(writer);
+        if let Some(member) = member.filter(|it| it.generation == supports.generation) {
+            member.protocol = supports.protocol;
+        }
+    }
+
+    /// Raises the version in force to the one that all members support.
+    pub(super) fn upgrade(&mut self) {
+        let common = self.members.values().map(|member| member.protocol).min();
+        self.protocol = self.protocol.max(common.unwrap_or_default());
+    }
+}
