@@ -157,7 +157,8 @@ fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
         useless()
     );
 
-    let mut nodes = cluster.start();
+    // One member is not upgraded yet, so the cluster keeps the old protocol version.
+    let mut nodes = Vec::from([0, 1, 3, 4].map(|i| members[i].start()));
     confirmed(&home, "erin", 1);
     assert_eq!(geth.balance(payee(1)), 1_000_000_000);
     until("the new table", || {
@@ -166,7 +167,6 @@ fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
             .ok()
     });
     // An old node can still use the database that has this table, and its vote counts.
-    drop(nodes.remove(2));
     nodes.push(members[2].start_with(&old, &[]));
     vote(&home, 2);
     confirmed(&home, "erin", 2);

@@ -242,6 +242,23 @@ fn names_the_old_members(home: &Home, node: &str, older: &[&str]) {
 fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
     let (name, peers, data) = (member.name, &NAMES[..4], home.path().join("downgraded"));
     let setting = format!("node.data_dir={}", data.display());
+    // It would derive other entries, so the shared audit database refuses it.
+    let mut refused = member.start_with(&old_program(), &["--set", &setting]);
+    let ended = until("the old node to exit", || refused.0.try_wait().ok()?);
+    let said = std::fs::read_to_string(home.path().join(name).join("log")).expect("a log");
+    assert!(
+        !ended.success() && said.contains("schema version 4"),
+        "{said}"
+    );
+
+    let database = Postgres::shared().database();
+    let own = |line: &str| match line.starts_with("postgres_url") {
+        true => format!("postgres_url = {:?}\n", database.url()),
+        false => format!("{line}\n"),
+    };
+    let config = home.path().join(name).join("node.toml");
+    let text = std::fs::read_to_string(&config).expect("a configuration");
+    std::fs::write(&config, text.lines().map(own).collect::<String>()).expect("a file");
     let _old = member.start_with(&old_program(), &["--set", &setting]);
     let is_refusal = |alert: &Value| {
         alert["name"] == "QuorateNoCommonVersion" && alert["detail"].to_string().contains(name)
