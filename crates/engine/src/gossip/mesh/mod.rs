@@ -112,6 +112,8 @@ pub struct Mesh<P, M> {
     heartbeat_ms: Option<u64>,
     /// How many messages of each author went on since the last heartbeat.
     relayed: BTreeMap<P, u32>,
+    /// How many messages of others were offered in this heartbeat.
+    offered: usize,
     /// What is to be sent, put together for each peer.
     sends: BTreeMap<P, Vec<M>>,
     outputs: Vec<Output<P, M>>,
@@ -130,6 +132,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
             wants: Wants::new(),
             heartbeat_ms: None,
             relayed: BTreeMap::new(),
+            offered: 0,
             sends: BTreeMap::new(),
             outputs: Vec::new(),
             counts: Counts::default(),
@@ -200,8 +203,16 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
 
     /// Like [`Self::accept`], for a message that its author has sent to everybody. It is not
     /// pushed, but it is announced, so that a peer that has missed it can request it.
+    ///
+    /// In each heartbeat, only two messages for each peer are announced on behalf of others.
+    /// Announcing all of them would double a busy node's work, and in a busy cluster the
+    /// replicated log soon delivers what a peer has missed.
     pub fn offer(&mut self, now_ms: u64, from: Option<&P>, message: (MessageId, P, M, usize)) {
-        self.take(now_ms, from, message, false);
+        self.offered += usize::from(from.is_some());
+        match from.filter(|_| self.offered > 2 * self.peers.len()) {
+            Some(from) => self.remember(now_ms, from, message.0),
+            None => self.take(now_ms, from, message, false),
+        }
     }
 
     fn take(

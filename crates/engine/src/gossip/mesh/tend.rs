@@ -67,6 +67,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         let full_beat = self.params.heartbeat_ms;
         self.cache.forget(&self.params, now_ms);
         self.relayed.clear();
+        self.offered = 0;
         for peer in self.peers.values_mut() {
             peer.beat();
         }
