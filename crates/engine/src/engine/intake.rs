@@ -32,7 +32,7 @@ impl Engine {
         batch: wire::Batch,
     ) -> Result<Vec<Heard>, Box<Offence>> {
         let mut heard = Vec::new();
-        let relays = self.mesh.is_some() && !batch.direct;
+        let relays = self.mesh.is_some();
         for traced in batch.votes {
             heard.extend(Some(self.peer_vote(now, traced)?).filter(|_| relays));
         }
