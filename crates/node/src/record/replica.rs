@@ -397,16 +397,13 @@ pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
     let mut heads = feed.heads();
     let mut failing = false;
     loop {
-        heads.borrow_and_update();
-        let entries = feed.unkept(CHUNK);
-        if entries.is_empty() {
-            if heads.changed().await.is_err() {
-                return;
-            }
-            let enough = kept.whole() + CHUNK as u64;
-            let _ = tokio::time::timeout(TOGETHER, heads.wait_for(|head| *head >= enough)).await;
-            continue;
+        if heads.wait_for(|head| *head > kept.whole()).await.is_err() {
+            return;
         }
+        // A busy node writes up to the end of a block, so that it compresses each page only once.
+        let end = (kept.whole() / BLOCK + 1) * BLOCK;
+        let _ = tokio::time::timeout(TOGETHER, heads.wait_for(|head| *head >= end)).await;
+        let entries = feed.unkept(end.saturating_sub(kept.whole()) as usize);
         let keeping = Arc::clone(&kept);
         let done = tokio::task::spawn_blocking(move || keeping.keep(&entries)).await;
         let done = done.map_err(|error| error.to_string());

@@ -43,6 +43,12 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
             return;
         }
         tokio::time::sleep(TOGETHER).await;
+        let writes = mailbox.look(|engine, _| engine.is_in_service() && engine.writes());
+        let Ok(writes) = writes.await else { return };
+        if !writes {
+            shown = feed.head();
+            continue;
+        }
         let mut changed = Changed::default();
         while changed.ballots.len() < MOST
             && let Ok(entries) = feed.read(shown, CHUNK).await
@@ -66,17 +72,11 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
             }
         }
         let look = mailbox.look(move |engine, _| {
-            let writes = engine.is_in_service() && engine.writes();
-            writes.then(|| {
-                (
-                    keys(engine.state(), &changed),
-                    engine.state().rules().clone(),
-                )
-            })
+            let state = engine.state();
+            (keys(state, &changed), state.rules().clone())
         });
-        let Ok(keys) = look.await else { return };
-        let Some((mut keys, rules)) = keys else {
-            continue;
+        let Ok((mut keys, rules)) = look.await else {
+            return;
         };
         if epoch.replace(rules.epoch()) != Some(rules.epoch()) {
             keys.extend([

@@ -80,10 +80,13 @@ fn write(connection: &Connection, number: u64, bytes: &[u8]) -> Result<(), Journ
 /// Stores consecutive entries. All earlier entries must be stored already.
 pub(super) fn put(connection: &Connection, entries: &[Marked]) -> Result<(), JournalError> {
     let page_of = |(entry, _): &Marked| place(entry.revision).0;
+    // All pages use one buffer, because a new one of this size costs page faults.
+    let mut bytes = Vec::new();
     for together in entries.chunk_by(|a, b| page_of(a) == page_of(b)) {
         let (number, at) = place(together[0].0.revision);
         let page = Page::read(connection, number)?;
-        let mut bytes = Vec::with_capacity(page.bytes.len() + together.len() * 1_280);
+        bytes.clear();
+        bytes.reserve(page.bytes.len() + together.len() * 1_280);
         bytes.extend(page.split(at).0);
         for (entry, digest) in together {
             bytes.extend(digest);
