@@ -33,9 +33,9 @@ use clap::Parser;
 
 use crate::failure::{Exit, Failure};
 
-/// Processing votes allocates and frees many small values, which mimalloc does quickly.
+/// Processing votes allocates and frees many small values, which jemalloc does quickly.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let cli = cli::Cli::parse_from(remote::node_options_last(std::env::args_os()));

@@ -32,7 +32,7 @@ use quorate_sim::world::Failure;
 /// Schedules allocate and free millions of small values, so a quarter of the time is spent in the
 /// allocator.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 struct Args {
     hunt: Hunt,
