@@ -1,4 +1,4 @@
-"""Reads how much CPU time the processes of a cluster of tools/cluster have used. Linux only."""
+"""Reads how much CPU time and memory the processes of a cluster of tools/cluster have used. Linux only."""
 
 import os
 from pathlib import Path
@@ -32,3 +32,10 @@ def seconds(state: Path) -> dict[str, float]:
 def ms_per_ballot(state: Path, before: dict[str, float], ballots: int) -> dict[str, float]:
     """What each part has used since `before`, in milliseconds for each ballot."""
     return {part: (used - before[part]) * 1000 / ballots for part, used in seconds(state).items()}
+
+
+def peak_mib(state: Path) -> int:
+    """The most resident memory that any running node has had so far."""
+    pids = [file.read_text().split()[0] for file in (state / "run").glob("node*")]
+    lines = [line for pid in pids for line in Path(f"/proc/{pid}/status").read_text().splitlines()]
+    return max(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) // 1024
