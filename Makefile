@@ -27,7 +27,7 @@ build-tested:
 	cargo build --locked --profile test --workspace --test cli
 
 .PHONY: demo
-demo: build ## Build, then run seven scenarios on five trustees; fails if any outcome is not the expected one
+demo: build ## Build, then run eight scenarios on five trustees; fails if any outcome is not the expected one
 	$(QUORATE) demo
 
 .PHONY: dev
@@ -155,6 +155,7 @@ interop: build-tested ## Test a dev cluster with grpcurl and with clients in Pyt
 browser: build-tested ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
 	@tools/setup browser
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	node tools/browser/requests.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: trace

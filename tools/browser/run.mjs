@@ -42,7 +42,7 @@ test("on the ledger", OPTIONS, async (t) => {
   };
 
   await t.test("the link works once, and no other site acts with the cookie", async () => {
-    await sees("main", "No ballot");
+    await sees("h1", "Needs your approval");
     for (const address of [dev.ui.link, url, `${url}/v1/rules`]) {
       assert.equal((await fetch(address, { redirect: "manual" })).status, 401);
     }
@@ -122,7 +122,7 @@ test("on the ledger", OPTIONS, async (t) => {
 
   await t.test("what users wrote stays text", async () => {
     await home.run(`vote .. --data ${Buffer.from(MARKUP).toString("hex")} --node node2`);
-    for (const path of ["/", "/ballot?tx_id=..", `/?state=${encodeURIComponent(MARKUP)}`]) {
+    for (const path of ["/", "/ballots", "/history", "/payment?tx_id=..", "/ballot?tx_id=..", `/?state=${encodeURIComponent(MARKUP)}`]) {
       await page.goto(url + path);
       await sees("main", MARKUP);
       assert.equal(await page.locator("img").count(), 0);
@@ -201,6 +201,7 @@ test("on the ledger", OPTIONS, async (t) => {
     await inspect(page, "sign-in");
     await page.getByLabel("Token").fill(ui.token);
     await press("Sign in");
+    await follow("Ballots");
     await sees("tbody", "CONFIRMED");
     await follow("Trustees");
     await sees("main", "only to its operators");

@@ -327,6 +327,7 @@ fn of_event(
         Event::GivenUp(_)
         | Event::LeaseChanged(_)
         | Event::Collected(_)
+        | Event::RequestChanged(_)
         | Event::RulesProposed(_) => {}
     }
     Ok(())

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_protocol::Rules;
 pub use quorate_protocol::evm::ChainTransaction;
-use quorate_protocol::evm::{Call, Word};
+use quorate_protocol::evm::{Call, ChainAddress, Word};
 
 /// A block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,6 +226,29 @@ pub trait Chain: Send + Sync + 'static {
     async fn gas_to_send(&self, _approval: &Delivery) -> Result<u64, ChainError> {
         Err(ChainError::Settings(
             "this chain does not support approvals".into(),
+        ))
+    }
+
+    /// Returns the paying account's balance at the latest block, in the smallest unit of an ERC-20
+    /// token, or in wei if `token` is `None`. A larger balance is returned as `u128::MAX`.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`] if no endpoint answers, or [`ChainError::Settings`] if the
+    /// address is not a token or the chain has no balances.
+    async fn balance(&self, _token: Option<ChainAddress>) -> Result<u128, ChainError> {
+        Err(ChainError::Settings(
+            "this chain does not have balances".into(),
+        ))
+    }
+
+    /// Returns the time of a final block in milliseconds since the Unix epoch, or 0 if the chain's
+    /// blocks have no time.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`] if no endpoint shows the block.
+    async fn block_time_ms(&self, _number: u64) -> Result<u64, ChainError> {
+        Err(ChainError::Settings(
+            "this chain does not have blocks".into(),
         ))
     }
 

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk};
+use quorate_protocol::evm::ChainAddress;
 
 use crate::api::{Block, Chain, ChainError};
 
@@ -131,6 +132,14 @@ impl<C: Chain> Chain for FaultyChain<C> {
             return Err(ChainError::Unavailable("away for a test".into()));
         }
         self.inner.recent_blocks(limit).await
+    }
+
+    async fn balance(&self, token: Option<ChainAddress>) -> Result<u128, ChainError> {
+        self.inner.balance(token).await
+    }
+
+    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+        self.inner.block_time_ms(number).await
     }
 
     fn kind(&self) -> &'static str {

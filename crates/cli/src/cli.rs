@@ -3,6 +3,7 @@
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
+use crate::commands::requests::{addresses, answer, export, inbox, request};
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
     drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers,
@@ -14,6 +15,9 @@ use crate::output::Out;
 
 const EXAMPLES: &str = "\
 Examples:
+  quorate request inv-17 --pay acme --amount \"1250.50 USDC\"
+  quorate inbox
+  quorate approve inv-17
   quorate vote --tx-id tx_001 --value 42 --node node1,node2,node3,node4
   quorate status tx_001
   quorate certificate tx_001 -o tx_001.proof
@@ -23,7 +27,7 @@ const LAB_EXAMPLES: &str = match cfg!(feature = "lab") {
     false => "",
     true => {
         "
-  quorate demo                                  run and check seven example scenarios
+  quorate demo                                  run and check eight example scenarios
   quorate dev                                   start a five-node cluster on this machine
   quorate sim                                   test the protocol in a random simulation"
     }
@@ -50,6 +54,13 @@ enum Command {
     #[command(flatten)]
     Lab(crate::lab::Command),
     Run(run::RunArgs),
+    Request(request::RequestArgs),
+    Inbox(inbox::InboxArgs),
+    Approve(answer::ApproveArgs),
+    Decline(answer::DeclineArgs),
+    Withdraw(answer::WithdrawArgs),
+    Export(export::ExportArgs),
+    Addresses(addresses::AddressesArgs),
     Vote(vote::VoteArgs),
     Status(status::StatusArgs),
     Watch(watch::WatchArgs),
@@ -98,6 +109,13 @@ impl Cli {
             #[cfg(feature = "lab")]
             Command::Lab(command) => command.run(out).await,
             Command::Run(args) => run::run(args, out).await,
+            Command::Request(args) => request::run(args, out).await,
+            Command::Inbox(args) => inbox::run(args, out).await,
+            Command::Approve(args) => answer::approve(args, out).await,
+            Command::Decline(args) => answer::decline(args, out).await,
+            Command::Withdraw(args) => answer::withdraw(args, out).await,
+            Command::Export(args) => export::run(args, out).await,
+            Command::Addresses(args) => addresses::run(args, out).await,
             Command::Vote(args) => vote::run(args, out).await,
             Command::Status(args) => status::run(args, out).await,
             Command::Watch(args) => watch::run(args, out).await,

@@ -1,21 +1,25 @@
-//! The gRPC client for a node's `VoteService`. It connects with mutual TLS, has one function for
-//! each RPC method, and turns errors into a [`Failure`] with advice.
+//! The gRPC client for a node's `VoteService` and `RequestService`. It connects with mutual TLS,
+//! has one function for each RPC method, and turns errors into a [`Failure`] with advice.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::{ClusterId, Rules};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
-    Ballot, GetCertificateRequest, GetCertificateResponse, GetRulesRequest, GetRulesResponse,
-    ListRequest, ListResponse, PayloadEncoding, SimulateRequest, SimulateResponse, StatusRequest,
-    SubmitRequest, SubmitResponse, SubmitStreamRequest, SubmitStreamResponse, WatchRequest,
-    WatchResponse,
+    AnswerRequestsRequest, AnswerRequestsResponse, Ballot, CreateRequestsRequest,
+    CreateRequestsResponse, GetAddressBookRequest, GetAddressBookResponse, GetCertificateRequest,
+    GetCertificateResponse, GetPaymentRequest, GetPaymentResponse, GetRulesRequest,
+    GetRulesResponse, ListPaymentsRequest, ListPaymentsResponse, ListRequest, ListResponse,
+    PayloadEncoding, ReviewRequest, ReviewResponse, SimulateRequest, SimulateResponse,
+    StatusRequest, SubmitRequest, SubmitResponse, SubmitStreamRequest, SubmitStreamResponse,
+    WatchRequest, WatchResponse,
 };
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -33,6 +37,7 @@ pub(crate) struct Client {
     endpoint: String,
     timeout: Duration,
     inner: VoteServiceClient<Channel>,
+    requests: RequestServiceClient<Channel>,
 }
 
 impl Client {
@@ -42,11 +47,14 @@ impl Client {
     /// Fails if a certificate or key file cannot be read or is not valid.
     pub(crate) fn connect(target: &Target) -> Outcome<Self> {
         let channel = channel(&target.context)?;
+        let requests =
+            RequestServiceClient::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_LEN);
         let inner = VoteServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_LEN);
         Ok(Self {
             endpoint: target.context.endpoint.clone(),
             timeout: target.timeout,
             inner,
+            requests,
         })
     }
 
@@ -135,6 +143,61 @@ impl Client {
             .into_inner())
     }
 
+    /// Says what values would do. Nothing is signed.
+    pub(crate) async fn review(&self, request: ReviewRequest) -> Outcome<ReviewResponse> {
+        let mut inner = self.requests.clone();
+        let answer = self.call(request, async |it| inner.review(it).await);
+        answer.await.map_err(explain_old_node)
+    }
+
+    /// Brings requests into the replicated log.
+    pub(crate) async fn create_requests(
+        &self,
+        request: CreateRequestsRequest,
+    ) -> Outcome<CreateRequestsResponse> {
+        let mut inner = self.requests.clone();
+        let answer = self.call(request, async |it| inner.create_requests(it).await);
+        answer.await.map_err(explain_old_node)
+    }
+
+    /// Approves, declines or withdraws.
+    pub(crate) async fn answer_requests(
+        &self,
+        request: AnswerRequestsRequest,
+    ) -> Outcome<AnswerRequestsResponse> {
+        let mut inner = self.requests.clone();
+        let answer = self.call(request, async |it| inner.answer_requests(it).await);
+        answer.await.map_err(explain_old_node)
+    }
+
+    /// One page of the inbox, the open requests or the history.
+    pub(crate) async fn list_payments(
+        &self,
+        request: ListPaymentsRequest,
+    ) -> Outcome<ListPaymentsResponse> {
+        let mut inner = self.requests.clone();
+        let answer = self.call(request, async |it| inner.list_payments(it).await);
+        answer.await.map_err(explain_old_node)
+    }
+
+    /// The requests and the ballots of a transaction id.
+    pub(crate) async fn get_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
+        let mut inner = self.requests.clone();
+        let request = GetPaymentRequest {
+            tx_id: tx_id.to_owned(),
+        };
+        let answer = self.call(request, async |it| inner.get_payment(it).await);
+        answer.await.map_err(explain_old_node)
+    }
+
+    /// The trustee's address book, with the account's balances.
+    pub(crate) async fn get_address_book(&self) -> Outcome<GetAddressBookResponse> {
+        let mut inner = self.requests.clone();
+        let request = GetAddressBookRequest { balances: true };
+        let answer = self.call(request, async |it| inner.get_address_book(it).await);
+        answer.await.map_err(explain_old_node)
+    }
+
     /// One call with the deadline of this client.
     async fn call<Q, A>(
         &self,
@@ -142,6 +205,16 @@ impl Client {
         send: impl AsyncFnOnce(Request<Q>) -> Result<Response<A>, Status>,
     ) -> Outcome<A> {
         timed(&self.endpoint, self.timeout, request, send).await
+    }
+}
+
+/// Adds advice to the failure of a node that has no `RequestService`.
+fn explain_old_node(failure: Failure) -> Failure {
+    match failure.code() {
+        Some(Code::Unimplemented) => {
+            failure.hint("upgrade the node, because its version does not support requests")
+        }
+        _ => failure,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests that `quorate demo` runs its seven scenarios with the announced outcomes, and leaves
+//! Tests that `quorate demo` runs its eight scenarios with the announced outcomes, and leaves
 //! nothing behind.
 
 use crate::common::Home;
@@ -19,7 +19,7 @@ fn all_scenarios_come_out_as_told() {
     assert!(output.status.success(), "{told:#}");
     assert_eq!(told["holds"], true, "{told:#}");
     let scenarios = told["scenarios"].as_array().expect("scenarios");
-    assert_eq!(scenarios.len(), 7);
+    assert_eq!(scenarios.len(), 8);
     for scenario in scenarios {
         let claims = scenario["claims"].as_array().expect("claims");
         assert!(claims.len() >= 5, "{scenario:#}");
@@ -31,6 +31,7 @@ fn all_scenarios_come_out_as_told() {
     let path = "COLLECTING → THRESHOLD_REACHED → SUBMITTED → CONFIRMED";
     assert_eq!(scenarios[0]["path"], path);
     assert_eq!(scenarios[1]["path"], "COLLECTING → ABORTED_BYZANTINE");
+    assert_eq!(scenarios[7]["path"], path);
 
     // Kept on request, everything else gone, no context written.
     assert!(home.path().join("kept/demo-1.proof").exists());

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::common::{Dev, Home, PATIENCE, Running, until_streams};
 
@@ -37,12 +37,22 @@ impl Ui {
 
     /// Sends a request, and returns the connection and the head of the answer.
     fn get(&self, path: &str, headers: &str) -> (BufReader<TcpStream>, String) {
+        self.send("GET", path, headers, "")
+    }
+
+    fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &str,
+    ) -> (BufReader<TcpStream>, String) {
         let mut stream = TcpStream::connect(&self.address).expect("the gateway");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        let host = &self.address;
+        let (host, length) = (&self.address, body.len());
         write!(
             stream,
-            "GET {path} HTTP/1.0\r\nHost: {host}\r\n{headers}\r\n"
+            "{method} {path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
         )
         .expect("a request");
         let (mut stream, mut head) = (BufReader::new(stream), String::new());
@@ -168,4 +178,57 @@ fn an_early_reconnect_misses_nothing_and_every_tx_id_has_a_url() {
         proof["content"]["application/octet-stream"]["schema"]["format"],
         "binary"
     );
+}
+
+#[test]
+fn requests_are_made_answered_listed_and_exported_over_http() {
+    let home = Home::new();
+    let _dev = Dev::start(&home, &["--nodes", "1", "--threshold", "1"]);
+    let ui = Ui::start(&home);
+    let text = |method: &str, path: &str, body: &str| {
+        let (mut answer, head) = ui.send(method, path, &ui.bearer(), body);
+        let mut text = String::new();
+        answer.read_to_string(&mut text).expect("a body");
+        assert!(is_ok(&head), "{path}: {head}{text}");
+        text
+    };
+    let read = |text: String| serde_json::from_str::<Value>(&text).expect("JSON");
+    let get = |path: &str| read(text("GET", path, ""));
+    let post = |path: &str, body: Value| read(text("POST", path, &body.to_string()));
+
+    // The body of this review is larger than the limit of the other routes.
+    let items: Vec<_> = (0..1_000)
+        .map(|n| json!({ "txId": format!("web-{n}"), "value": { "number": n }, "memo": "m".repeat(256) }))
+        .collect();
+    let reviewed = post("/v1/requests/review", json!({ "items": items }));
+    assert_eq!(reviewed["reviews"][999]["payment"]["txId"], "web-999");
+    let made = post("/v1/requests", json!({ "items": items[..4] }));
+    assert_eq!(made["created"], 4);
+    assert_eq!(get("/v1/payments?scope=inbox&text=web-")["total"], 4);
+    assert_eq!(get("/v1/address-book")["payees"], json!([]));
+
+    let name =
+        |n: usize| json!({ "txId": items[n]["txId"], "digest": made["payments"][n]["digest"] });
+    post(
+        "/v1/requests/answers?act=approve",
+        json!({ "requests": [name(0), name(1), name(2)] }),
+    );
+    post(
+        "/v1/requests/answers?act=decline",
+        json!({ "requests": [name(3)], "reason": "no" }),
+    );
+    let declined = &get("/v1/payment?tx_id=web-3")["payments"][0];
+    assert_eq!(declined["request"]["declines"][0]["reason"], "no");
+    let deadline = std::time::Instant::now() + PATIENCE;
+    for tx_id in ["web-0", "web-1", "web-2"] {
+        while get(&format!("/v1/payments/{tx_id}"))["payments"][0]["status"] != "CONFIRMED" {
+            assert!(std::time::Instant::now() < deadline, "{tx_id} is not paid");
+        }
+    }
+    let csv = text("GET", "/v1/export?page_size=1", "");
+    let rows = csv.lines().filter(|line| line.starts_with("web-"));
+    assert_eq!(rows.count(), 3, "{csv}");
+
+    assert!(text("GET", "/", "").contains("<h1>Needs your approval</h1>"));
+    assert!(text("GET", "/?state=CONFIRMED", "").contains("<h1>Ballots</h1>"));
 }

@@ -360,6 +360,7 @@ fn with_ethereum(seen: &mut Seen) {
             "31337",
         ],
     );
+    with_requests(home, seen, payee);
     // What is on the chain already cannot be given up.
     Chain::of(&dev).stand_still();
     let pay = [
@@ -367,6 +368,26 @@ fn with_ethereum(seen: &mut Seen) {
     ];
     seen.run(home, "vote", &pay);
     seen.run(home, "give-up", &["late"]);
+}
+
+fn with_requests(home: &Home, seen: &mut Seen, payee: &str) {
+    crate::requests::until_requests_work(home, &["node1"]);
+    let pay = ["bill", "--pay", payee, "--amount", "0.5 ETH", "--yes"];
+    seen.run(home, "request", &pay);
+    seen.run(home, "inbox", &[]);
+    seen.run(home, "decline", &["bill"]);
+    seen.run(home, "status", &["bill"]);
+    seen.run(home, "withdraw", &["bill"]);
+    let file = format!("id,payee,amount,asset\nbill,{payee},0.5,ETH\nother,{payee},1,ETH\n");
+    std::fs::write(home.path().join("bills.csv"), file).expect("a file");
+    seen.ends(home, "approve", &["--file", "bills.csv", "--yes"], 1);
+    until("the export", || {
+        let export = home.run(&["export"]).stdout;
+        export.contains("\nbill,").then_some(())
+    });
+    seen.run(home, "export", &[]);
+    seen.run(home, "export", &["-o", "paid.csv"]);
+    seen.run(home, "addresses", &[]);
 }
 
 fn with_rules_and_pages(seen: &mut Seen) {

@@ -26,5 +26,6 @@ mod pbft;
 mod playground;
 mod reconcile;
 mod remote;
+mod requests;
 mod rules;
 mod sim;

@@ -46,6 +46,7 @@ fn domain(tag: &str) -> Domain {
         Domain::Abort,
         Domain::Observation,
         Domain::Report,
+        Domain::Request,
         Domain::Accusation,
         Domain::Boot,
         Domain::Hello,

@@ -13,7 +13,7 @@ mod operator;
 mod stores;
 
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
-pub use journal::{Durable, JournalEntry, Record};
+pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub use quorate_protocol::delivery::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};

@@ -12,4 +12,4 @@ pub mod gossip;
 
 pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;
-pub use engine::{Config, Engine, Load, PROTOCOL_MIN, PROTOCOL_VERSION};
+pub use engine::{Config, Engine, Holding, Load, PROTOCOL_MIN, PROTOCOL_VERSION};

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use quorate_protocol::proof;
-use quorate_protocol::statement::{AddressBody, CheckpointBody};
+use quorate_protocol::statement::{AddressBody, CheckpointBody, RequestBody};
 use quorate_protocol::wire::{
     self, AbortReason, AccusationKind, BallotState, ChainOutcome, ExchangeRequest, Frame,
     OperatorActKind, SignedStatement, frame, misbehaviour,
@@ -230,6 +230,10 @@ impl Material {
             store_revision: 12,
             store_index: 1,
         };
+        let request = RequestBody {
+            memo: "March hosting".into(),
+            ..RequestBody::new(wire::RequestAct::Request, tx_id, number(1), NOW)
+        };
         for (which, name, signed) in [
             (0, "vote", &self.other_vote),
             (0, "abstention", &abstention),
@@ -242,6 +246,7 @@ impl Material {
             (7, "act", &self.acts[0]),
             (8, "address", &self.cluster.say(1, &address)),
             (9, "checkpoint", &self.cluster.say(1, &checkpoint)),
+            (11, "request", &self.cluster.say(1, &request)),
         ] {
             let bytes = [vec![which], signed.statement.clone()].concat();
             seeds.push(("statements", name.to_owned(), bytes));

@@ -8,7 +8,7 @@ use quorate_protocol::proof::{self, verify_rules};
 use quorate_protocol::state::subject;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, Body, BootBody, CheckpointBody, DecisionBody,
-    HelloBody, ObservationBody, OperatorActBody, ReportBody, VoteBody, parse,
+    HelloBody, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
 };
 use quorate_protocol::{ClusterId, Rules, rules as ruling, wire};
 use quorate_testkit::{Cluster, FakeVerifier};
@@ -32,7 +32,7 @@ pub fn decoders(bytes: &[u8]) {
     let Some((which, bytes)) = bytes.split_first() else {
         return;
     };
-    match which % 23 {
+    match which % 27 {
         0 => one::<wire::ExchangeRequest>(bytes),
         1 => one::<wire::SubmitRequest>(bytes),
         2 => one::<wire::StatusRequest>(bytes),
@@ -55,6 +55,10 @@ pub fn decoders(bytes: &[u8]) {
         19 => one::<wire::SendRequest>(bytes),
         20 => one::<wire::SetLogLevelRequest>(bytes),
         21 => one::<wire::DrainRequest>(bytes),
+        23 => one::<wire::ReviewRequest>(bytes),
+        24 => one::<wire::CreateRequestsRequest>(bytes),
+        25 => one::<wire::AnswerRequestsRequest>(bytes),
+        26 => one::<wire::ListPaymentsRequest>(bytes),
         _ => one::<wire::GiveUpRequest>(bytes),
     }
     if let Ok(op) = wire::BoardOp::decode(bytes) {
@@ -72,7 +76,7 @@ pub fn statements(bytes: &[u8]) {
     let Some((which, bytes)) = bytes.split_first() else {
         return;
     };
-    match which % 11 {
+    match which % 12 {
         0 => one::<VoteBody>(bytes),
         1 => one::<DecisionBody>(bytes),
         2 => one::<AbortBody>(bytes),
@@ -83,6 +87,7 @@ pub fn statements(bytes: &[u8]) {
         7 => one::<OperatorActBody>(bytes),
         8 => one::<AddressBody>(bytes),
         10 => one::<ReportBody>(bytes),
+        11 => one::<RequestBody>(bytes),
         _ => one::<CheckpointBody>(bytes),
     }
 }

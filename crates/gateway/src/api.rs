@@ -2,6 +2,7 @@
 //! The path, the query and the body fill the fields of the method's request.
 
 mod events;
+mod export;
 mod openapi;
 
 use std::sync::{Arc, LazyLock};
@@ -25,7 +26,7 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 12] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 18] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -50,10 +51,21 @@ pub(crate) const ROUTES: [(&str, &str, &str); 12] = [
     ("get", "/v1/violations", "OperatorService/Violations"),
     ("get", "/v1/peers", "OperatorService/Peers"),
     ("get", "/v1/info", "OperatorService/Info"),
+    ("post", "/v1/requests", "RequestService/CreateRequests"),
+    ("post", "/v1/requests/review", "RequestService/Review"),
+    (
+        "post",
+        "/v1/requests/answers",
+        "RequestService/AnswerRequests",
+    ),
+    ("get", "/v1/payments", "RequestService/ListPayments"),
+    ("get", "/v1/payments/{tx_id}", "RequestService/GetPayment"),
+    ("get", "/v1/address-book", "RequestService/GetAddressBook"),
 ];
 
 pub(crate) const PROOF: &str = "/v1/ballots/{tx_id}/proof";
 pub(crate) const EVENTS: &str = "/v1/events";
+pub(crate) const EXPORT: &str = "/v1/export";
 
 /// Names and values of a path or a query.
 pub(crate) type Pairs = Vec<(String, String)>;
@@ -77,6 +89,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
             get(async || openapi::document().map(Json)),
         )
         .route(EVENTS, get(events::serve))
+        .route(EXPORT, get(export::serve))
         .route(PROOF, get(download))
         .route(&by_query(PROOF), get(download));
     ROUTES.into_iter().fold(own, |router, (verb, path, name)| {
@@ -106,6 +119,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
 /// `..` in a path, and both are valid as a `tx_id`.
 fn by_query(path: &str) -> String {
     path.replace("/ballots/{tx_id}", "/ballot")
+        .replace("/payments/{tx_id}", "/payment")
 }
 
 /// A request of its parameters and its body.
@@ -182,16 +196,27 @@ fn json_of(kind: &Kind, text: &str) -> Value {
 fn read_body(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, String> {
     let fields: Map<String, Value> =
         serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    // A number that was rounded on its way would be a dissent, which gets the trustee banned.
-    let is_exact =
-        |value: &Value| !value.is_number() || value.as_u64().is_some_and(|number| number < 1 << 53);
-    if let Some((name, _)) = fields.iter().find(|(_, value)| !is_exact(value)) {
+    if let Some(name) = fields.iter().find_map(|(name, value)| inexact(name, value)) {
         return Err(format!(
             "{name} must be a whole number, not negative, and in quotes from 2^53 on"
         ));
     }
     let mut json = serde_json::Deserializer::from_slice(body);
     DynamicMessage::deserialize(kind.clone(), &mut json).map_err(|error| error.to_string())
+}
+
+/// Names a field, at any depth, whose number may have been rounded on its way. A vote for such a
+/// number would be a dissent, which gets the trustee banned.
+fn inexact<'a>(name: &'a str, value: &'a Value) -> Option<&'a str> {
+    match value {
+        Value::Number(number) => number
+            .as_u64()
+            .is_none_or(|it| it >= 1 << 53)
+            .then_some(name),
+        Value::Array(all) => all.iter().find_map(|it| inexact(name, it)),
+        Value::Object(all) => all.iter().find_map(|(name, it)| inexact(name, it)),
+        _ => None,
+    }
 }
 
 /// An answer in JSON, with the fields that hold their default too.
@@ -284,6 +309,14 @@ mod tests {
             ["true", "True", "false", "", "perhaps"].map(past_only),
             [Some(true), Some(true), Some(false), None, None]
         );
+    }
+
+    #[test]
+    fn a_requested_number_is_read_exactly_or_not_at_all() {
+        let kind = describe("RequestService/CreateRequests").unwrap().input();
+        let body = br#"{"items": [{"txId": "a", "value": {"number": 9007199254740993}}]}"#;
+        let why = read(&kind, Vec::new(), body).unwrap_err().message;
+        assert!(why.contains("number must be a whole number"), "{why}");
     }
 
     #[test]

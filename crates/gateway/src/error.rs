@@ -59,16 +59,18 @@ impl Problem {
             (_, 401) => {
                 "send `Authorization: Bearer <token>`, or a client certificate that the gateway knows"
             }
-            (_, 403) => "ask the trustee for a token or certificate of an operator",
+            (_, 403) => {
+                "ask the trustee for a token or TLS certificate with a role that allows this: requester to request, approver to approve, client to vote, or operator for everything"
+            }
             (_, 404) => {
-                "check the tx_id: a ballot exists from its first vote, and its proof exists a moment after its end"
+                "check the tx_id. A ballot exists from its first vote, and its proof a moment after its end. A request that has no ballot yet is under /v1/payments"
             }
             (_, 409) => {
-                "check the current state of the ballot or the trustee, because repeating the request will not help"
+                "check the current state of the request, the ballot or the trustee, because repeating the request will not help"
             }
             (_, 429 | 503) => "wait a moment and repeat the same request, which is safe",
             (_, 504) => {
-                "a vote may have been recorded. Fetch its ballot, or repeat the same request, which is safe"
+                "a vote, request or answer may have been recorded. Look its tx_id up, or repeat the same call, which is safe"
             }
             (_, 400..500) => {
                 "correct what the message names; /v1/openapi.json describes each field"

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::extract::Request;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
@@ -43,6 +43,23 @@ const UNREAD: Duration = Duration::from_secs(30);
 
 /// The most bytes in a request's body: a statement of 24 KiB in base64 fits.
 const MAX_BODY_LEN: usize = 64 * 1024;
+
+/// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
+/// is authenticated, so that strangers cannot fill the gateway's memory.
+const BULK_PATHS: [&str; 6] = [
+    "/v1/requests",
+    "/v1/requests/review",
+    "/v1/requests/answers",
+    "/review",
+    "/confirm",
+    "/upload",
+];
+
+/// The most bytes in a body for those paths. The form that confirms 20,000 payments fits.
+const MAX_BULK_LEN: usize = 16 << 20;
+
+/// How long such a body may take.
+const SLOWEST_BULK: Duration = Duration::from_secs(60);
 
 const HEADERS: [(&str, &str); 5] = [
     (
@@ -124,6 +141,8 @@ impl Gateway {
                     "there is nothing at this path",
                 )
             })
+            .layer(DefaultBodyLimit::max(MAX_BULK_LEN))
+            .layer(from_fn(bulk))
             .layer(from_fn_with_state(site.clone(), access::admit))
             .merge(pages::assets())
             .route(
@@ -181,26 +200,44 @@ async fn speak(
         .await;
 }
 
+/// Reads a request's body within the limits, and then passes the request on.
+async fn whole(request: Request, next: Next, most: usize, slowest: Duration) -> Response {
+    let (parts, body) = request.into_parts();
+    let problem = match timeout(slowest, to_bytes(body, most)).await {
+        Ok(Ok(body)) => return next.run(Request::from_parts(parts, Body::from(body))).await,
+        Ok(Err(_)) => Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "TOO_LARGE",
+            format!("the request's body is larger than the limit of {most} bytes"),
+        ),
+        Err(_) => Problem::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "TOO_SLOW",
+            format!(
+                "the request's body did not arrive within {} s",
+                slowest.as_secs()
+            ),
+        ),
+    };
+    problem.into_response()
+}
+
+/// Reads the bodies that [`frame`] has left unread.
+async fn bulk(request: Request, next: Next) -> Response {
+    match BULK_PATHS.contains(&request.uri().path()) {
+        true => whole(request, next, MAX_BULK_LEN, SLOWEST_BULK).await,
+        false => next.run(request).await,
+    }
+}
+
 /// Reads a request whole, and gives every error one shape: JSON under `/v1`, else a page.
 async fn frame(request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let is_api = path.starts_with("/v1/");
     let is_safe = request.method().is_safe();
-    let (parts, body) = request.into_parts();
-    let mut response = match timeout(SLOWEST, to_bytes(body, MAX_BODY_LEN)).await {
-        Ok(Ok(body)) => next.run(Request::from_parts(parts, Body::from(body))).await,
-        Ok(Err(_)) => Problem::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "TOO_LARGE",
-            format!("the request's body is larger than the limit of {MAX_BODY_LEN} bytes"),
-        )
-        .into_response(),
-        Err(_) => Problem::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "TOO_SLOW",
-            "the request's body did not arrive within 10 s",
-        )
-        .into_response(),
+    let mut response = match BULK_PATHS.contains(&path.as_str()) {
+        true => next.run(request).await,
+        false => whole(request, next, MAX_BODY_LEN, SLOWEST).await,
     };
     let status = response.status();
     if status.is_client_error() && response.extensions().get::<Problem>().is_none() {

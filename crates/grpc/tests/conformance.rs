@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 194] = messages![
+const MESSAGES: [(&str, Again); 223] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -223,6 +223,35 @@ const MESSAGES: [(&str, Again); 194] = messages![
     VoteStatement,
     WatchRequest,
     WatchResponse,
+    AdvanceRequestOp,
+    AnswerRequestsRequest,
+    AnswerRequestsResponse,
+    AnswerResult,
+    Asset,
+    CreateRequestsRequest,
+    CreateRequestsResponse,
+    Decline,
+    DueVote,
+    GetAddressBookRequest,
+    GetAddressBookResponse,
+    GetPaymentRequest,
+    GetPaymentResponse,
+    ItemError,
+    ItemReview,
+    ListPaymentsRequest,
+    ListPaymentsResponse,
+    Payee,
+    Payment,
+    PaymentOrder,
+    Request,
+    RequestChanged,
+    RequestItem,
+    RequestName,
+    RequestStatement,
+    ReviewRequest,
+    ReviewResponse,
+    Total,
+    Warning,
 ];
 
 #[test]

@@ -21,6 +21,7 @@ mod hostile_store;
 mod hostile_twins;
 mod killed;
 mod metrics;
+mod notify;
 mod operator;
 mod payments;
 mod pbft;

@@ -79,6 +79,8 @@ pub struct Ballot {
     pub struck: BTreeSet<NodeId>,
     /// The value with t votes, from THRESHOLD_REACHED on.
     pub value: Option<Value>,
+    /// If the ballot is a try of a request, the only value that it accepts.
+    pub requested: Option<Value>,
     /// The reservation in force, from SUBMITTED on.
     pub reservation: Option<wire::Reservation>,
     /// t votes and t decisions, once they are in the log.

@@ -189,6 +189,31 @@ impl TxId {
         Self(Name::new(&format!("rules:{epoch}:{attempt}")))
     }
 
+    /// The id of a try for a request with this id. The first try has the id itself. Returns `None`
+    /// if the result is too long.
+    pub fn request_try(&self, number: u32) -> Option<Self> {
+        match number {
+            1 => Some(self.clone()),
+            _ => Self::new(&format!("request-try:{number}:{self}")).ok(),
+        }
+    }
+
+    /// The request's own id, if this is the id of a second or later try.
+    pub fn tried_for(&self) -> Option<Self> {
+        let (number, own) = self
+            .as_str()
+            .strip_prefix("request-try:")?
+            .split_once(':')?;
+        let own = Self::new(own).ok()?;
+        (own.request_try(number.parse().ok()?)? == *self).then_some(own)
+    }
+
+    /// The id under which users know this ballot: that of its request, or else its own.
+    #[must_use]
+    pub fn user_id(&self) -> Self {
+        self.tried_for().unwrap_or_else(|| self.clone())
+    }
+
     /// The epoch and the try, if it is a well-formed change of rules: both decimal,
     /// without leading zeros.
     pub fn rules_change(&self) -> Option<(u64, u64)> {

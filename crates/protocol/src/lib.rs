@@ -10,6 +10,7 @@
 //! - [`statement`] parses and verifies signed statements.
 //! - [`rules`] says who the members are and how they decide.
 //! - [`ballot`] holds the votes on one transaction, and [`fsm`] is its state machine.
+//! - [`request`] holds the approvals that can come before a ballot.
 //! - [`detector`] verifies evidence of misbehaviour.
 //! - [`state`] is the replicated state machine. [`segment`] encodes its input, and [`log`] hashes
 //!   its entries.
@@ -31,6 +32,7 @@ pub mod fsm;
 pub mod ids;
 pub mod log;
 pub mod proof;
+pub mod request;
 pub mod rules;
 pub mod segment;
 pub mod settlement;

@@ -8,7 +8,7 @@
 use prost::Message as _;
 
 use crate::choice::Value;
-use crate::evm::{CallError, Safe};
+use crate::evm::{Call, CallError, Safe};
 use crate::ids::{ClusterId, TxId};
 use crate::wire::{self, Reservation};
 
@@ -42,6 +42,25 @@ impl Settlement {
             Self::Ledger | Self::Certificate => Ok(()),
             Self::Ethereum(safe) => safe.call(value).map(drop),
         }
+    }
+
+    /// Whether the tries of a request share one payment marker, so that the chain pays at most one
+    /// of them. Otherwise only an abort proof allows another try.
+    pub fn shares_markers(&self) -> bool {
+        match self {
+            Self::Ethereum(safe) => safe.template.is_none(),
+            Self::Ledger | Self::Certificate => false,
+        }
+    }
+
+    /// The value of a request's second or later try. Returns `None` if it would be too long.
+    pub(crate) fn retried(&self, tx_id: &TxId, value: &Value) -> Option<Value> {
+        if !self.shares_markers() {
+            return Some(value.clone());
+        }
+        let mut call = Call::read(value).ok()?;
+        call.again.get_or_insert_with(|| tx_id.clone());
+        Value::data(&call.to_value()).ok()
     }
 
     /// A human-readable form of a value. A call is described by what it does.

@@ -19,6 +19,7 @@ mod checkpoint;
 mod fields;
 mod log;
 mod report;
+mod request;
 
 pub use address::AddressBody;
 pub use bodies::{
@@ -28,6 +29,7 @@ pub use bodies::{
 pub use checkpoint::CheckpointBody;
 pub use log::{BatchBody, HeadBody, PbftVoteBody};
 pub use report::{MAX_REPORTED, ReportBody};
+pub use request::{MAX_MEMO_LEN, RequestBody, check_memo, check_request_id, request_digest};
 
 /// The most bytes a statement may have: a payload of a value of 1 KiB fits well.
 pub const MAX_STATEMENT_LEN: usize = 16 * 1024;

@@ -19,6 +19,8 @@ pub enum Domain {
     Observation,
     /// A report of several observations.
     Report,
+    /// A request or an answer to one, by a node key.
+    Request,
     /// An accusation, by a node key.
     Accusation,
     /// A boot generation, by a node key.
@@ -54,6 +56,7 @@ impl Domain {
             Self::Abort => b"quorate.abort.v1\0",
             Self::Observation => b"quorate.observation.v1\0",
             Self::Report => b"quorate.report.v1\0",
+            Self::Request => b"quorate.request.v1\0",
             Self::Accusation => b"quorate.accusation.v1\0",
             Self::Boot => b"quorate.boot.v1\0",
             Self::Hello => b"quorate.hello.v1\0",

@@ -4,7 +4,10 @@
 //! `DOUBLE_VOTING`. Messages, log output, spans, metrics and SQL use the short names, and proto
 //! JSON keeps the full names. For ballot states see [`crate::ballot::state_name`].
 
-use crate::wire::{AbortReason, AccusationKind, ChainOutcome, GoodbyeReason, ViolationType};
+use crate::wire::{
+    AbortReason, AccusationKind, ChainOutcome, GoodbyeReason, RequestChange, RequestChanged,
+    RequestState, ViolationType,
+};
 
 const VIOLATION: &str = "VIOLATION_TYPE_";
 const ACCUSATION: &str = "ACCUSATION_KIND_";
@@ -41,6 +44,30 @@ pub fn outcome_word(outcome: ChainOutcome) -> &'static str {
 /// `BYZANTINE` and the like, of why a ballot is aborted.
 pub fn abort_word(reason: AbortReason) -> &'static str {
     without("ABORT_REASON_", reason.as_str_name())
+}
+
+/// `RELEASED` and the like, of where a request stands.
+pub fn request_word(state: RequestState) -> &'static str {
+    without("REQUEST_STATE_", state.as_str_name())
+}
+
+/// What has happened to a request, as a short sentence such as `node2 declined`.
+pub fn request_change(changed: &RequestChanged) -> String {
+    let (by, request) = (
+        &changed.node_id,
+        changed.request.clone().unwrap_or_default(),
+    );
+    let (approvals, t) = (request.approved_by.len(), request.threshold);
+    let last_try = request.tries.last().map_or("", String::as_str);
+    match changed.change() {
+        RequestChange::Requested | RequestChange::Unspecified => format!("{by} made the request"),
+        RequestChange::Approved => format!("{by} approved ({approvals} of {t})"),
+        RequestChange::Declined => format!("{by} declined"),
+        RequestChange::Withdrawn => format!("{by} withdrew its answer"),
+        RequestChange::Released => format!("the request is released, to be decided as {last_try}"),
+        RequestChange::Lapsed => format!("the try {last_try} has ended without a payment"),
+        RequestChange::Closed => format!("the request is {}", request_word(request.state())),
+    }
 }
 
 /// `SHUTDOWN` and the like, of why a stream ends.

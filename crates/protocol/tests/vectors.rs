@@ -8,10 +8,10 @@ use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, BatchBody, Body, BootBody, CheckpointBody,
     DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, PbftVoteBody,
-    ReportBody, VoteBody, bytes_to_sign, parse,
+    ReportBody, RequestBody, VoteBody, bytes_to_sign, parse,
 };
 use quorate_protocol::wire::{
-    AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, Reservation,
+    AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, RequestAct, Reservation,
 };
 use quorate_protocol::{Address, Choice, Domain, NodeId, PublicKey, Rules, TxId, Value, Verifier};
 use quorate_testkit::{NOW, data, number, tx};
@@ -303,6 +303,20 @@ fn every_statement() {
         lock_view: 4,
     };
     walk.next("carol", &change);
+
+    let expires_ms = NOW + 7 * 24 * 3_600_000;
+    let said = |act| RequestBody::new(act, tx("inv-17"), number(42), expires_ms);
+    let request = RequestBody {
+        memo: "March hosting".into(),
+        ..said(RequestAct::Request)
+    };
+    walk.next("alice", &request);
+    let approval = RequestBody {
+        counter: NOW,
+        voted_otherwise: true,
+        ..said(RequestAct::Approve)
+    };
+    walk.next("bob", &approval);
 
     assert_eq!(walk.left.len(), 0, "vectors that nobody checks");
 }

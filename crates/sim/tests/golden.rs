@@ -113,13 +113,13 @@ fn every_script_says_first_what_a_reader_should_see() {
 #[test]
 fn every_row_of_the_table_has_a_script() {
     let scripts = scripts();
-    for row in 1..=17 {
+    for row in (1..=17).chain([19]) {
         let prefix = format!("row-{row:02}-");
         let mut of_row = scripts.keys().filter(|name| name.starts_with(&prefix));
         assert!(of_row.next().is_some(), "no golden/{prefix}*.txt");
     }
     // Rows that move a ballot are named where they do.
-    for row in [1, 2, 3, 4, 5, 6, 8, 10, 11, 12, 13, 16, 17] {
+    for row in [1, 2, 3, 4, 5, 6, 8, 10, 11, 12, 13, 16, 17, 19] {
         let prefix = format!("row-{row:02}-");
         for (name, script) in scripts.iter().filter(|(name, _)| name.starts_with(&prefix)) {
             let moves = format!("(row {row}:");

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_protocol::wire::RequestAct;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
@@ -65,10 +66,11 @@ fn number(act: &Act) -> usize {
         Act::Astray { .. } => 32,
         Act::Poor { .. } => 33,
         Act::Rules { .. } => 34,
+        Act::Request { .. } => 35,
     }
 }
 
-const ACTS: usize = 35;
+const ACTS: usize = 36;
 
 fn examples() -> Vec<(&'static str, Act)> {
     let vote = |choice, handed| Act::Vote {
@@ -76,6 +78,13 @@ fn examples() -> Vec<(&'static str, Act)> {
         tx: Tx(3),
         choice,
         handed,
+    };
+    let request = |act, lasts_ms| Act::Request {
+        node: 0,
+        act,
+        tx: Tx(3),
+        of: 7,
+        lasts_ms,
     };
     let crash = |effects, disk| Act::Crash {
         node: 2,
@@ -238,6 +247,11 @@ fn examples() -> Vec<(&'static str, Act)> {
         ("stranger", Act::Unexpected),
         ("revert tx-3", Act::Revert { tx: Tx(3) }),
         ("give up tx-3", Act::GiveUp { tx: Tx(3) }),
+        (
+            "request node1 tx-3 7 for 500",
+            request(RequestAct::Request, 500),
+        ),
+        ("withdraw node1 tx-3 7", request(RequestAct::Withdraw, 0)),
         (
             "impostor node3 as node2 to node1",
             Act::Impostor {

@@ -26,10 +26,10 @@ impl MemoryArchive {
         Arc::new(self.clone())
     }
 
-    fn whole(&self) -> impl Iterator<Item = (&TxId, BallotState, &Whole)> {
-        self.ballots.iter().filter_map(|(tx_id, row)| {
-            let row = row.as_ref()?;
-            Some((tx_id, row.state, row.whole.as_ref()?))
+    fn whole(&self) -> impl Iterator<Item = (&TxId, &Whole)> {
+        self.ballots.iter().filter_map(|(tx_id, row)| match row {
+            Some(Archived::Whole(whole)) => Some((tx_id, whole)),
+            _ => None,
         })
     }
 }
@@ -62,8 +62,13 @@ impl Archive for MemoryArchive {
         after: Option<&ListCursor>,
         limit: usize,
     ) -> Vec<ListCursor> {
-        let all = self.whole().filter(|(_, is, _)| *is == state);
-        let all = all.map(|(tx_id, _, whole)| (Reverse(whole.opened_ms), tx_id.clone()));
+        let all = self.ballots.iter().filter_map(|(tx_id, row)| {
+            let (is, opened_ms) = match row.as_ref()? {
+                Archived::Whole(whole) => (whole.state, whole.opened_ms),
+                Archived::Collected(view) => (view.state(), view.opened_ms),
+            };
+            (is == state).then(|| (Reverse(opened_ms), tx_id.clone()))
+        });
         let mut places: Vec<_> = all.filter(|place| Some(place) > after).collect();
         places.sort_unstable();
         places.truncate(limit);
@@ -108,7 +113,9 @@ pub fn snapshots_change_nothing(
             known.iter().all(|tx_id| {
                 paged.ballot(tx_id) == plain.ballot(tx_id)
                     && paged.collected(tx_id) == plain.collected(tx_id)
+                    && paged.view_of_any_age(tx_id) == plain.view_of_any_age(tx_id)
             }) && nonces.all(|nonce| paged.reserved_for(nonce) == plain.reserved_for(nonce))
+                && paged.requests().eq(plain.requests())
                 && paged.census() == plain.census()
                 && paged.list(&[], None, 2) == page
                 && confirmed(paged) == confirmed(&plain)

@@ -81,7 +81,9 @@ pub fn messages_of(op: &Op) -> Vec<LogMessage> {
         | Op::Release(_)
         | Op::Enact(_)
         | Op::Supersede(_)
+        | Op::AdvanceRequest(_)
         | Op::Collect(_) => Vec::new(),
+        Op::Request(signed) => vec![Said::Request(signed.clone())],
         Op::Propose(proposal) => vec![Said::Proposal(proposal.clone())],
     };
     let message = |said| LogMessage { said: Some(said) };

@@ -1,11 +1,12 @@
 //! Parses the identity in a TLS certificate. The identity is the certificate's single URI name, in
-//! one of three forms.
+//! one of these forms.
 //!
 //! | form | holder |
 //! |---|---|
 //! | `spiffe://<cluster>/node/<node_id>` | a node |
 //! | `spiffe://<cluster>/client/<node_id>/<name>` | a client of that node |
 //! | `spiffe://<cluster>/operator/<node_id>/<name>` | an operator of that node |
+//! | `spiffe://<cluster>/<role>/<node_id>/<name>` | a `reader`, `requester` or `approver` of that node |
 //!
 //! These are SPIFFE IDs, and the certificates follow SPIFFE's X.509 profile with two exceptions. A
 //! trustee's own CA has an ID with a path, because it certifies the clients of only one node. The
@@ -30,15 +31,24 @@ pub enum Role {
     Client,
     /// Runs a node; certified by its trustee's own CA.
     Operator,
+    /// May only read. Certified by its trustee's own CA, as are the next two roles.
+    Reader,
+    /// May read, and may request payments.
+    Requester,
+    /// May read, request payments and answer requests, but may not vote directly.
+    Approver,
 }
 
 impl Role {
-    /// The word in the identity: "node", "client", "operator".
+    /// The word in the identity, such as "node" or "client".
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Node => "node",
             Self::Client => "client",
             Self::Operator => "operator",
+            Self::Reader => "reader",
+            Self::Requester => "requester",
+            Self::Approver => "approver",
         }
     }
 }
@@ -82,8 +92,9 @@ pub enum IdentityError {
     SeveralUris(usize),
     /// A URI name that is none of ours.
     #[error(
-        "{0:?} is not a valid identity: it must be spiffe://CLUSTER/node/NODE_ID, \
-         /client/NODE_ID/NAME or /operator/NODE_ID/NAME"
+        "{0:?} is not a valid identity: it must be spiffe://CLUSTER/node/NODE_ID or \
+         spiffe://CLUSTER/ROLE/NODE_ID/NAME, where ROLE is reader, requester, approver, client or \
+         operator"
     )]
     Foreign(String),
     /// A client's or operator's name with a wrong length or character.
@@ -141,10 +152,7 @@ impl Identity {
         }
         match (role, name) {
             ("node", None) => Some(Self::node(cluster, node_id)),
-            ("client", Some(name)) => Self::person(cluster, PersonRole::Client, node_id, name).ok(),
-            ("operator", Some(name)) => {
-                Self::person(cluster, PersonRole::Operator, node_id, name).ok()
-            }
+            (role, Some(name)) => Self::person(cluster, role.parse().ok()?, node_id, name).ok(),
             _ => None,
         }
     }
@@ -192,6 +200,12 @@ pub enum PersonRole {
     Client,
     /// See [`Role::Operator`].
     Operator,
+    /// See [`Role::Reader`].
+    Reader,
+    /// See [`Role::Requester`].
+    Requester,
+    /// See [`Role::Approver`].
+    Approver,
 }
 
 impl From<PersonRole> for Role {
@@ -199,6 +213,9 @@ impl From<PersonRole> for Role {
         match role {
             PersonRole::Client => Self::Client,
             PersonRole::Operator => Self::Operator,
+            PersonRole::Reader => Self::Reader,
+            PersonRole::Requester => Self::Requester,
+            PersonRole::Approver => Self::Approver,
         }
     }
 }
@@ -210,7 +227,12 @@ impl std::str::FromStr for PersonRole {
         match text {
             "client" => Ok(Self::Client),
             "operator" => Ok(Self::Operator),
-            _ => Err(format!("{text:?} must be client or operator")),
+            "reader" => Ok(Self::Reader),
+            "requester" => Ok(Self::Requester),
+            "approver" => Ok(Self::Approver),
+            _ => Err(format!(
+                "{text:?} must be reader, requester, approver, client or operator"
+            )),
         }
     }
 }

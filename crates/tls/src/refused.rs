@@ -84,7 +84,9 @@ impl Refusal {
 pub(crate) const fn issuer_of(role: Role) -> &'static str {
     match role {
         Role::Node => "the cluster CA",
-        Role::Client | Role::Operator => "its trustee's own CA",
+        Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
+            "its trustee's own CA"
+        }
     }
 }
 

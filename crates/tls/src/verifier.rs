@@ -71,7 +71,7 @@ impl PeerVerifier {
         }
         let (right, wrong) = match identity.role {
             Role::Node => (&self.nodes, self.clients.as_ref()),
-            Role::Client | Role::Operator => {
+            Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
                 if identity.node_id != self.here {
                     return Err(refuse(Refusal::OtherNode {
                         found: identity,
@@ -93,7 +93,14 @@ impl PeerVerifier {
                 let by = match (by_other, identity.role) {
                     (false, _) => "a CA that this node does not know",
                     (true, Role::Node) => "the trustee's own CA",
-                    (true, Role::Client | Role::Operator) => "the cluster CA",
+                    (
+                        true,
+                        Role::Reader
+                        | Role::Requester
+                        | Role::Approver
+                        | Role::Client
+                        | Role::Operator,
+                    ) => "the cluster CA",
                 };
                 Err(refuse(Refusal::Issuer {
                     wanted: issuer_of(identity.role),

@@ -113,6 +113,11 @@ fn is_this_machine(host: &str) -> bool {
 }
 
 impl Endpoint {
+    /// Whether requests use TLS or stay on this machine.
+    pub fn is_private(&self) -> bool {
+        self.uri.scheme_str() == Some("https") || self.uri.host().is_some_and(is_this_machine)
+    }
+
     /// The URL, with whatever key is in its path.
     pub(super) fn uri(&self) -> &Uri {
         &self.uri

@@ -1,5 +1,5 @@
-//! Sends JSON over HTTP/1.1 to Ethereum nodes and to signers. Like the rest of Quorate, it supports
-//! only TLS 1.3.
+//! Sends JSON over HTTP/1.1 to Ethereum nodes, signers and webhooks. Like the rest of Quorate, it
+//! supports only TLS 1.3.
 
 use std::error::Error;
 use std::io;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
-use http::{Method, Request, StatusCode, Uri};
+use http::{HeaderMap, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -33,27 +33,44 @@ const ANSWER: Duration = Duration::from_secs(4);
 /// The most bytes in an answer: a block with many transactions has some 100,000.
 const MOST: usize = 8 << 20;
 
-/// Speaks to servers whose certificates are good.
-pub(super) struct Http(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+/// An HTTP client that verifies the TLS certificates of servers. It follows no redirects.
+pub struct Http {
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    /// The setting that names the CA certificates, for error messages.
+    setting: &'static str,
+    patience: Duration,
+}
 
 /// What came back.
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: StatusCode,
+pub struct Answer {
+    /// The HTTP status.
+    pub status: StatusCode,
     /// How long not to ask again, if it says so.
-    pub(super) retry_after: Option<Duration>,
+    pub retry_after: Option<Duration>,
     pub(super) body: Bytes,
 }
 
 impl Http {
-    /// Trusts the CA certificates in a file, or the system's.
+    /// Creates the client for Ethereum nodes and signers.
     pub(super) fn new(ca_path: Option<&Path>) -> Result<Self, ChainError> {
+        Self::trusting(ca_path, "chain.ca_path or --rpc-ca-path", ANSWER)
+    }
+
+    /// Trusts the CA certificates in a file, or the system's. Errors call that file `setting`. A
+    /// request fails if its answer takes longer than `patience`.
+    ///
+    /// # Errors
+    /// [`ChainError::Settings`] if the file cannot be used.
+    pub fn trusting(
+        ca_path: Option<&Path>,
+        setting: &'static str,
+        patience: Duration,
+    ) -> Result<Self, ChainError> {
         let mut roots = RootCertStore::empty();
         match ca_path {
             Some(path) => {
-                let bad = |why: String| {
-                    ChainError::Settings(format!("chain.ca_path or --rpc-ca-path: {why}"))
-                };
+                let bad = |why: String| ChainError::Settings(format!("{setting}: {why}"));
                 for ca in pem::certificates(path).map_err(|error| bad(error.to_string()))? {
                     let added = roots.add(ca);
                     added
@@ -79,7 +96,11 @@ impl Http {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .build(connector);
-        Ok(Self(client))
+        Ok(Self {
+            client,
+            setting,
+            patience,
+        })
     }
 
     /// Posts JSON with an endpoint's credentials. An error never repeats the URL, because
@@ -90,18 +111,34 @@ impl Http {
         url: &Uri,
         json: String,
     ) -> Result<Answer, String> {
-        self.ask(Method::POST, to, url, json).await
+        self.ask(Method::POST, to.headers().clone(), url, json)
+            .await
+    }
+
+    /// Posts JSON to an endpoint's own URL, with its credentials and with additional headers.
+    ///
+    /// # Errors
+    /// A description of why no answer came. It never repeats the URL.
+    pub async fn post_with(
+        &self,
+        to: &Endpoint,
+        mut headers: HeaderMap,
+        json: String,
+    ) -> Result<Answer, String> {
+        headers.extend(to.headers().clone());
+        self.ask(Method::POST, headers, to.uri(), json).await
     }
 
     /// Gets what is at a URL, in the same way.
     pub(super) async fn get(&self, from: &Endpoint, url: &Uri) -> Result<Answer, String> {
-        self.ask(Method::GET, from, url, String::new()).await
+        self.ask(Method::GET, from.headers().clone(), url, String::new())
+            .await
     }
 
     async fn ask(
         &self,
         method: Method,
-        endpoint: &Endpoint,
+        headers: HeaderMap,
         url: &Uri,
         json: String,
     ) -> Result<Answer, String> {
@@ -112,9 +149,10 @@ impl Http {
             .header(USER_AGENT, AGENT)
             .body(Full::from(json))
             .map_err(|error| error.to_string())?;
-        request.headers_mut().extend(endpoint.headers().clone());
+        request.headers_mut().extend(headers);
+        let words = |error: &(dyn Error + 'static)| words(error, self.setting);
         let answered = async {
-            let response = self.0.request(request).await.map_err(|e| words(&e))?;
+            let response = self.client.request(request).await.map_err(|e| words(&e))?;
             let (head, body) = response.into_parts();
             let body = Limited::new(body, MOST).collect().await;
             let seconds = head.headers.get(RETRY_AFTER).and_then(|v| v.to_str().ok());
@@ -126,17 +164,17 @@ impl Http {
                 body: body.map_err(|error| words(&*error))?.to_bytes(),
             })
         };
-        let late = |_| Err(format!("no answer within {} s", ANSWER.as_secs()));
-        timeout(ANSWER, answered).await.unwrap_or_else(late)
+        let late = |_| Err(format!("no answer within {} s", self.patience.as_secs()));
+        timeout(self.patience, answered).await.unwrap_or_else(late)
     }
 }
 
 /// What went wrong, down to its cause.
-fn words(error: &(dyn Error + 'static)) -> String {
+fn words(error: &(dyn Error + 'static), setting: &str) -> String {
     let mut last = error;
     loop {
         if let Some(error) = last.downcast_ref() {
-            return tls_words(error);
+            return tls_words(error, setting);
         }
         // The source of such an error is that of the one in it.
         let inner = last
@@ -152,15 +190,13 @@ fn words(error: &(dyn Error + 'static)) -> String {
     }
 }
 
-fn tls_words(error: &rustls::Error) -> String {
+fn tls_words(error: &rustls::Error, setting: &str) -> String {
     use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
     match error {
-        InvalidCertificate(CertificateError::UnknownIssuer) => {
+        InvalidCertificate(CertificateError::UnknownIssuer) => format!(
             "its TLS certificate is not signed by a CA that is trusted here. Name the CA's \
-             certificate with chain.ca_path in a node's configuration, or with --rpc-ca-path on \
-             the command line"
-                .into()
-        }
+             certificate with {setting}"
+        ),
         PeerIncompatible(_) | AlertReceived(rustls::AlertDescription::ProtocolVersion) => {
             format!("it does not support TLS 1.3, which is required ({error})")
         }

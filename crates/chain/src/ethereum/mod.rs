@@ -4,6 +4,7 @@
 //! |-|-|
 //! | `endpoint`, `http`, `rpc` | talk to Ethereum nodes, within their rate limits |
 //! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
+//! | `balance` | read what the account holds |
 //! | `outcome`, `events` | find out what became of a payment |
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `network` | what differs between networks |
@@ -11,6 +12,7 @@
 //! | `signer` | keys in files and in Web3Signer |
 
 mod account;
+mod balance;
 mod blocks;
 mod check;
 mod courier;
@@ -39,13 +41,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
-use quorate_protocol::evm::{Call, Safe, Word};
+use quorate_protocol::evm::{Call, ChainAddress, Safe, Word};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{NodeId, Rules};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use self::http::{Answer as HttpAnswer, Http};
 pub use account::Finding;
 pub use check::{check_chain, check_network};
 pub use creation::{CreateError, Created, CreationOutcome, create_account, creation_calls};
@@ -453,6 +456,17 @@ impl Chain for Ethereum {
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
         let gas = gas_to_send(&self.endpoints, &self.safe, approval).await;
         gas.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
+    async fn balance(&self, token: Option<ChainAddress>) -> Result<u128, ChainError> {
+        balance::of(&self.endpoints, &self.safe.account, token).await
+    }
+
+    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+        let header = self.outcomes.header(number).await.map_err(|error| {
+            ChainError::Unavailable(format!("block {number} could not be read: {error}"))
+        })?;
+        Ok(header.timestamp.0.saturating_mul(1_000))
     }
 
     fn expect_owners(&self, owners: Ownership) {

@@ -387,6 +387,11 @@ impl Chain for Ledger {
             .await
     }
 
+    /// The ledger's blocks have no time.
+    async fn block_time_ms(&self, _number: u64) -> Result<u64, ChainError> {
+        Ok(0)
+    }
+
     fn kind(&self) -> &'static str {
         "ledger"
     }

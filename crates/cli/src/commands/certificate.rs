@@ -65,7 +65,7 @@ pub(crate) struct CertificateArgs {
 
 /// Where the proofs come from.
 enum Source {
-    Node(Client),
+    Node(Box<Client>),
     Journal(Box<Found>),
 }
 
@@ -105,7 +105,7 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
         .flatten();
     let source = match &args.config {
         Some(config) => Source::Journal(Box::new(read_journal(config, &tx_id, out).await?)),
-        None => Source::Node(Client::connect(&args.remote.target()?)?),
+        None => Source::Node(Box::new(Client::connect(&args.remote.target()?)?)),
     };
     let (answer, client) = match &source {
         Source::Journal(found) => (found.proofs.clone(), None),
@@ -132,7 +132,9 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
     }
     if args.transaction {
         let (mut sendable, before) = sendable(&source, &tx_id, &answer).await?;
-        sendable.measure(endpoint, client, out).await;
+        sendable
+            .measure(endpoint, client.map(Box::as_ref), out)
+            .await;
         if let Some(map) = json.as_object_mut() {
             map.insert("transaction".into(), sendable.json(&before));
         }

@@ -112,6 +112,7 @@ struct SignArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate certs issue --node-id node1 --name app
+  quorate certs issue --node-id node1 --name billing --role requester
   quorate certs issue --node-id node1 --name alice --role operator --output-dir alice/")]
 struct IssueArgs {
     /// The trustee whose node the certificate gives access to
@@ -141,9 +142,15 @@ struct IssueArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum RoleArg {
-    /// May submit votes and query ballots
+    /// May only read
+    Reader,
+    /// May read, and request payments
+    Requester,
+    /// May read, request payments, and approve or decline requests
+    Approver,
+    /// May do what an approver may, and submit votes directly
     Client,
-    /// May administer the node
+    /// May do what a client may, and administer the node
     Operator,
 }
 
@@ -250,6 +257,9 @@ fn issue(args: IssueArgs, out: Out) -> Outcome {
         trustee_dir: args.dir.clone(),
         node_id: args.node_id.clone(),
         role: match args.role {
+            RoleArg::Reader => PersonRole::Reader,
+            RoleArg::Requester => PersonRole::Requester,
+            RoleArg::Approver => PersonRole::Approver,
             RoleArg::Client => PersonRole::Client,
             RoleArg::Operator => PersonRole::Operator,
         },

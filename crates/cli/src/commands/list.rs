@@ -1,4 +1,4 @@
-//! `quorate list` shows the open ballots and those of the last day, newest first.
+//! `quorate list` shows ballots of any age, newest first.
 
 use clap::{Args, ValueEnum};
 use comfy_table::ColumnConstraint;
@@ -16,7 +16,7 @@ Examples:
   quorate list --unvoted                          open ballots that lack your vote
   quorate list --limit 10 --json | jq '.ballots[].tx_id'";
 
-/// List open ballots and those of the last day, newest first
+/// List ballots of any age, newest first
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ListArgs {
@@ -84,10 +84,8 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
     if page.ballots.is_empty() {
         out.line(match (args.unvoted, args.state.is_empty()) {
             (true, _) => "no open ballot lacks this trustee's vote",
-            (_, true) => {
-                "no ballots of the last day: open one with `quorate vote tx_001 --value 42`"
-            }
-            (_, false) => "no ballots of the last day in such a state",
+            (_, true) => "there are no ballots: open one with `quorate vote tx_001 --value 42`",
+            (_, false) => "no ballots are in such a state",
         });
         return Ok(());
     }

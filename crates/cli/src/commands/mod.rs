@@ -27,6 +27,7 @@ pub(crate) mod monitor;
 pub(crate) mod peers;
 pub(crate) mod reconcile;
 pub(crate) mod reputation;
+pub(crate) mod requests;
 pub(crate) mod rules;
 pub(crate) mod run;
 pub(crate) mod safe;

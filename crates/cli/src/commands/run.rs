@@ -166,6 +166,7 @@ fn not_started(error: &StartError) -> Failure {
         | StartError::WrongKey { .. }
         | StartError::NotAMember(_)
         | StartError::Tls(_)
+        | StartError::Notify(_)
         | StartError::OtherIdentity { .. } => Failure::usage(error).hint(
             "check the configuration. `quorate run --print-default-config` explains every key",
         ),

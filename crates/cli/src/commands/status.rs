@@ -1,11 +1,15 @@
-//! `quorate status` shows the ballot of one transaction: its votes, its state and its outcome.
+//! `quorate status` shows the requests and the ballot of one transaction: its approvals, its votes
+//! and its outcome.
 
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_wire::v1::{Ballot, GetPaymentResponse};
 use serde_json::{Value, json};
+use tonic::Code;
 
 use super::certificate::save_proof;
+use super::requests::{payments_json, print_request};
 use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
@@ -17,9 +21,12 @@ Examples:
   quorate status tx_001
   quorate status --tx-id tx_001 --json | jq .state
   quorate status tx_001 --node node1,node5          compare two nodes
-  quorate status tx_001 --save-certificate tx_001.proof";
+  quorate status tx_001 --save-certificate tx_001.proof
 
-/// Show a transaction's ballot: who voted, what it is waiting for, and its outcome
+If a request needed several tries, the ballot that is shown is the latest one. While a request has
+no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it stands.";
+
+/// Show a transaction: who approved and voted, what it is waiting for, and its outcome
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct StatusArgs {
@@ -38,13 +45,26 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
     let targets = args.remote.targets()?;
     let mut found = Vec::new();
+    let mut ballot_id = None;
     for target in &targets {
-        let ballot = Client::connect(target)?.status(&tx_id).await?;
+        let (ballot, known) = fetch(&Client::connect(target)?, &tx_id, out).await?;
         if targets.len() > 1 {
             out.line(out.bold(format!("according to {}:", target.name)));
         }
-        print_ballot(out, &ballot);
-        found.push((target.name.clone(), message_json("Ballot", &ballot)));
+        for payment in &known.payments {
+            print_request(out, payment, &known.ballots);
+        }
+        if let Some(ballot) = &ballot {
+            print_ballot(out, ballot);
+        }
+        let ballot = ballot.unwrap_or_else(|| Ballot {
+            tx_id: tx_id.clone(),
+            ..Ballot::default()
+        });
+        let mut json = message_json("Ballot", &ballot);
+        json["requests"] = payments_json(&known.payments);
+        found.push((target.name.clone(), json));
+        ballot_id.get_or_insert(ballot.tx_id);
     }
     // One node's answer is the ballot itself, so that `.state` works.
     match found.as_slice() {
@@ -58,9 +78,44 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
         }
     }
     if let (Some(file), Some(target)) = (&args.save_certificate, targets.first()) {
+        let tx_id = ballot_id.unwrap_or(tx_id);
         let answer = Client::connect(target)?.certificate(&tx_id).await?;
         let saved = save_proof(&tx_id, &answer, file)?;
         out.line(format!("{saved} saved to {}", file.display()));
     }
     Ok(())
+}
+
+/// Returns the ballot to show, if there is one, and the requests of the id with their ballots.
+async fn fetch(
+    client: &Client,
+    tx_id: &str,
+    out: Out,
+) -> Outcome<(Option<Ballot>, GetPaymentResponse)> {
+    let own = match client.status(tx_id).await {
+        Err(failure) if failure.code() != Some(Code::NotFound) => return Err(failure),
+        own => own,
+    };
+    let mut known = match client.get_payment(tx_id).await {
+        Ok(known) => known,
+        // An older node has no requests.
+        Err(failure) if matches!(failure.code(), Some(Code::NotFound | Code::Unimplemented)) => {
+            GetPaymentResponse::default()
+        }
+        Err(failure) if own.is_err() => return Err(failure),
+        Err(failure) => {
+            out.note(format!(
+                "warning: the requests could not be read, so a later try may be missing: {failure}"
+            ));
+            GetPaymentResponse::default()
+        }
+    };
+    known.payments.retain(|payment| payment.request.is_some());
+    let Some(first) = known.payments.first() else {
+        return Ok((Some(own?), known));
+    };
+    // Showing an aborted first try would suggest that nothing was paid. The id of a later try
+    // still shows that very try.
+    let latest = known.ballots.last().filter(|_| first.tx_id == tx_id);
+    Ok((latest.cloned().or(own.ok()), known))
 }

@@ -34,7 +34,7 @@ The exit code is 0 once the vote is recorded, even if the ballot is aborted. Wit
 --require-confirmed, the exit code is 0 only if the ballot is CONFIRMED.
 
 Before it votes for a payment or a call (--call, --again), the command prints it, compares it
-with the ballots of the last day, and simulates it through the node or at --rpc-url. If
+with the latest 1,000 ballots, and simulates it through the node or at --rpc-url. If
 something looks wrong, or if the simulation is not possible, it asks you to confirm. Without a
 terminal it fails instead, unless you give --yes.";
 
@@ -110,7 +110,7 @@ impl From<Wait> for WaitFor {
 }
 
 /// Parses a number. It may be in quotes, because that is how jq prints a value from `--json`.
-fn number(text: &str) -> Result<u64, String> {
+pub(super) fn number(text: &str) -> Result<u64, String> {
     let quoted = text
         .strip_prefix('"')
         .and_then(|text| text.strip_suffix('"'));
@@ -130,23 +130,28 @@ impl ChoiceArgs {
         let Some(data) = &self.data else {
             return Ok(Vote::Abstention(v1::Abstention {}));
         };
-        let bytes = match data.strip_prefix('@') {
-            Some(path) => files::read(path.as_ref())?,
-            None => hex::decode(data.strip_prefix("0x").unwrap_or(data)).map_err(|e| {
-                Failure::usage(format!("--data is not hexadecimal: {e}"))
-                    .hint("give pairs of hexadecimal digits, or @FILE for a file's content")
-            })?,
-        };
-        if bytes.is_empty() || bytes.len() > MAX_DATA_LEN {
-            let message = format!(
-                "--data must be 1 to {MAX_DATA_LEN} bytes, not {}",
-                bytes.len()
-            );
-            return Err(Failure::usage(message)
-                .hint("give at least one byte. For larger content, vote on its hash"));
-        }
-        Ok(Vote::Data(bytes))
+        self::data(data).map(Vote::Data)
     }
+}
+
+/// Reads the bytes that `--data` gives.
+pub(super) fn data(data: &str) -> Outcome<Vec<u8>> {
+    let bytes = match data.strip_prefix('@') {
+        Some(path) => files::read(path.as_ref())?,
+        None => hex::decode(data.strip_prefix("0x").unwrap_or(data)).map_err(|e| {
+            Failure::usage(format!("--data is not hexadecimal: {e}"))
+                .hint("give pairs of hexadecimal digits, or @FILE for a file's content")
+        })?,
+    };
+    if bytes.is_empty() || bytes.len() > MAX_DATA_LEN {
+        let message = format!(
+            "--data must be 1 to {MAX_DATA_LEN} bytes, not {}",
+            bytes.len()
+        );
+        return Err(Failure::usage(message)
+            .hint("give at least one byte. For larger content, vote on its hash"));
+    }
+    Ok(bytes)
 }
 
 pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {

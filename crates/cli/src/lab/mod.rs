@@ -9,6 +9,7 @@ mod demo;
 mod local;
 mod pbft;
 mod playground;
+mod requests;
 mod simulator;
 mod waiting;
 

@@ -1,6 +1,6 @@
 //! Formats an event of the replicated log as one human-readable line.
 
-use quorate_protocol::words::{accusation_word, outcome_word, violation_word};
+use quorate_protocol::words::{accusation_word, outcome_word, request_change, violation_word};
 use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{BallotState, BoardEvent, ChainOutcome, MessageReceived, PayloadEncoding};
 
@@ -134,6 +134,7 @@ pub(crate) fn event_text(encoding: PayloadEncoding, event: &BoardEvent) -> (Tone
             Tone::Good,
             format!("epoch {} begins: {}", it.epoch, it.changes),
         ),
+        Event::RequestChanged(it) => (Tone::Plain, request_change(it)),
         Event::GivenUp(_) => (Tone::Warn, "the submission was given up".into()),
         Event::Accused(accused) => {
             let kind = accusation_word(accused.kind());

@@ -71,6 +71,11 @@ impl Out {
         self.terminal && !self.json && io::stderr().is_terminal()
     }
 
+    /// Whether `--json` was given.
+    pub(crate) fn is_json(self) -> bool {
+        self.json
+    }
+
     /// Prints one human-readable line. Does nothing with `--json`.
     pub(crate) fn line(self, text: impl Display) {
         if !self.json {

@@ -12,5 +12,6 @@ mod no_chain;
 mod owners;
 mod refusals;
 mod rolling;
+mod spreadsheet;
 mod stored;
 mod trustees;

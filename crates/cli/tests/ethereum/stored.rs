@@ -12,7 +12,7 @@
 use std::process::Command;
 
 use crate::common::chain::Chain;
-use crate::common::{Dev, Home, change_rules, until_status};
+use crate::common::{Dev, Home, change_rules, until};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
@@ -52,7 +52,10 @@ fn has_state(home: &Home, tx_id: &str, state: &str) {
 
 /// What was stored is older than a day.
 fn until_collected(home: &Home, tx_id: &str) {
-    until_status(home, "node1", tx_id, |ballot| ballot["rules"].is_null());
+    until("the ballot to be collected", || {
+        let story = home.run(&["trace", tx_id]).stdout;
+        story.contains("removed from the state").then_some(())
+    });
 }
 
 fn holds(home: &Home, dev: &Dev, proof: &str) {
@@ -80,7 +83,7 @@ fn a_cluster_of_the_first_format_goes_on() {
     until_collected(&home, "paid-1");
     let status = home.run(&["status", "paid-1"]).expect(0).stdout;
     assert!(
-        status.contains("CONFIRMED  more than a day ago"),
+        status.contains("CONFIRMED  since") && status.contains("decided"),
         "{status}"
     );
     let story = home.run(&["trace", "paid-1"]).expect(0).stdout;

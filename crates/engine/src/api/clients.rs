@@ -1,6 +1,7 @@
 //! The requests that clients send to the engine, and its answers.
 
 use quorate_protocol::ballot::state_name;
+use quorate_protocol::request::RequestError;
 use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::StatementError;
 use quorate_protocol::wire::{self, BallotState};
@@ -135,6 +136,9 @@ pub enum Reject {
         /// When to try again, in milliseconds.
         retry_ms: u64,
     },
+    /// A request, or an answer to one, is refused.
+    #[error(transparent)]
+    Request(#[from] RequestError),
     /// The log refused the vote for a reason of its own.
     #[error("the replicated log refused the vote: {0}")]
     Refused(Refusal),

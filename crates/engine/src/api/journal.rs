@@ -42,6 +42,13 @@ pub enum Record {
         /// The state.
         state: BallotState,
     },
+    /// The request that this trustee approves. There is one slot per transaction.
+    Approval {
+        /// The transaction.
+        tx_id: TxId,
+        /// The approval. `None` empties the slot.
+        approval: Option<Approval>,
+    },
     /// The address that a member has signed. There is one slot per member.
     Address {
         /// The member.
@@ -60,6 +67,18 @@ pub enum Record {
         /// Its bytes.
         segment: Vec<u8>,
     },
+}
+
+/// This trustee's own record of an approval. A node votes only if this record and the replicated
+/// log agree, so that neither a forked log nor an old disk can revive a withdrawn approval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Approval {
+    /// The digest of the request.
+    pub digest: [u8; 32],
+    /// When the request expires, in milliseconds since the Unix epoch.
+    pub expires_ms: u64,
+    /// The counter of the signed approval.
+    pub counter: u64,
 }
 
 /// What the journal holds about one transaction.

@@ -1,6 +1,7 @@
 //! The actions that an operator can take through their own node.
 
 use quorate_protocol::state::StoreKind;
+use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{NodeId, TxId};
 
@@ -45,6 +46,8 @@ pub enum OperatorAct {
         /// Their document.
         document: Vec<u8>,
     },
+    /// Make a request, or answer one. The engine sets the counter. Clients may do this too.
+    Request(RequestBody),
     /// Hand a message to another trustee's node.
     Send {
         /// Whose node.

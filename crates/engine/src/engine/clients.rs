@@ -70,14 +70,13 @@ impl Engine {
             }
         };
         let (choice, vote) = handed;
-        if let Some(ballot) = self
-            .state
-            .ballot(&tx_id)
-            .filter(|ballot| !self.takes_part(ballot))
-        {
+        let ballot = self.state.ballot(&tx_id);
+        if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
             return Err(self.not_its_ballot(ballot));
         }
-        if let Err(Refusal::Malformed(detail)) = self.state.check_proposed(&tx_id, &choice) {
+        let proposed = self.state.check_proposed(&tx_id, &choice);
+        let requested = || self.state.check_requested(&tx_id, ballot, &choice);
+        if let Err(Refusal::Malformed(detail)) = proposed.and_then(|()| requested()) {
             let field = "tx_id";
             return Err(Reject::Invalid { field, detail });
         }
@@ -162,7 +161,7 @@ impl Engine {
     }
 
     /// What this trustee has already chosen, as far as it is in memory.
-    fn first_choice(&self, tx_id: &TxId) -> Option<Choice> {
+    pub(super) fn first_choice(&self, tx_id: &TxId) -> Option<Choice> {
         // A vote in the log takes precedence over a guard that was written before this node knew of
         // that vote.
         let recorded = self.own_recorded(tx_id).map(|vote| &vote.body.choice);
@@ -228,7 +227,7 @@ impl Engine {
     }
 
     /// What a client is told while nothing is signed.
-    fn not_signing(&self, now: Now) -> Option<Reject> {
+    pub(super) fn not_signing(&self, now: Now) -> Option<Reject> {
         let why = self.signing_stopped(now)?;
         Some(Reject::Unavailable {
             reason: match self.signing {
@@ -246,7 +245,7 @@ impl Engine {
     }
 
     /// Makes the choice durable, then signs it or takes the signature handed in.
-    fn begin_vote(
+    pub(super) fn begin_vote(
         &mut self,
         now: Now,
         tx_id: &TxId,

@@ -49,6 +49,7 @@ impl Engine {
             return;
         };
         let lacks_guard = local.journal == Journal::Known && local.guard.is_none();
+        let is_requested = local.is_requested;
         let is_awaited = !local.waiters.is_empty();
         let is_voting = local.own_vote.is_some();
         let ballot = self.state.ballot_as_it_is(tx_id);
@@ -69,6 +70,9 @@ impl Engine {
                 self.answer_waiters(ballot);
             }
             self.give_outcome(now, ballot);
+        }
+        if is_requested {
+            self.vote_for_request(now, tx_id);
         }
         let mut wake = None;
         if is_voting {

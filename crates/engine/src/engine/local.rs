@@ -42,6 +42,8 @@ pub(super) struct Local {
     pub(super) guard: Option<(Choice, Vec<u8>)>,
     /// A signature over the guard's statement is being made.
     pub(super) signing_vote: bool,
+    /// Whether a released request asks for a vote in this ballot.
+    pub(super) is_requested: bool,
     /// The signed vote, on its way into the log.
     pub(super) own_vote: Option<wire::SignedStatement>,
     /// When to check whether the vote can still be recorded, on the monotonic clock.

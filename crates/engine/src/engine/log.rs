@@ -76,7 +76,15 @@ impl Engine {
                     self.state_changed(now, tx_id, changed);
                 }
             }
-            Some(Happened::RulesChanged(_)) => self.enter_epoch(),
+            Some(Happened::RulesChanged(_)) => {
+                self.enter_epoch();
+                self.review_requests(now);
+            }
+            Some(Happened::RequestChanged(changed)) => {
+                if let Some(tx_id) = &tx_id {
+                    self.request_changed(now, tx_id, changed.change());
+                }
+            }
             Some(Happened::Expired(_)) => {
                 if let Some(tx_id) = &tx_id {
                     self.expired(tx_id);

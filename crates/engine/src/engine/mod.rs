@@ -4,6 +4,7 @@
 //! - [`writer`] reads and writes the log, and [`log`] reacts to its events.
 //! - [`clients`] accepts votes, [`operator`] handles operators' requests, and [`views`] answers
 //!   queries.
+//! - [`requests`] signs approvals, and votes for the requests that are released.
 //! - [`peers`] runs the peer protocol, and [`intake`] processes incoming statements.
 //! - [`addresses`] spreads addresses, [`versions`] negotiates the protocol version, and [`mesh`]
 //!   relays statements in a large cluster.
@@ -35,6 +36,7 @@ mod operator;
 mod outcomes;
 mod peers;
 mod reports;
+mod requests;
 mod start;
 mod timers;
 mod versions;
@@ -58,6 +60,7 @@ use duplicates::Duplicates;
 pub use load::Load;
 use local::Local;
 use peers::Stream;
+pub use requests::Holding;
 use start::Phase;
 use timers::Timer;
 pub use versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
@@ -97,6 +100,7 @@ enum Pending {
     SignObservation(TxId, Vec<u8>),
     SignAccusation(NodeId, Vec<u8>),
     SignReport,
+    SignRequest(TxId),
     SignAct,
     SignProposal(Vec<u8>),
     SignMove,
@@ -163,6 +167,7 @@ pub struct Engine {
     state: LogState,
     writer: writer::Writer,
     reports: reports::Reports,
+    approvals: requests::Approvals,
     phase: Phase,
     signing: Signing,
     generation: u64,
@@ -216,6 +221,7 @@ impl Engine {
             state,
             writer: writer::Writer::default(),
             reports: reports::Reports::default(),
+            approvals: requests::Approvals::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
             tickets: 0,

@@ -476,6 +476,7 @@ impl Engine {
                     self.report_signed(now, report);
                 }
             }
+            Pending::SignRequest(tx_id) => self.request_signed(now, tx_id, result),
             Pending::SignAct => {
                 if let Ok(act) = result {
                     self.act_signed(now, act);

@@ -4,7 +4,7 @@
 //! | finding | meaning | action |
 //! |---|---|---|
 //! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
-//! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for vote timeout + 4 × skew, and adopt the votes in the log. |
+//! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
 //! | Neither. | This is a normal restart. | Start without waiting. |
 
 use quorate_protocol::ballot::{Ballot, is_final};
@@ -170,6 +170,7 @@ impl Engine {
         let wait = wait + ahead;
         let (wall_ms, mono_ms) = (now.wall_ms + wait, now.mono_ms + wait);
         self.signing = Signing::Quarantined { wall_ms, mono_ms };
+        self.forget_approvals(now);
         self.alert(Alert::Quarantine { until_ms: wall_ms });
         self.wake_at(Timer::Quarantine, mono_ms);
     }
@@ -183,6 +184,7 @@ impl Engine {
             self.unset(Timer::Start);
             // What could not be done before it was in service is done now.
             self.touched.extend(self.locals.keys().cloned());
+            self.review_requests(now);
             self.durable.acknowledged = generation;
             if self.signing == Signing::Open {
                 self.persist(Record::Generation {

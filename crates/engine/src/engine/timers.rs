@@ -16,6 +16,7 @@ pub(super) enum Timer {
     Resync(StreamId),
     Mesh,
     Report,
+    Requests,
     Transaction(TxId),
 }
 
@@ -42,6 +43,7 @@ impl Engine {
                 Timer::Greeting(stream) => self.end_greeting(stream),
                 Timer::Resync(stream) => self.resync(now, stream),
                 Timer::Report => self.sign_reports(now),
+                Timer::Requests => self.pursue_requests(now),
                 Timer::Mesh => self.tick_mesh(now),
                 Timer::Transaction(tx_id) => {
                     if let Some(local) = self.locals.get_mut(&tx_id) {

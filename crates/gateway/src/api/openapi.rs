@@ -3,7 +3,7 @@
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use crate::api::{EVENTS, PROOF, ROUTES, describe};
+use crate::api::{EVENTS, EXPORT, PROOF, ROUTES, describe, export};
 use crate::error::Problem;
 
 pub(crate) fn document() -> Result<Value, Problem> {
@@ -41,6 +41,15 @@ pub(crate) fn document() -> Result<Value, Problem> {
     });
     paths[PROOF]["get"] = proof;
 
+    let mut csv = schemas.operation("get", EXPORT, export::METHOD, None)?;
+    csv["operationId"] = "ExportPayments".into();
+    csv["description"] = "Downloads all pages of ListPayments as one CSV file. Here `confirmed_only` and `chain_details` are true by default.".into();
+    csv["responses"]["200"] = json!({
+        "description": "The file. If an error occurs after it has begun, the connection is closed before the end of the body.",
+        "content": { "text/csv": { "schema": text } },
+    });
+    paths[EXPORT]["get"] = csv;
+
     let error = json!({ "type": "object", "properties": {
         "status": { "type": "integer" },
         "reason": { "type": "string", "description": "A stable name of the error, in upper case." },
@@ -57,7 +66,7 @@ pub(crate) fn document() -> Result<Value, Problem> {
         "info": {
             "title": "Quorate",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "A path cannot hold the tx_id `.` or `..`. Every route under `/v1/ballots/{tx_id}` is therefore also served under `/v1/ballot`, with `tx_id` in the query.",
+            "description": "A path cannot hold the tx_id `.` or `..`. Every route under `/v1/ballots/{tx_id}` is therefore also served under `/v1/ballot`, with `tx_id` in the query. The same holds for `/v1/payments/{tx_id}` and `/v1/payment`.",
         },
         "security": [{ "token": [] }, { "certificate": [] }],
         "paths": paths,

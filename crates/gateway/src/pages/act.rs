@@ -9,18 +9,19 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::evm::Call;
+use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
     self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
-    GiveUpResponse, PayloadEncoding, SimulateRequest, SimulateResponse, SubmitRequest,
-    SubmitResponse, UnbanRequest, UnbanResponse,
+    GiveUpResponse, RequestItem, SimulateRequest, SimulateResponse, SubmitRequest, SubmitResponse,
+    UnbanRequest, UnbanResponse, Warning,
 };
 use quorate_protocol::{Choice, NodeId, Value};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-use super::words::{ballot_url, choice};
-use super::{Page, View};
+use super::words::{ballot_url, choice, warnings};
+use super::{Page, View, review, rules};
 use crate::error::Problem;
 
 #[derive(Deserialize)]
@@ -43,7 +44,7 @@ pub(super) enum Act {
 }
 
 /// How what was typed is read.
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kind {
     Number,
@@ -54,7 +55,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn read(self, typed: &str) -> Result<Choice, Problem> {
+    pub(super) fn read(self, typed: &str) -> Result<Choice, Problem> {
         let text = typed.trim();
         let data = match self {
             Self::Abstention => return Ok(Choice::Abstention),
@@ -108,13 +109,14 @@ pub(super) struct Filled {
 pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
     let main = html! {
         p { "You vote for the trustee " strong { (view.rules.node_id) } ". Nothing is signed before you confirm it on the next page." }
+        p { "A direct vote is final, and the other trustees must cast the same vote within minutes. To give them days, make a " a href="./new" { "request" } " instead." }
         form action="./act" {
             input type="hidden" name="do" value="vote";
             label { "Transaction" input name="tx_id" value=[filled.tx_id] required maxlength="128" autocapitalize="off"; }
             label {
                 "Kind"
                 select name="kind" {
-                    @if view.summary().encoding() == PayloadEncoding::EvmCall {
+                    @if view.pays() {
                         option value="payment" { "a payment: 0.1ether to 0x…" }
                     } @else {
                         option value="number" { "a number" }
@@ -131,21 +133,34 @@ pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
     view.show("Vote", &main)
 }
 
-/// What a simulation by the node says against a payment or a call.
-async fn doubt(view: &View, vote: &Choice) -> Option<String> {
-    let is_call = view.summary().encoding() == PayloadEncoding::EvmCall;
-    vote.value().filter(|_| is_call)?;
-    let subject = Some(Subject::Value(vote.into()));
-    let asked = view
-        .node
-        .ask::<SimulateResponse>("VoteService/Simulate", SimulateRequest { subject });
-    match asked.await {
-        Ok(answer) => Some(answer.detail).filter(|detail| !detail.is_empty()),
-        Err(problem) => Some(format!(
-            "the call could not be simulated: {}",
-            problem.message
-        )),
+/// What the node's review says against a vote.
+async fn doubts(view: &View, tx_id: &str, vote: &Choice) -> Result<Vec<Warning>, Problem> {
+    if vote.value().is_none() || tx_id.starts_with("rules:") {
+        return Ok(Vec::new());
     }
+    let item = RequestItem {
+        tx_id: tx_id.to_owned(),
+        what: Some(What::Value(vote.into())),
+        memo: String::new(),
+    };
+    let mut reviewed = review::ask(&view.node, &[item]).await?;
+    if let Some(payment) = reviewed.reviews.pop().and_then(|it| it.payment) {
+        return Ok([payment.warnings, reviewed.warnings].concat());
+    }
+    if !view.pays() {
+        return Ok(Vec::new());
+    }
+    // Some ids are valid for a ballot but not for a request. Such a call is only simulated.
+    let subject = Some(Subject::Value(vote.into()));
+    let request = SimulateRequest { subject };
+    let answer: SimulateResponse = view.node.ask("VoteService/Simulate", request).await?;
+    let warning = Warning {
+        reason: String::new(),
+        message: answer.detail,
+    };
+    Ok(Vec::from_iter(
+        Some(warning).filter(|it| !it.message.is_empty()),
+    ))
 }
 
 pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
@@ -166,13 +181,20 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
                 .map_or("./".to_owned(), |_| ballot_url(tx_id));
             let vote = kind.read(value)?;
             // A late vote changes nothing, and its simulation would see the payment's own effects.
-            let doubt = match ballot.as_ref().is_some_and(|it| it.submission.is_some()) {
-                true => None,
-                false => doubt(&view, &vote).await,
+            let doubts = match ballot.as_ref().is_some_and(|it| it.submission.is_some()) {
+                true => Ok(Vec::new()),
+                false => doubts(&view, tx_id, &vote).await,
             };
             let text = html! {
                 (voting(&view, ballot, &vote))
-                @if let Some(doubt) = doubt { p .notice.warn { "Warning: " (doubt) "." } }
+                (rules::change(&view, tx_id, Some(&(&vote).into())))
+                @if tx_id.starts_with("rules:") {
+                    p .notice.bad { "Compare each new key with what its owner tells you. " code { "quorate rules diff" } " also warns of risky thresholds, and lists the next steps." }
+                }
+                @match &doubts {
+                    Ok(doubts) => (warnings(doubts)),
+                    Err(problem) => p .notice.warn { "Warning: the value could not be reviewed: " (problem.message) },
+                }
             };
             (format!("Vote on {tx_id}"), text, back)
         }
@@ -230,9 +252,6 @@ fn voting(view: &View, ballot: Option<Ballot>, chosen: &Choice) -> Markup {
         .find(|it| it.node_id == *own && it.choice.is_some());
     html! {
         p { (own) " signs " strong .value { (words(&wired)) } ". A vote cannot be changed or taken back." }
-        @if ballot.tx_id.starts_with("rules:") {
-            p .notice.bad { "This changes who decides: " (ballot.reason) ". Read " code { "quorate rules diff" } " first." }
-        }
         p .notice.warn {
             @if let Some(before) = before {
                 (own) " has chosen " (words(&before.choice)) " already, and its node will not sign another choice."

@@ -17,13 +17,13 @@ use quorate_telemetry::TraceId;
 use serde::Deserialize;
 
 use super::act::vote_url;
-use super::words::{badge, choice, moment, state, table};
-use super::{Page, View};
+use super::words::{badge, ballot_url, choice, copy, copyable, moment, payment_url, state, table};
+use super::{Page, View, rules};
 use crate::access::Site;
 
 #[derive(Deserialize)]
 pub(super) struct Which {
-    tx_id: String,
+    pub(super) tx_id: String,
 }
 
 pub(super) async fn page(
@@ -60,6 +60,13 @@ pub(super) async fn page(
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
             p #state { (state(ballot.state())) " " (ballot.reason) }
+            @if !ballot.continued_as.is_empty() {
+                p .notice.warn {
+                    "The request continued in the ballot " a href=(ballot_url(&ballot.continued_as)) { (ballot.continued_as) }
+                    ". Look at that ballot before you pay again, so that you do not pay twice."
+                }
+            }
+            (rules::change(&view, &tx_id, ballot.value.as_ref().or(ballot.tally.first().and_then(|it| it.value.as_ref()))))
             p .actions {
                 (actions(&view, &ballot))
                 @if has_proof {
@@ -69,6 +76,7 @@ pub(super) async fn page(
                 }
             }
             dl {
+                dt { "Id" } dd { (copyable(&tx_id, "id")) " " a href=(payment_url(&tx_id)) { "Show as a payment" } }
                 @if ballot.value.is_some() { dt { "Value" } dd .value { (choice(encoding, ballot.value.as_ref())) } }
                 @if let Some(rules) = &ballot.rules {
                     dt { "Rules" } dd { (rules.threshold) " of " (rules.total_nodes) " decide, epoch " (rules.epoch) }
@@ -84,17 +92,18 @@ pub(super) async fn page(
                                 @if submission.explorer_url.starts_with("http") {
                                     a href=(submission.explorer_url) rel="noreferrer" { code { (real) } }
                                 } @else { code { (real) } }
+                                (copy(&real, "hash"))
                             }
                         }
                         @if matches!(encoding, PayloadEncoding::EvmCall | PayloadEncoding::EvmTemplate) {
                             dt { "Safe's own hash" }
                             dd {
                                 @if submission.chain_tx_hash.is_empty() { "block " (submission.block_number) ", " }
-                                code { "0x" (hex::encode(&submission.tx_hash)) }
+                                (copyable(&format!("0x{}", hex::encode(&submission.tx_hash)), "hash"))
                             }
                         } @else {
                             dt { "Receipt" }
-                            dd { "block " (submission.block_number) ", " code { "0x" (hex::encode(&submission.tx_hash)) } }
+                            dd { "block " (submission.block_number) ", " (copyable(&format!("0x{}", hex::encode(&submission.tx_hash)), "hash")) }
                         }
                     }
                 }

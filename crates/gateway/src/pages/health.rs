@@ -71,7 +71,7 @@ pub(super) async fn page(mut view: View) -> Page {
                     None if info.chain == "none" => { dt { "Chain" } dd { "none, because this cluster only issues decision certificates" } }
                     None => { dt { "Chain" } dd { "the embedded ledger, which has no balance and no fees" } }
                 }
-                dt { "Payments under way" } dd { a href="./?state=SUBMITTED" { (waiting) " SUBMITTED" } }
+                dt { "Payments under way" } dd { a href="./ballots?state=SUBMITTED" { (waiting) " SUBMITTED" } }
                 @if let Some(first) = first {
                     dt { "Next payment" @if !submitted.next_page_token.is_empty() { ", of the latest 200" } }
                     dd { a href=(ballot_url(&first.tx_id)) { (first.tx_id) } ": " (first.reason) }

@@ -18,9 +18,9 @@ const OPEN: &str = "open";
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Filter {
-    state: String,
-    q: String,
-    after: String,
+    pub(super) state: String,
+    pub(super) q: String,
+    pub(super) after: String,
 }
 
 pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
@@ -42,13 +42,13 @@ pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
     };
     let mut list: ListResponse = view.look("VoteService/List", request).await?;
     if list.ballots.is_empty() && !text.is_empty() && filter.state.is_empty() {
-        // What is too old for the list is still found by its whole name.
+        // One call searches only a part of the history, but a whole id is found at any age.
         list.ballots.extend(view.ballot(text).await);
     }
     // The node has checked all of these.
-    let first = format!("./?state={}&q={text}", filter.state);
+    let first = format!("./ballots?state={}&q={text}", filter.state);
     let main = html! {
-        form role="search" action="./" {
+        form role="search" action="./ballots" {
             label { "Transaction" input type="search" name="q" value=(text) placeholder="a part of its tx_id"; }
             label {
                 "State"
@@ -63,7 +63,7 @@ pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
         }
         p #counts data-live {
             @for count in view.info.iter().flat_map(|info| &info.ballots) {
-                a href={ "./?state=" (state_name(count.state())) } { (state(count.state())) " " (count.count) }
+                a href={ "./ballots?state=" (state_name(count.state())) } { (state(count.state())) " " (count.count) }
             }
         }
         div #ballots data-live {
@@ -72,9 +72,9 @@ pub(super) async fn page(mut view: View, Query(filter): Query<Filter>) -> Page {
             } @else if !list.next_page_token.is_empty() {
                 p .notice { "None of the 20,000 ballots searched so far matches. Older ballots may match." }
             } @else if text.is_empty() && filter.state.is_empty() {
-                p .notice { "No ballots were opened in the last day. A ballot opens with its first " a href="./vote" { "vote" } "." }
+                p .notice { "No ballot has been opened yet. A ballot opens with its first " a href="./vote" { "vote" } "." }
             } @else {
-                p .notice { "No ballot of the last day matches." }
+                p .notice { "No ballot matches." }
             }
             p .actions {
                 @if !filter.after.is_empty() { a .button href=(first) { "Newest" } }
@@ -99,7 +99,7 @@ fn row(ballot: &Ballot) -> (&'static str, [Markup; 6]) {
         state(ballot.state()),
         html! { @if rules.threshold > 0 { span .whole { (leading.count) " / " (rules.threshold) } } },
         html! { (format!("{value:.40}")) @if value.chars().count() > 40 { "…" } },
-        html! { (ballot.reason) },
+        html! { span title=(ballot.reason) { (ballot.reason) } },
         moment(ballot.opened_ms),
     ];
     (

@@ -13,7 +13,17 @@ function replace(part, next) {
     document.getElementById("spoken").textContent = next.dataset.spoken;
   }
   const focused = part.querySelector("a:focus");
+  // A box's value is the request's id and exact value, so a tick never moves to another request.
+  const ticked = new Set([...part.querySelectorAll("input:checked")].map((box) => box.value));
+  const boxes = [...next.querySelectorAll(".pick input")];
+  for (const box of boxes) box.checked = ticked.has(box.value);
+  const all = next.querySelector("#all");
+  if (all) all.checked = boxes.every((box) => box.checked);
+  const nameOf = (it) => `${it.form?.querySelector("[type=hidden]")?.value} ${it.dataset.copy ?? it.value}`;
+  const control = part.querySelector("input:focus, button:focus");
+  const name = control && nameOf(control);
   part.replaceWith(next);
+  if (name) [...next.querySelectorAll("input, button")].find((it) => nameOf(it) === name)?.focus({ preventScroll: true });
   const isFocused = (link) => link.href === focused.href || (link.id && link.id === focused.id);
   if (focused) [...next.querySelectorAll("a")].find(isFocused)?.focus({ preventScroll: true });
 }
@@ -31,7 +41,8 @@ async function refresh() {
 }
 
 toggle.parentElement.hidden = false;
-for (;;) {
+// A page whose payment is final stops, because each refresh would ask the chain again.
+while (!document.querySelector("[data-final]")) {
   await new Promise((resolve) => setTimeout(resolve, 1000));
   if (document.hidden || !toggle.checked) continue;
   const since = seen.toISOString().slice(11, 19);
@@ -41,3 +52,4 @@ for (;;) {
   );
   if (stale.textContent !== text) stale.textContent = text;
 }
+toggle.parentElement.hidden = true;

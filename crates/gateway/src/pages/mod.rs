@@ -6,9 +6,15 @@
 //! them under any path prefix.
 
 mod act;
+mod balances;
 mod ballot;
 mod health;
 mod list;
+mod payment;
+mod payments;
+mod request;
+mod review;
+mod rules;
 mod trustees;
 mod words;
 
@@ -20,21 +26,27 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse as _, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use maud::{DOCTYPE, Markup, html};
 use prost::Message;
 use quorate_protocol::wire::{
-    Ballot, GetRulesRequest, GetRulesResponse, InfoRequest, InfoResponse, RulesSummary,
-    StatusRequest, StatusResponse,
+    Ballot, GetRulesRequest, GetRulesResponse, InfoRequest, InfoResponse, PayloadEncoding, Payment,
+    RulesSummary, StatusRequest, StatusResponse,
 };
 
 use crate::access::Site;
+use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::Node;
 
 /// The link and the name of each entry in the navigation.
-const SECTIONS: [(&str, &str); 4] = [
-    ("./", "Ballots"),
+const SECTIONS: [(&str, &str); 9] = [
+    ("./", "Inbox"),
+    ("./requests", "Requests"),
+    ("./history", "History"),
+    ("./new", "New request"),
+    ("./balances", "Balances"),
+    ("./ballots", "Ballots"),
     ("./trustees", "Trustees"),
     ("./health", "Health"),
     ("./vote", "Vote"),
@@ -47,7 +59,16 @@ type Page = Result<Html<String>, Problem>;
 
 pub(crate) fn routes() -> Router<Arc<Site>> {
     Router::new()
-        .route("/", get(list::page))
+        .route("/", get(payments::home))
+        .route("/requests", get(payments::open))
+        .route("/history", get(payments::history))
+        .route("/payment", get(payment::page))
+        .route("/new", get(request::form).post(request::submit))
+        .route("/upload", post(request::upload))
+        .route("/review", post(review::ticked))
+        .route("/confirm", post(review::confirm))
+        .route("/balances", get(balances::page))
+        .route("/ballots", get(list::page))
         // The tx_id is in the query, because a browser would resolve the tx_id ".." in a path.
         .route("/ballot", get(ballot::page))
         .route("/trustees", get(trustees::page))
@@ -64,7 +85,17 @@ pub(crate) fn assets() -> Router<Arc<Site>> {
     Router::new()
         .route("/style.css", file("text/css", include_str!("style.css")))
         .route("/live.js", file("text/javascript", include_str!("live.js")))
+        .route(
+            "/controls.js",
+            file("text/javascript", include_str!("controls.js")),
+        )
         .route("/icon.svg", file("image/svg+xml", include_str!("icon.svg")))
+}
+
+/// The value of a field in a form or a query. It is empty if the field is missing.
+fn field<'a>(pairs: &'a Pairs, name: &str) -> &'a str {
+    let found = pairs.iter().find(|(key, _)| key == name);
+    found.map_or("", |(_, value)| value)
 }
 
 /// The data that every page needs, gathered while one page is rendered.
@@ -75,6 +106,8 @@ struct View {
     /// The age of the oldest answer that the page uses.
     age: Duration,
     path: String,
+    /// False for pages that confirm an action or answer a form, because they must not change.
+    is_live: bool,
     rules: GetRulesResponse,
     /// Present only for operators.
     info: Option<InfoResponse>,
@@ -96,6 +129,7 @@ impl<S: Sync> FromRequestParts<S> for View {
             fresh,
             age,
             path: format!(".{}", parts.uri.path()),
+            is_live: parts.method.is_safe() && parts.uri.path() != "/act",
             rules,
             info: None,
         };
@@ -129,12 +163,27 @@ impl View {
         self.rules.summary.clone().unwrap_or_default()
     }
 
+    /// Whether the cluster's values are Ethereum calls, which have payees and assets.
+    fn pays(&self) -> bool {
+        self.summary().encoding() == PayloadEncoding::EvmCall
+    }
+
+    /// What a payment's value does. Plain bytes are shown whole, and as text if they are text.
+    fn describe(&self, payment: &Payment) -> String {
+        match self.pays() || payment.tx_id.starts_with("rules:") {
+            true => payment.description.clone(),
+            false => words::choice(self.summary().encoding(), payment.value.as_ref()),
+        }
+    }
+
     fn show(&self, title: &str, main: &Markup) -> Page {
         let rules = self.summary();
         let bar = html! {
             nav aria-label="Sections" {
                 @for (path, name) in SECTIONS {
-                    a href=(path) aria-current=[(self.path == path).then_some("page")] { (name) }
+                    @if path != "./balances" || self.pays() {
+                        a href=(path) aria-current=[(self.path == path).then_some("page")] { (name) }
+                    }
                 }
             }
             p #standing data-live {
@@ -147,7 +196,7 @@ impl View {
                 }
             }
         };
-        Ok(document(title, &bar, main, self.path != "./act", "./"))
+        Ok(document(title, &bar, main, self.is_live, "./"))
     }
 }
 
@@ -161,6 +210,7 @@ fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool, root: &str)
                 title { (title) " · Quorate" }
                 link rel="icon" href={ (root) "icon.svg" };
                 link rel="stylesheet" href={ (root) "style.css" };
+                script type="module" src={ (root) "controls.js" } {}
                 @if is_live { script type="module" src={ (root) "live.js" } {} }
             }
             body {
@@ -200,7 +250,7 @@ pub(crate) fn problem(problem: &Problem, only_looked: bool, path: &str) -> Respo
             p { code { "quorate ui" } " prints a token. For a gateway, ask the person who runs it." }
         } @else {
             p { "What to do: " (problem.advice()) "." }
-            p { a href=(root) { "All ballots" } }
+            p { a href=(root) { "Back to the inbox" } }
         }
     };
     let title = if signs_in {

@@ -1,15 +1,14 @@
 //! The page of trustees: each trustee's standing, and how this node sees its node.
 
 use maud::{Markup, html};
-use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{
-    BallotState, InfoResponse, PeerNode, PeersRequest, PeersResponse, ReputationRequest,
-    ReputationResponse, TrusteeReputation, ViolationRecord, ViolationsRequest, ViolationsResponse,
+    InfoResponse, PeerNode, PeersRequest, PeersResponse, ReputationRequest, ReputationResponse,
+    TrusteeReputation, ViolationRecord, ViolationsRequest, ViolationsResponse,
 };
 use quorate_protocol::words::violation_word;
 
 use super::words::{badge, ballot_url, for_operators, moment, span, table};
-use super::{Page, View};
+use super::{Page, View, rules};
 
 /// A certificate that ends within this time stands out: 14 days.
 const SOON_MS: u64 = 14 * 86_400_000;
@@ -39,13 +38,7 @@ pub(super) async fn page(mut view: View) -> Page {
     });
     let main = html! {
         div #trustees data-live {
-            @for proposal in &view.rules.proposals {
-                p .notice {
-                    (proposal.node_id) " proposes new rules in ballot " (proposal.tx_id)
-                    @if proposal.state() != BallotState::Unspecified { " (" (state_name(proposal.state())) ")" }
-                    ": " code { "quorate rules diff" } " shows them."
-                }
-            }
+            @for proposal in &view.rules.proposals { (rules::proposal(&view, proposal)) }
             (table(["Trustee", "Standing", "Reputation", "Votes", "Violations", "Last heard", "Version", "TLS certificate", "Action"], rows))
             h2 { "Latest violations" }
             @match &latest {

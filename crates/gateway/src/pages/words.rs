@@ -35,13 +35,7 @@ pub(super) fn badge(tone: &str, word: &str) -> Markup {
 }
 
 pub(super) fn state(state: BallotState) -> Markup {
-    let tone = match state {
-        BallotState::Confirmed => "good",
-        BallotState::Failed | BallotState::AbortedByzantine => "bad",
-        BallotState::AbortedSplit | BallotState::AbortedTimeout => "warn",
-        _ => "open",
-    };
-    badge(tone, state_name(state))
+    status(state_name(state))
 }
 
 /// A choice, whole: whoever votes for it must see all of it.
@@ -92,8 +86,72 @@ pub(super) fn table<const N: usize>(
 pub(super) fn for_operators(what: &str) -> Markup {
     html! {
         p .notice {
-            "The node shows " (what) " only to its operators, and you call it as a client. "
+            "The node shows " (what) " only to its operators, and your TLS certificate has another role. "
             code { "quorate certs issue --role operator" } " makes an operator's certificate."
         }
     }
+}
+
+/// The link to a payment's page.
+pub(super) fn payment_url(tx_id: &str) -> String {
+    format!("./payment?tx_id={tx_id}")
+}
+
+/// A payment's status, which is the name of a ballot's state or of a request's state.
+pub(super) fn status(word: &str) -> Markup {
+    let tone = match word {
+        "CONFIRMED" => "good",
+        "FAILED" | "ABORTED_BYZANTINE" => "bad",
+        "ABORTED_SPLIT" | "ABORTED_TIMEOUT" | "DECLINED" | "EXPIRED" | "SUPERSEDED" => "warn",
+        _ => "open",
+    };
+    badge(tone, word)
+}
+
+/// A number with its noun, such as `2 requests`.
+pub(super) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// The two ends of an address, for a list. A review always shows the whole address.
+pub(super) fn short(address: &str) -> String {
+    match (address.get(..8), address.get(36..)) {
+        (Some(start), Some(end)) => format!("{start}…{end}"),
+        _ => address.to_owned(),
+    }
+}
+
+/// An amount of a token that is not in the address book is in the token's smallest unit.
+pub(super) fn amount(amount: &str, asset: &str) -> Markup {
+    html! {
+        (amount) " "
+        @if asset.starts_with("0x") { "base units of " code { (short(asset)) } } @else { (asset) }
+    }
+}
+
+/// The payee's name from the address book, and its whole address.
+pub(super) fn payee(payment: &wire::Payment) -> Markup {
+    html! {
+        @if !payment.payee_name.is_empty() { strong { (payment.payee_name) } " " }
+        (copyable(&payment.payee, "address"))
+    }
+}
+
+/// Text that another trustee wrote. `bdi` keeps it from reordering the text around it.
+pub(super) fn memo(text: &str) -> Markup {
+    html! { @if !text.is_empty() { q .memo title={ "Unverified: " (text) } { bdi { (text) } } } }
+}
+
+pub(super) fn warnings(all: &[wire::Warning]) -> Markup {
+    html! { @for warning in all { p .notice.warn.warning { "Warning: " (warning.message) } } }
+}
+
+/// A button that copies `text`. `what` names the text for screen readers.
+pub(super) fn copy(text: &str, what: &str) -> Markup {
+    let label = format!("Copy the {what}");
+    html! { button .copy.scripted type="button" data-copy=(text) aria-label=(label) title=(label) {} }
+}
+
+pub(super) fn copyable(text: &str, what: &str) -> Markup {
+    html! { code { (text) } (copy(text, what)) }
 }

@@ -34,7 +34,8 @@ impl Reader {
         let endpoints = self.take("storage", "etcd_endpoints", read)?;
         let endpoints = endpoints.map(|(endpoints, _)| endpoints);
         let name: Option<String> = self.text("storage", "etcd_user")?;
-        let password: Option<Secret> = self.secret("etcd_password", "etcd_password_path")?;
+        let password: Option<Secret> =
+            self.secret("storage", "etcd_password", "etcd_password_path")?;
         let user = match (name, password) {
             (None, None) => None,
             (name, password) => Some((

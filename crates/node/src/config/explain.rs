@@ -86,7 +86,7 @@ fn explain(key: &Key, written: &Settings, config: &Config) -> Setting {
     // An empty text is how a file or an environment says "not set".
     let found = found.filter(|(raw, _)| !matches!(raw, Raw::Text(text) if text.is_empty()));
     let secret = is_secret(section, name);
-    let is_endpoint = name == "endpoints" || name.ends_with("signer_url");
+    let is_endpoint = matches!(name, "endpoints" | "url") || name.ends_with("signer_url");
     let (value, origin) = match found {
         Some((raw, place)) => {
             let value = match raw {
@@ -169,6 +169,8 @@ fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
         ("node", "advertise_addr") => default_address(config.node.listen_addr)?.to_string(),
         ("node", "health_addr") => config.node.health_addr?.to_string(),
         ("node", "data_dir") => config.node.data_dir.display().to_string(),
+        ("node", "address_book") => config.node.address_book.display().to_string(),
+        ("notify", "format") => "json".to_owned(),
         ("mtls", "tls_version") => "1.3".to_owned(),
         ("network", "rate_limit_votes_per_sec") => network.rate_limit_votes_per_sec.to_string(),
         ("network", "rate_limit_burst") => network.rate_limit_burst.to_string(),
@@ -257,6 +259,8 @@ mod tests {
                 "https://a.example/KEY,https://b:1/?k=KEY",
             ),
             variable("QUORATE_KEYS_CHAIN_SIGNER_URL", "https://signer:9000/KEY"),
+            variable("QUORATE_NOTIFY_URL", "https://hooks.example/services/KEY"),
+            variable("QUORATE_NOTIFY_FORMAT", "slack"),
         ]);
         let file = Some(("n", super::super::DEFAULT_TOML));
         let written = settings(file, &environment, &[]).unwrap();
@@ -267,7 +271,7 @@ mod tests {
             !shown.iter().any(|value| value.contains("KEY")),
             "{shown:?}"
         );
-        for hosts in ["a.example, b:1", "signer:9000"] {
+        for hosts in ["a.example, b:1", "signer:9000", "hooks.example"] {
             assert!(shown.iter().any(|value| value == hosts), "{shown:?}");
         }
     }

@@ -9,6 +9,7 @@ mod error;
 mod etcd;
 mod explain;
 mod lists;
+mod notify;
 mod paths;
 pub(crate) mod peer_address;
 mod reader;
@@ -36,6 +37,7 @@ pub use peer_address::PeerAddress;
 pub use source::{Name, SettingLocation, keys};
 pub use telemetry::TelemetrySection;
 
+use crate::watch::notify::NotifySection;
 use reader::{Reader, settings, surroundings};
 
 /// The documented default configuration, as a file to start from.
@@ -57,6 +59,8 @@ pub struct NodeSection {
     pub health_addr: Option<SocketAddr>,
     /// The directory of the journal. Only one process can use it at a time.
     pub data_dir: PathBuf,
+    /// The file with this trustee's names for payees and tokens. It need not exist.
+    pub address_book: PathBuf,
 }
 
 /// `[keys]`: the files of the signing keys.
@@ -207,6 +211,8 @@ pub struct Config {
     pub logging: LogSettings,
     /// `[telemetry]`
     pub telemetry: TelemetrySection,
+    /// `[notify]`, if it names a webhook.
+    pub notify: Option<NotifySection>,
 }
 
 impl Config {

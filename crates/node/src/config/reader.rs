@@ -108,17 +108,18 @@ impl Reader {
         Ok(self.take(section, key, read)?.map(|(value, _)| value))
     }
 
-    /// Reads a secret of `[storage]` from `key`, or from the file that `path_key` names.
+    /// Reads a secret from `key`, or from the file that `path_key` names.
     pub(super) fn secret(
         &self,
+        section: &'static str,
         key: &'static str,
         path_key: &'static str,
     ) -> Result<Option<Secret>, ConfigError> {
-        let secret = self.text("storage", key)?;
-        let file = self.take("storage", path_key, |raw| match raw {
+        let secret = self.text(section, key)?;
+        let file = self.take(section, path_key, |raw| match raw {
             Raw::Text(path) if secret.is_none() => text_of(Path::new(path)).map(Secret),
             Raw::Text(_) => Err(format!(
-                "cannot be set together with storage.{key}: keep one of the two"
+                "cannot be set together with {section}.{key}: keep one of the two"
             )),
             _ => Err("must be a string".to_owned()),
         })?;
@@ -209,6 +210,9 @@ impl Reader {
                 advertise_addr: self.text("node", "advertise_addr")?,
                 health_addr: self.health_addr()?,
                 data_dir: data_dir.clone(),
+                address_book: self
+                    .text("node", "address_book")?
+                    .unwrap_or_else(|| data_dir.join("address-book.toml")),
             },
             keys: self.keys()?,
             mtls: MtlsSection {
@@ -230,7 +234,7 @@ impl Reader {
                 etcd,
                 pbft: self.pbft()?,
                 embedded_dir: self.text("storage", "embedded_dir")?.unwrap_or(data_dir),
-                postgres_url: self.secret("postgres_url", "postgres_url_path")?,
+                postgres_url: self.secret("storage", "postgres_url", "postgres_url_path")?,
                 postgres_ca_path: self.text("storage", "postgres_ca_path")?,
             },
             consensus: ConsensusSection {
@@ -245,6 +249,7 @@ impl Reader {
             chain: self.chain()?,
             logging: self.logging()?,
             telemetry: self.telemetry()?,
+            notify: self.notify()?,
         };
         Ok(config)
     }

@@ -31,6 +31,7 @@ pub(super) const KEYS: &[Key] = &[
     ("node", "advertise_addr", Kind::Text, None),
     ("node", "health_addr", Kind::Text, None),
     ("node", "data_dir", Kind::Text, None),
+    ("node", "address_book", Kind::Text, None),
     ("keys", "vote_key_path", Kind::Text, None),
     ("keys", "node_key_path", Kind::Text, None),
     ("keys", "chain_key_path", Kind::Text, None),
@@ -107,6 +108,11 @@ pub(super) const KEYS: &[Key] = &[
     ("telemetry", "sample_ratio", Kind::Ratio, None),
     ("telemetry", "trace_values", Kind::Flag, None),
     ("telemetry", "alert_webhook", Kind::Text, None),
+    ("notify", "url", Kind::Text, None),
+    ("notify", "url_path", Kind::Text, None),
+    ("notify", "secret_path", Kind::Text, None),
+    ("notify", "format", Kind::Text, None),
+    ("notify", "ca_path", Kind::Text, None),
 ];
 
 /// A key's names.
@@ -139,6 +145,7 @@ pub(super) const SECRETS: &[(&str, &str)] = &[
     ("storage", "postgres_url"),
     // Their paths hold API keys.
     ("chain", "endpoints"),
+    ("notify", "url"),
 ];
 
 /// Whether a key holds a secret.

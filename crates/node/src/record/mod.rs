@@ -6,6 +6,7 @@ pub(crate) mod compaction;
 pub(crate) mod custody;
 pub(crate) mod feed;
 pub mod journal;
+pub(crate) mod notifier;
 pub(crate) mod own_copy;
 pub(crate) mod projector;
 pub(crate) mod put_back;

@@ -7,6 +7,7 @@
 //! The file also holds the [`snapshots`]. Writes do not wait for the disk, because entries
 //! that a crash loses are derived again.
 
+pub(crate) mod history;
 mod pages;
 mod snapshots;
 
@@ -28,7 +29,7 @@ use crate::record::feed::Feed;
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
 
 /// The version of the tables.
-const SCHEMA: i64 = 5;
+const SCHEMA: i64 = 6;
 
 /// The first version in which segments follow the entries.
 const WITH_SEGMENTS: i64 = 3;
@@ -49,7 +50,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
 /// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
 /// events.
-const STEPS: [&str; 5] = [
+const STEPS: [&str; 6] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -68,6 +69,12 @@ const STEPS: [&str; 5] = [
      CREATE TABLE mentions (tx_id TEXT, block INTEGER, PRIMARY KEY (tx_id, block)) WITHOUT ROWID;
      DELETE FROM snapshot;",
     "CREATE TABLE pages (number INTEGER PRIMARY KEY, page BLOB NOT NULL);
+     DELETE FROM snapshot;",
+    // See the module `history`.
+    "CREATE TABLE closed (revision INTEGER PRIMARY KEY, tx_id TEXT NOT NULL, listed_ms INTEGER, request BLOB NOT NULL);
+     CREATE INDEX closed_named ON closed (tx_id);
+     CREATE INDEX closed_listed ON closed (listed_ms, tx_id DESC) WHERE listed_ms IS NOT NULL;
+     CREATE TABLE calls (call BLOB, tx_id TEXT, PRIMARY KEY (call, tx_id)) WITHOUT ROWID;
      DELETE FROM snapshot;",
 ];
 
@@ -227,6 +234,9 @@ impl Replica {
                     let (revision, time_ms) = (to_sql(entry.revision)?, to_sql(entry.time_ms)?);
                     insert.execute(params![revision, time_ms, log::operation(entry)])?;
                 }
+                for event in &entry.events {
+                    history::note(&transaction, event)?;
+                }
                 let block = column(entry.revision.saturating_sub(1) / BLOCK);
                 let named = entry.events.iter().filter(|event| !event.tx_id.is_empty());
                 mentions.extend(named.map(|event| (&event.tx_id, block)));
@@ -290,6 +300,7 @@ impl Replica {
         pages::cut(&transaction, revision)?;
         // Their mentions may stay, because an extra one only causes a needless read of a block.
         transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])?;
+        transaction.execute("DELETE FROM closed WHERE revision > ?1", [after])?;
         transaction.commit()?;
         self.whole
             .send_modify(|whole| *whole = revision.min(*whole));

@@ -1,4 +1,4 @@
-//! Records which client certificate asked this node for each vote.
+//! Records which client certificate asked this node for each vote, request and approval.
 //!
 //! The replicated log knows only trustees, so this is the one place where a vote is tied to a
 //! person or a program. A request is logged before the engine sees it, because its caller may be
@@ -12,6 +12,7 @@ use quorate_audit::AuditStore;
 use quorate_audit::rows::VoteRequest;
 use quorate_engine::Handed;
 use quorate_protocol::statement::{VoteBody, parse};
+use quorate_protocol::wire::RequestAct;
 use quorate_protocol::{Choice, TxId, Value};
 use quorate_tls::PeerInfo;
 
@@ -19,7 +20,7 @@ const EVERY: Duration = Duration::from_secs(1);
 
 /// The most requests that wait while the audit store is unavailable. Older ones remain only in
 /// the log output.
-const KEPT: usize = 10_000;
+const KEPT: usize = 40_000;
 
 /// The requests that are not in the audit store yet.
 #[derive(Default)]
@@ -44,6 +45,28 @@ impl VoteRequests {
             Handed::Statement(signed) => parse::<VoteBody>(&signed.statement)
                 .map_or_else(|_| String::new(), |(_, vote)| words(&vote.choice)),
         };
+        tracing::info!(%tx_id, client = client.identity.to_string(), serial = client.serial.to_string(), "vote.requested");
+        self.queue(client, tx_id, choice, now_ms);
+    }
+
+    /// The same for a client that makes a request, or that approves, declines or withdraws.
+    pub(crate) fn note_act(
+        &self,
+        client: &PeerInfo,
+        tx_id: TxId,
+        act: RequestAct,
+        value: &Choice,
+        now_ms: u64,
+    ) {
+        let act = act
+            .as_str_name()
+            .trim_start_matches("REQUEST_ACT_")
+            .to_lowercase();
+        tracing::info!(%tx_id, act, client = client.identity.to_string(), serial = client.serial.to_string(), "request.asked");
+        self.queue(client, tx_id, format!("{act} {}", words(value)), now_ms);
+    }
+
+    fn queue(&self, client: &PeerInfo, tx_id: TxId, choice: String, now_ms: u64) {
         let row = VoteRequest {
             tx_id,
             node_id: client.identity.node_id.clone(),
@@ -52,7 +75,6 @@ impl VoteRequests {
             choice,
             requested_ms: now_ms,
         };
-        tracing::info!(tx_id = %row.tx_id, client = row.client, serial = row.serial, "vote.requested");
         let mut waiting = self.waiting();
         if waiting.rows.len() >= KEPT {
             waiting.rows.pop_front();

@@ -36,6 +36,11 @@ impl Node {
     /// # Errors
     /// [`StartError`], for instance when another process uses the data directory.
     pub async fn start(parts: Parts) -> Result<NodeHandle, StartError> {
+        // This future holds the whole engine, which is too large for its callers' stacks.
+        Box::pin(Self::start_in_place(parts)).await
+    }
+
+    async fn start_in_place(parts: Parts) -> Result<NodeHandle, StartError> {
         parts.check()?;
         let rules = parts.rules.clone();
         let (dir, node_id) = (parts.data_dir.clone(), parts.node_id.clone());
@@ -44,13 +49,17 @@ impl Node {
         let genesis = rules.first().clone();
         let opened = tokio::task::spawn_blocking(move || {
             let journal = Journal::open(&dir, &own, &cluster_id)?;
-            let durable = (journal.durable()?, journal.addresses()?);
+            let durable = (
+                journal.durable()?,
+                journal.addresses()?,
+                journal.approvals()?,
+            );
             let kept = Arc::new(Replica::open(&dir)?);
             let holds = |head| journal.holds(head);
             let state = kept.restore(&genesis, holds)?;
             Ok::<_, StartError>((journal, durable, kept, state))
         });
-        let (mut journal, (durable, addresses), kept, state) =
+        let (mut journal, (durable, addresses, approvals), kept, state) =
             opened.await.map_err(|e| runtime_failed(&e))??;
         let config = EngineConfig {
             node_id: node_id.clone(),
@@ -58,8 +67,9 @@ impl Node {
             signs_votes: parts.vote_key.is_some(),
             submits: parts.submits,
         };
-        let mut engine =
-            Engine::restore(config, durable, parts.verifier.clone()).remembering(addresses);
+        let mut engine = Engine::restore(config, durable, parts.verifier.clone())
+            .approving(approvals)
+            .remembering(addresses);
         if let Some(state) = state {
             engine.resume(state);
         }

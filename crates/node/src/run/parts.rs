@@ -25,6 +25,7 @@ use crate::run::stores::{Purpose, open_stores, prepare_shared_dir};
 use crate::serve::limits::Limits;
 use crate::shared::faults::Faults;
 use crate::watch::health::HealthLimits;
+use crate::watch::notify::Webhook;
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +91,9 @@ pub enum StartError {
     /// The chain.
     #[error("chain: {0}")]
     Chain(#[from] ChainError),
+    /// A file that the `[notify]` section names.
+    #[error("{0}")]
+    Notify(String),
     /// The address is in use or does not belong to this machine.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
@@ -134,6 +138,8 @@ pub struct Parts {
     pub node_id: NodeId,
     /// The directory of the journal.
     pub data_dir: PathBuf,
+    /// The file with the trustee's names for payees and tokens.
+    pub address_book: PathBuf,
     /// Rules that name its keys; the log may bring later ones.
     pub rules: Arc<Rules>,
     /// Signs votes; none if they are signed elsewhere.
@@ -176,6 +182,8 @@ pub struct Parts {
     pub verifier: Arc<CachedVerifier>,
     /// Where traces go.
     pub telemetry: TelemetrySection,
+    /// Where notifications about requests go.
+    pub webhook: Option<Webhook>,
     /// The block explorer that answers link to.
     pub explorer_url: Option<String>,
     /// The process's logger, if operators of this node may change its level.
@@ -231,6 +239,7 @@ impl Parts {
         Ok(Self {
             node_id: config.node.node_id.clone(),
             data_dir: config.node.data_dir.clone(),
+            address_book: config.node.address_book.clone(),
             audits_first: config.chain.audits_first(&rules),
             rules,
             vote_key: vote_key.transpose()?,
@@ -257,6 +266,7 @@ impl Parts {
             submits: config.chain.submit,
             verifier,
             telemetry: config.telemetry.clone(),
+            webhook: open_webhook(config)?,
             explorer_url: config.chain.explorer_url.clone(),
             log: None,
             faults: Faults::default(),
@@ -298,6 +308,12 @@ impl Parts {
         }
         Ok(())
     }
+}
+
+/// Reads the files of the webhook, if one is configured.
+pub(crate) fn open_webhook(config: &Config) -> Result<Option<Webhook>, StartError> {
+    let webhook = config.notify.as_ref().map(Webhook::open);
+    webhook.transpose().map_err(StartError::Notify)
 }
 
 /// Checks that a key is the one that the rules name for this trustee.

@@ -13,18 +13,22 @@ use quorate_protocol::statement::KeyRole;
 use quorate_tls::TlsMaterial;
 
 use crate::config::Config;
-use crate::run::parts::{StartError, check_identity, check_key};
+use crate::run::parts::{StartError, check_identity, check_key, open_webhook};
 use crate::run::stores::{open_audit, outward};
 
 /// Tries each part of a start. Returns the part's name, and why it failed if it did. Opening a
 /// keystore takes about a second.
 pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Option<StartError>)> {
-    vec![
+    let mut parts = vec![
         ("the signing keys", signing_keys(config, rules).err()),
         ("the TLS certificates", certificates(config, rules).err()),
         ("the chain's keys and settings", chain(config, rules).err()),
         ("the stores' settings", stores(config, rules).err()),
-    ]
+    ];
+    if config.notify.is_some() {
+        parts.push(("the webhook's settings", open_webhook(config).err()));
+    }
+    parts
 }
 
 fn signing_keys(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {

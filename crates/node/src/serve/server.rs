@@ -1,4 +1,4 @@
-//! Runs the gRPC server. It offers the vote, operator and PBFT services, health checks and
+//! Runs the gRPC server. It offers the vote, request, operator and PBFT services, health checks and
 //! reflection. Every call passes the gate first, which checks role and rate.
 
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_grpc::FILE_DESCRIPTOR_SET;
 use quorate_grpc::v1::operator_service_server::OperatorServiceServer;
+use quorate_grpc::v1::request_service_server::RequestServiceServer;
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
 use quorate_tls::Listener;
 use tokio::sync::watch;
@@ -16,7 +17,7 @@ use tonic_health::server::HealthReporter;
 
 use crate::peers::exchange::Sessions;
 use crate::serve::operator::Operators;
-use crate::serve::service::{Api, GateLayer, GateRules, MAX_REQUEST, Routes};
+use crate::serve::service::{Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, Routes};
 use crate::watch::health::{Cause, Readiness};
 
 /// How often an idle connection is probed, and how long the answer may take.
@@ -38,6 +39,8 @@ pub(crate) async fn serve(
 ) {
     let pbft = operators.streams.service();
     let operators = OperatorServiceServer::new(operators).max_decoding_message_size(MAX_REQUEST);
+    let requests =
+        RequestServiceServer::from_arc(api.clone()).max_decoding_message_size(MAX_ITEMS_LEN);
     let (reporter, health) = tonic_health::server::health_reporter();
     // Report NOT_SERVING until the first health check has run.
     report(&reporter, &Readiness::default()).await;
@@ -64,6 +67,7 @@ pub(crate) async fn serve(
         .max_concurrent_streams(MOST_CALLS)
         .layer(GateLayer(gate))
         .add_service(Routes::new(sessions, api))
+        .add_service(requests)
         .add_service(operators)
         .add_service(pbft)
         .add_service(health)

@@ -2,6 +2,7 @@
 //! clock and the rules in force.
 
 pub(crate) mod beats;
+pub(crate) mod book;
 pub(crate) mod clock;
 pub(crate) mod faults;
 pub(crate) mod human;

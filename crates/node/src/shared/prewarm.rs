@@ -11,7 +11,7 @@ use quorate_crypto::{CachedVerifier, VerifyItem};
 use quorate_protocol::Rules;
 use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, BatchBody, Body, BootBody, DecisionBody, HeadBody, HelloBody,
-    KeyRole, ObservationBody, OperatorActBody, ReportBody, VoteBody,
+    KeyRole, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody,
 };
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
@@ -191,6 +191,7 @@ impl Found<'_> {
             Said::Boot(signed) => self.signed::<BootBody>(signed),
             Said::Head(signed) => self.signed::<HeadBody>(signed),
             Said::Report(signed) => self.signed::<ReportBody>(signed),
+            Said::Request(signed) => self.signed::<RequestBody>(signed),
             Said::Proposal(_)
             | Said::Supports(_)
             | Said::Note(_)
@@ -229,6 +230,8 @@ impl Found<'_> {
             | Op::Propose(_)
             | Op::Enact(_)
             | Op::Supersede(_)
+            | Op::Request(_)
+            | Op::AdvanceRequest(_)
             | Op::Collect(_) => {}
         }
     }

@@ -20,6 +20,7 @@
 //! | request arrives too slowly | DEADLINE_EXCEEDED | `REQUEST_TOO_SLOW` | |
 //! | deadline | DEADLINE_EXCEEDED | `DEADLINE_EXCEEDED` | |
 //! | an act that is impossible now | FAILED_PRECONDITION | `NOT_BANNED`, `NOT_SUBMITTED`, `NO_LOG` | |
+//! | a request or an answer to one is refused | FAILED_PRECONDITION | [`Refusal::reason`], `BAD_ADDRESS_BOOK` | |
 //! | any other refusal of the log | FAILED_PRECONDITION | [`Refusal::reason`] | |
 //! | stored entries differ from the applied ones | DATA_LOSS | `STORE_TAMPERING` | |
 //! | bug | INTERNAL | `INTERNAL`, with an id that is in the log output | |
@@ -294,6 +295,9 @@ fn rejected(reject: Reject) -> Status {
         } => Row::new(Code::Unavailable, reason)
             .retry(Duration::from_millis(retry_ms))
             .status(message),
+        Reject::Request(error) => {
+            Row::new(Code::FailedPrecondition, error.reason()).status(message)
+        }
         Reject::Refused(refusal) => refused(&refusal, message),
     }
 }

@@ -3,7 +3,7 @@
 
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BoardEntry, board_event};
-use quorate_protocol::words::{shown_reason, violation_word};
+use quorate_protocol::words::{request_change, shown_reason, violation_word};
 use quorate_protocol::{ClusterId, Rules, TxId, Value};
 use quorate_telemetry::TraceId;
 
@@ -53,6 +53,9 @@ pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
             Some(E::RulesChanged(changed)) => tracing::warn!(
                 revision, %tx_id, epoch = changed.epoch, changes = %changed.changes,
                 "rules.changed"
+            ),
+            Some(E::RequestChanged(changed)) => tracing::info!(
+                revision, %tx_id, change = request_change(changed), "request.changed"
             ),
             _ => tracing::trace!(revision, %tx_id, trace_id = trace(), "board.event"),
         }

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use elsa::sync::FrozenBTreeMap;
 
 use super::stored::unseal;
-use crate::ballot::Ballot;
+use crate::ballot::{Ballot, STATES, is_final};
 use crate::ids::TxId;
 use crate::rules::Rules;
-use crate::wire::BallotState;
+use crate::wire::{self, BallotState};
 
 /// How many archive lookups may stay cached between two segments.
 const MOST_REMEMBERED: usize = 1_024;
@@ -23,17 +23,19 @@ const MOST_REMEMBERED: usize = 1_024;
 pub type ListCursor = (Reverse<u64>, TxId);
 
 /// A ballot that has left memory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Archived {
-    /// How it has ended.
-    pub state: BallotState,
-    /// The full ballot, or `None` if it was collected and only its state remains.
-    pub whole: Option<Whole>,
+#[derive(Clone, Debug, PartialEq)]
+pub enum Archived {
+    /// A finished ballot that statements can still change.
+    Whole(Whole),
+    /// A collected ballot, of which only the view for clients remains.
+    Collected(Arc<wire::Ballot>),
 }
 
 /// See [`Archived`]. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whole {
+    /// How it has ended.
+    pub state: BallotState,
     /// When it opened.
     pub opened_ms: u64,
     /// When it is to be looked at again.
@@ -53,7 +55,7 @@ pub trait Archive: Send + Sync {
     fn next_alarm_ms(&self, after_ms: u64) -> Option<u64>;
     /// The ballots whose alarm is after one time, up to another.
     fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId>;
-    /// The next `limit` positions after `after`, among the uncollected ballots in `state`.
+    /// The next `limit` positions after `after`, among the ballots in `state`.
     fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize)
     -> Vec<ListCursor>;
     /// Reports that the bytes returned for this ballot are damaged.
@@ -92,6 +94,12 @@ impl Alarms {
         }
     }
 
+    /// The first alarm after a time.
+    pub(super) fn after(&self, after_ms: u64) -> Option<u64> {
+        let mut later = self.in_order.range(after_ms.saturating_add(1)..);
+        later.next().map(|(at_ms, _)| *at_ms)
+    }
+
     /// The ballots whose alarm is due, earliest first.
     pub(super) fn rung(&self, now_ms: u64) -> Vec<TxId> {
         let rung = self.in_order.range(..=now_ms);
@@ -102,7 +110,7 @@ impl Alarms {
 /// What the archive has of a transaction.
 enum Found {
     Nothing,
-    Collected(BallotState),
+    Collected(Arc<wire::Ballot>),
     Whole { ballot: Arc<Ballot>, alarm_ms: u64 },
 }
 
@@ -124,13 +132,10 @@ impl Reader {
         }
         let found = match self.archive.ballot(tx_id) {
             None => Found::Nothing,
-            Some(Archived { state, whole: None }) => Found::Collected(state),
-            Some(Archived {
-                whole: Some(Whole {
-                    alarm_ms, bytes, ..
-                }),
-                ..
-            }) => match unseal(&bytes, &self.rules) {
+            Some(Archived::Collected(view)) => Found::Collected(view),
+            Some(Archived::Whole(Whole {
+                alarm_ms, bytes, ..
+            })) => match unseal(&bytes, &self.rules) {
                 Some(ballot) => Found::Whole { ballot, alarm_ms },
                 None => {
                     self.archive.is_damaged(tx_id);
@@ -176,7 +181,7 @@ pub(super) struct Ballots {
     /// The alarms of the resident ballots.
     pub(super) alarms: Alarms,
     /// The ballots that were collected since the last snapshot.
-    pub(super) collected: BTreeMap<TxId, BallotState>,
+    pub(super) collected: BTreeMap<TxId, Arc<wire::Ballot>>,
     /// Who got which nonce since the last snapshot. A nonce stays used when an unexpected
     /// transaction took it.
     pub(super) reserved: BTreeMap<u64, TxId>,
@@ -266,7 +271,6 @@ impl Ballots {
     /// The next alarm after a time. Occasionally this is the old alarm of a ballot that has since
     /// been loaded.
     pub(super) fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
-        let mut resident = self.alarms.in_order.range(after_ms.saturating_add(1)..);
         let archived = self
             .reader
             .as_ref()
@@ -274,18 +278,26 @@ impl Ballots {
                 first_ms if first_ms > after_ms => Some(first_ms),
                 _ => reader.archive.next_alarm_ms(after_ms),
             });
-        let resident = resident.next().map(|(at_ms, _)| *at_ms);
-        resident.into_iter().chain(archived).min()
+        self.alarms
+            .after(after_ms)
+            .into_iter()
+            .chain(archived)
+            .min()
     }
 
     pub(super) fn collected(&self, tx_id: &TxId) -> Option<BallotState> {
+        self.last_view(tx_id).map(|view| view.state())
+    }
+
+    /// What remains of a collected ballot.
+    pub(super) fn last_view(&self, tx_id: &TxId) -> Option<&Arc<wire::Ballot>> {
         if self.reader.is_some()
             && !self.resident.contains_key(tx_id)
-            && let Found::Collected(state) = self.find(tx_id)
+            && let Found::Collected(view) = self.find(tx_id)
         {
-            return Some(*state);
+            return Some(view);
         }
-        self.collected.get(tx_id).copied()
+        self.collected.get(tx_id)
     }
 
     pub(super) fn reserved_for(&self, nonce: u64) -> Option<&TxId> {
@@ -311,10 +323,14 @@ impl Ballots {
             .values()
             .filter(|ballot| wanted(&ballot.state));
         let places = resident.map(|ballot| (Reverse(ballot.opened_ms), ballot.tx_id.clone()));
+        let collected = self.collected.iter();
+        let collected = collected.filter(|(_, view)| wanted(&view.state()));
+        let places =
+            places.chain(collected.map(|(id, view)| (Reverse(view.opened_ms), id.clone())));
         let mut places: Vec<ListCursor> = places.filter(|place| Some(place) > after).collect();
         if let Some(reader) = &self.reader {
             let most = limit.saturating_add(self.recalled.len());
-            for state in self.archived.keys().copied().filter(wanted) {
+            for state in STATES.into_iter().filter(|it| is_final(*it) && wanted(it)) {
                 let archived = reader.archive.list(state, after, most).into_iter();
                 places.extend(archived.filter(|(_, tx_id)| !self.recalled.contains(tx_id)));
             }

@@ -274,6 +274,7 @@ impl LogState {
         for member in self.rules.members_not_in(&next) {
             self.members.remove(&member.node_id);
             self.clocks.heads.remove(&member.node_id);
+            self.requests.forget(&member.node_id);
             changed.left.push(member.node_id.to_string());
         }
         // New keys start with a clean record.

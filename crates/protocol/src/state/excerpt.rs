@@ -9,6 +9,7 @@ use crate::ids::TxId;
 use crate::state::LogState;
 use crate::state::ballots::Ballots;
 use crate::state::clocks::Clocks;
+use crate::state::requests::Requests;
 use crate::statement::{VoteBody, parse};
 use crate::wire::ban_proof::Kind;
 use crate::wire::board_op::Op;
@@ -41,7 +42,8 @@ pub fn subject(op: &BoardOp) -> Option<TxId> {
             Kind::Misbehaviour(misbehaviour) => voted(accused_vote(misbehaviour)?),
             Kind::Accusations(_) | Kind::Silence(_) => None,
         },
-        Op::Unban(_) | Op::Accuse(_) | Op::Boot(_) | Op::Propose(_) => None,
+        Op::AdvanceRequest(op) => named(&op.tx_id),
+        Op::Unban(_) | Op::Accuse(_) | Op::Boot(_) | Op::Propose(_) | Op::Request(_) => None,
     }
 }
 
@@ -51,12 +53,17 @@ impl LogState {
         let mut ballots = Ballots::default();
         if let Some(ballot) = self.ballots.get(tx_id) {
             ballots.resident.insert(tx_id.clone(), ballot.clone());
-        } else if let Some(state) = self.collected(tx_id) {
-            ballots.collected.insert(tx_id.clone(), state);
+        } else if let Some(view) = self.ballots.last_view(tx_id) {
+            ballots.collected.insert(tx_id.clone(), view.clone());
+        }
+        let (mut requests, user_id) = (Requests::default(), tx_id.user_id());
+        if let Some(requested) = self.requested(&user_id) {
+            requests.by_id.insert(user_id, requested.clone());
         }
         Self {
             rules: Arc::clone(&self.rules),
             ballots,
+            requests,
             members: self.members.clone(),
             pardoned: BTreeSet::new(),
             pardoned_lies: BTreeSet::new(),

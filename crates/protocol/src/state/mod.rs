@@ -14,6 +14,7 @@
 //! - `moves`: rows 2 to 8 and 15, and the collection of old ballots.
 //! - `submission`: rows 10 to 13 and 18, certificates and leases.
 //! - `reports`: observations that are signed together.
+//! - `requests` and `tries`: approvals, the release of a request, and row 19.
 //! - `upgrade`: the protocol version in force.
 //! - `members`: bans, accusations and boots.
 //! - `epochs`: rows 16 and 17.
@@ -32,11 +33,13 @@ mod members;
 mod moves;
 mod refusal;
 mod reports;
+mod requests;
 mod segment;
 mod snapshot;
 mod step;
 mod stored;
 mod submission;
+mod tries;
 mod upgrade;
 mod view;
 mod votes;
@@ -67,7 +70,7 @@ pub use refusal::Refusal;
 pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
-pub use upgrade::{FIRST_PROTOCOL, WITH_REPORTS};
+pub use upgrade::{FIRST_PROTOCOL, WITH_REPORTS, WITH_REQUESTS};
 
 /// The most unstarted ballots that a trustee may have open.
 pub const MAX_UNSTARTED: usize = 10_000;
@@ -194,6 +197,7 @@ pub struct LogState {
     revision: u64,
     time_ms: u64,
     ballots: Ballots,
+    requests: requests::Requests,
     members: BTreeMap<NodeId, MemberState>,
     /// How many nonces were given away.
     reservations: u64,
@@ -242,6 +246,7 @@ impl LogState {
             revision: 0,
             time_ms: 0,
             ballots: Ballots::default(),
+            requests: requests::Requests::default(),
             members,
             reservations: 0,
             pardoned: BTreeSet::new(),
@@ -307,6 +312,8 @@ impl LogState {
             Op::Propose(op) => self.propose(op, &mut step),
             Op::Enact(op) => self.enact(op, &mut step),
             Op::Supersede(op) => self.supersede(op, &mut step),
+            Op::Request(signed) => self.record_request(signed, &mut step),
+            Op::AdvanceRequest(op) => self.advance_request(op, &mut step),
         }?;
         if effect == Effect::None {
             return Ok(None);
@@ -403,7 +410,7 @@ impl LogState {
     }
 
     /// The next `limit` positions after `after`, among the ballots in these states. An empty
-    /// `states` matches every state. Archived ballots are included.
+    /// `states` matches every state. Archived and collected ballots are included.
     pub fn list(
         &self,
         states: &[BallotState],
@@ -421,6 +428,15 @@ impl LogState {
     /// The final state of a ballot that was collected.
     pub fn collected(&self, tx_id: &TxId) -> Option<BallotState> {
         self.ballots.collected(tx_id)
+    }
+
+    /// The view of a ballot of any age. A collected ballot is shown as it was last.
+    pub fn view_of_any_age(&self, tx_id: &TxId) -> Option<crate::wire::Ballot> {
+        let last = || self.ballots.last_view(tx_id).map(|view| (**view).clone());
+        let mut view = self.view(tx_id).or_else(last)?;
+        // The mark of `view_to_keep` is not for clients.
+        view.continued_as.clear();
+        Some(view)
     }
 
     /// A member as the state knows it.

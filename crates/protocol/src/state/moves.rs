@@ -109,6 +109,10 @@ impl LogState {
         };
         ballot.roll_called = true;
         ballot.revision = step.revision;
+        // Trustees that have not approved a request are not expected to vote for it.
+        if ballot.requested.is_some() {
+            return Ok(Effect::Changed);
+        }
         // If more than N − t members are missing, this is an outage and nobody is marked.
         if missing.len() > ballot.rules.total() - ballot.rules.threshold() {
             return Ok(Effect::Changed);
@@ -157,8 +161,9 @@ impl LogState {
             return unproven("only a ballot that has ended can be collected");
         }
         not_before(ballot.since_ms.saturating_add(RETENTION_MS), step)?;
+        let view = self.view_to_keep(&tx_id);
         self.ballots.remove(&tx_id);
-        self.ballots.collected.insert(tx_id.clone(), state);
+        self.ballots.collected.insert(tx_id.clone(), Arc::new(view));
         let collected = Collected {
             state: state.into(),
         };

@@ -4,6 +4,7 @@ use crate::ballot::state_name;
 use crate::choice::Choice;
 use crate::detector::DetectorError;
 use crate::ids::{NodeId, TxId};
+use crate::request::RequestError;
 use crate::state::MAX_UNSTARTED;
 use crate::statement::StatementError;
 use crate::wire::BallotState;
@@ -24,6 +25,9 @@ pub enum Refusal {
     /// Evidence in it proves nothing.
     #[error(transparent)]
     Evidence(#[from] DetectorError),
+    /// A request, or an answer to one, is refused.
+    #[error(transparent)]
+    Request(#[from] RequestError),
     /// No such ballot.
     #[error("there is no ballot {0}")]
     UnknownBallot(TxId),
@@ -101,6 +105,7 @@ impl Refusal {
             Self::Unproven(_) => "UNPROVEN",
             Self::Evidence(DetectorError::Statement(error)) => error.reason(),
             Self::Evidence(_) => "EVIDENCE_PROVES_NOTHING",
+            Self::Request(error) => error.reason(),
             Self::UnknownBallot(_) => "UNKNOWN_BALLOT",
             Self::Banned(_) => "BANNED",
             Self::UnknownMember(_) => "UNKNOWN_MEMBER",

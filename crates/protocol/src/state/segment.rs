@@ -22,8 +22,8 @@ use crate::wire::board_event::Event;
 use crate::wire::board_op::Op;
 use crate::wire::log_message::Said;
 use crate::wire::{
-    AccuseOp, BoardEntry, BoardOp, BootOp, CertifyOp, CollectOp, EnactOp, GiveUpOp, LeaseOp,
-    LogMessage, ProveAbortOp, RecordVoteOp, ReleaseOp, SignedStatement, UnbanOp,
+    AccuseOp, AdvanceRequestOp, BoardEntry, BoardOp, BootOp, CertifyOp, CollectOp, EnactOp,
+    GiveUpOp, LeaseOp, LogMessage, ProveAbortOp, RecordVoteOp, ReleaseOp, SignedStatement, UnbanOp,
 };
 
 /// The result of applying a segment.
@@ -152,7 +152,7 @@ impl LogState {
         if now_ms < self.time_ms {
             self.ballots.recall_until(u64::MAX);
             self.turn_back(now_ms);
-            step.touched.extend(self.ballots.resident.keys().cloned());
+            self.touch_everything(step);
         }
         self.time_ms = now_ms;
         self.ballots.recall_until(now_ms);
@@ -182,6 +182,9 @@ impl LogState {
                 passed.at_ms = now_ms.min(passed.at_ms);
             }
             cap_votes(ballot, now_ms);
+        }
+        for requested in self.requests.by_id.values_mut().map(Arc::make_mut) {
+            requested.all.iter_mut().for_each(|it| it.retry_ms = 0);
         }
     }
 
@@ -228,6 +231,9 @@ impl LogState {
                 if let Ok(report) = open(signed, &self.rules, step.verifier) {
                     step.touched.extend(self.take_report(report));
                 }
+            }
+            Said::Request(signed) => {
+                self.order(Op::Request(signed.clone()), step);
             }
             // Heads were taken with the time.
             Said::Head(_) | Said::Note(_) => {}
@@ -353,19 +359,20 @@ impl LogState {
                         .values()
                         .filter(|ballot| ballot.is_open());
                     step.touched.extend(open.map(|ballot| ballot.tx_id.clone()));
+                    step.touched.extend(self.requests.by_id.keys().cloned());
                     step.members = true;
                 }
                 // Evidence that was not pardoned bans again, in whichever ballot it is. New rules
                 // may supersede any ballot.
                 Some(Event::Unbanned(_) | Event::RulesChanged(_)) => {
-                    step.touched.extend(self.ballots.resident.keys().cloned());
+                    self.touch_everything(step);
                     step.members = true;
                 }
                 // A proposal replaces another, and a change that fails lets the others go on.
                 Some(Event::RulesProposed(_) | Event::Concluded(_))
                     if event.tx_id.starts_with("rules:") =>
                 {
-                    step.touched.extend(self.ballots.resident.keys().cloned());
+                    self.touch_everything(step);
                 }
                 Some(Event::Accused(_) | Event::ReputationChanged(_)) => step.members = true,
                 _ => {}
@@ -378,15 +385,27 @@ impl LogState {
         true
     }
 
+    fn touch_everything(&self, step: &mut BatchContext<'_>) {
+        let all = self
+            .ballots
+            .resident
+            .keys()
+            .chain(self.requests.by_id.keys());
+        step.touched.extend(all.cloned());
+    }
+
     /// Makes the moves that follow: first of the ballots whose time is up, by that time,
     /// then of those that were touched.
     fn follow(&mut self, step: &mut BatchContext<'_>) {
         for tx_id in self.ballots.alarms.rung(self.time_ms) {
             self.look(&tx_id, step);
+            self.look_at_requests(&tx_id.user_id(), step);
         }
+        step.touched.extend(self.requests.alarms.rung(self.time_ms));
         loop {
             while let Some(tx_id) = step.touched.pop_first() {
                 self.look(&tx_id, step);
+                self.look_at_requests(&tx_id.user_id(), step);
             }
             if !std::mem::take(&mut step.members) {
                 return;
@@ -416,6 +435,19 @@ impl LogState {
             }
         }
         self.ballots.alarms.set(tx_id, None);
+    }
+
+    /// Takes all steps that are due with the requests for a transaction id.
+    fn look_at_requests(&mut self, tx_id: &TxId, step: &mut BatchContext<'_>) {
+        if self.requested(tx_id).is_none() {
+            return;
+        }
+        let advance = || {
+            let tx_id = tx_id.to_string();
+            Op::AdvanceRequest(AdvanceRequestOp { tx_id })
+        };
+        while self.order(advance(), step) {}
+        self.set_request_alarm(tx_id);
     }
 
     /// Adds the cleanup operations for a finished ballot. Returns when the ballot will be
@@ -466,9 +498,13 @@ impl LogState {
         self.clocks.certain(&self.rules)
     }
 
-    /// The first ballot alarm after `after_ms`, in milliseconds since the Unix epoch.
+    /// The first alarm of a ballot or a request after `after_ms`, in milliseconds since the Unix epoch.
     pub fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
-        self.ballots.next_alarm_ms(after_ms)
+        let ballots = self.ballots.next_alarm_ms(after_ms);
+        ballots
+            .into_iter()
+            .chain(self.requests.alarms.after(after_ms))
+            .min()
     }
 
     /// The log's time after a next segment with these heads and this writer's clock.

@@ -52,20 +52,21 @@ impl LogState {
         } = &mut rest.ballots;
         let recalled: BTreeSet<_> = std::mem::take(recalled);
         let mut ballots: BTreeMap<_, _> = recalled.into_iter().map(|id| (id, None)).collect();
-        for (tx_id, state) in std::mem::take(collected) {
-            ballots.insert(tx_id, Some(Archived { state, whole: None }));
+        for (tx_id, view) in std::mem::take(collected) {
+            ballots.insert(tx_id, Some(Archived::Collected(view)));
         }
         for (ballot, alarm_ms) in over.into_iter().skip(keep) {
             let (tx_id, state) = (ballot.tx_id.clone(), ballot.state);
             resident.remove(&tx_id);
             alarms.set(&tx_id, None);
             *archived.entry(state).or_default() += 1;
-            let whole = Some(Whole {
+            let whole = Whole {
+                state,
                 opened_ms: ballot.opened_ms,
                 alarm_ms,
                 bytes: seal(ballot),
-            });
-            ballots.insert(tx_id, Some(Archived { state, whole }));
+            };
+            ballots.insert(tx_id, Some(Archived::Whole(whole)));
         }
         let nonces = std::mem::take(reserved);
         let rest = WithRules(rest);

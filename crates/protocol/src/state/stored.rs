@@ -8,15 +8,17 @@ use litemap::LiteMap;
 use prost::Message as _;
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::ballots::Ballots;
+use super::ballots::{Alarms, Ballots};
 use super::clocks::Clocks;
 use super::custody::{Custody, StoreKind};
+use super::requests::Requests;
 use super::{Ban, LogState, MemberState, Proposal};
 use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
 use crate::choice::Value;
 use crate::evm::ChainAddress;
 use crate::ids::{NodeId, RulesDigest, TxId};
 use crate::proof::verify_rules;
+use crate::request::{Answer, Release, Request, Requested};
 use crate::rules::Rules;
 use crate::segment::Head;
 use crate::statement::{Body, ObservationBody, Signed, parse};
@@ -25,7 +27,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v4\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v5\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -110,6 +112,28 @@ impl Stored for Arc<Ballot> {
     }
 }
 
+impl Stored for Arc<Requested> {
+    fn put(&self, out: &mut Vec<u8>) {
+        Requested::put(self, out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        Requested::take(input).map(Arc::new)
+    }
+}
+
+impl Stored for Alarms {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.of.put(out);
+    }
+    fn take(input: &mut Input<'_>) -> Option<Self> {
+        let mut alarms = Self::default();
+        for (tx_id, at_ms) in BTreeMap::<TxId, u64>::take(input)? {
+            alarms.set(&tx_id, Some(at_ms));
+        }
+        Some(alarms)
+    }
+}
+
 impl Stored for Arc<Rules> {
     fn put(&self, out: &mut Vec<u8>) {
         self.digest().0.put(out);
@@ -191,14 +215,12 @@ impl Stored for Ballots {
     fn put(&self, out: &mut Vec<u8>) {
         self.resident.put(out);
         self.archived.put(out);
-        self.alarms.of.put(out);
+        self.alarms.put(out);
     }
     fn take(input: &mut Input<'_>) -> Option<Self> {
         let mut ballots = Self::default();
         (ballots.resident, ballots.archived) = Stored::take(input)?;
-        for (tx_id, at_ms) in BTreeMap::<TxId, u64>::take(input)? {
-            ballots.alarms.set(&tx_id, Some(at_ms));
-        }
+        ballots.alarms = Stored::take(input)?;
         Some(ballots)
     }
 }
@@ -225,7 +247,8 @@ converted! {
     u32, usize => u64: |it| *it as u64, it.try_into().ok();
     [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
     Value => wire::Choice: |it| it.into(), Self::try_from(&it).ok();
-    wire::AccusationKind, wire::BallotState, wire::ChainOutcome, wire::ViolationType
+    wire::AccusationKind, wire::BallotState, wire::ChainOutcome, wire::RequestAct,
+    wire::ViolationType
         => u32: |it| *it as u32, it.cast_signed().try_into().ok();
 }
 
@@ -299,7 +322,13 @@ macro_rules! structures {
 
 structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
-        head, clocks, ahead, proposals, changing, custody, wishes, protocol;
+        head, clocks, ahead, proposals, changing, custody, wishes, protocol, requests;
+    Requests: by_id, alarms, counts;
+    Requested: all, counters, release;
+    Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,
+        retry_ms;
+    Answer: act, reason, has_approved;
+    Release: digest, ballot, value, segment;
     Custody: store, base;
     Head: number, digest;
     Clocks: heads, moved;
@@ -308,7 +337,7 @@ structures! {
     Ban: kind, since_ms, proof;
     Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
         struck, value, reservation, certificate, aborts, observed, round, reports, given_up,
-        cancellation, superseded, lease, roll_called, silent, violations;
+        cancellation, superseded, lease, roll_called, silent, violations, requested;
     RecordedVote: vote, time_ms, late;
     Violation: node_id, kind, detected_ms, misbehaviour;
     Lease: holder, until_ms;

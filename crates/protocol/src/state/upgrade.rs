@@ -15,6 +15,9 @@ pub const FIRST_PROTOCOL: u32 = 3;
 /// The version from which members sign reports instead of single observations.
 pub const WITH_REPORTS: u32 = 4;
 
+/// The version from which the log accepts requests.
+pub const WITH_REQUESTS: u32 = 5;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

@@ -40,6 +40,7 @@ impl LogState {
             reason: self.reason(ballot, &tally),
             revision: ballot.revision,
             path: ballot.path.clone(),
+            continued_as: String::new(),
             tally: tally
                 .into_iter()
                 .map(|(value, count)| Tally {

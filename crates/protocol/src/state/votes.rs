@@ -36,6 +36,7 @@ impl LogState {
         if step.in_log {
             self.check_proposed(&tx_id, &vote.body.choice)?;
         }
+        self.check_requested(&tx_id, ballot, &vote.body.choice)?;
 
         if let Some(state) = self.collected(&tx_id) {
             return Err(Refusal::Collected(state));
@@ -107,20 +108,32 @@ impl LogState {
         }
     }
 
+    /// Row 1.
+    pub(super) fn open_ballot(
+        &mut self,
+        tx_id: &TxId,
+        rules: Arc<Rules>,
+        reason: String,
+        step: &mut OpContext<'_>,
+    ) {
+        let mut ballot = opened(tx_id, rules, step.now_ms);
+        ballot.requested = self.release_of(tx_id).map(|release| release.value.clone());
+        let next = Move {
+            row: 1,
+            to: BallotState::Collecting,
+            value: None,
+            reason,
+        };
+        step.enter(&mut ballot, next);
+        self.ballots
+            .resident
+            .insert(tx_id.clone(), Arc::new(ballot));
+    }
+
     fn record_first(&mut self, vote: Vote, rules: Arc<Rules>, step: &mut OpContext<'_>) {
         let (tx_id, node_id) = (vote.body.tx_id.clone(), vote.node_id.clone());
         if self.ballot(&tx_id).is_none() {
-            let mut ballot = opened(&tx_id, rules, step.now_ms);
-            let next = Move {
-                row: 1,
-                to: BallotState::Collecting,
-                value: None,
-                reason: format!("{node_id} voted first"),
-            };
-            step.enter(&mut ballot, next);
-            self.ballots
-                .resident
-                .insert(tx_id.clone(), Arc::new(ballot));
+            self.open_ballot(&tx_id, rules, format!("{node_id} voted first"), step);
         }
         let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {
             return;
@@ -211,6 +224,7 @@ fn opened(tx_id: &TxId, rules: Arc<Rules>, now_ms: u64) -> Ballot {
         second_votes: LiteMap::new(),
         struck: BTreeSet::new(),
         value: None,
+        requested: None,
         reservation: None,
         certificate: None,
         aborts: Vec::new(),

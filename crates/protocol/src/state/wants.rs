@@ -7,7 +7,7 @@ use crate::ids::{NodeId, TxId};
 use crate::state::LogState;
 use crate::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, HeadBody, Header, ObservationBody,
-    OperatorActBody, ReportBody, VoteBody, parse,
+    OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
 };
 use crate::wire::log_message::Said;
 use crate::wire::{LogMessage, OperatorActKind, SignedStatement};
@@ -86,6 +86,12 @@ impl LogState {
                 said.is_some_and(|(header, body)| {
                     let mut all = body.observations.iter();
                     all.any(|seen| self.is_news(&header.node_id, body.time_ms, seen))
+                })
+            }
+            Some(Said::Request(signed)) => {
+                let said = self.counting::<RequestBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    self.takes_request(&header.node_id, &body) == Ok(true)
                 })
             }
             Some(Said::Note(_) | Said::Equivocation(_) | Said::Supports(_)) => true,

@@ -12,12 +12,13 @@ use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
 use crate::kit::{cluster, record, say_as};
 
-const DOMAINS: [Domain; 13] = [
+const DOMAINS: [Domain; 14] = [
     Domain::Vote,
     Domain::Decision,
     Domain::Abort,
     Domain::Observation,
     Domain::Report,
+    Domain::Request,
     Domain::Accusation,
     Domain::Boot,
     Domain::Hello,

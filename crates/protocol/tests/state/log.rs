@@ -4,6 +4,7 @@
 mod custody;
 mod epochs;
 mod reports;
+mod requests;
 
 use proptest::prelude::*;
 use quorate_protocol::state::{

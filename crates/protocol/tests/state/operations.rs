@@ -350,7 +350,7 @@ fn leases_are_free_own_or_held() {
 }
 
 #[test]
-fn what_is_collected_leaves_its_final_state() {
+fn a_collected_ballot_leaves_its_last_view() {
     let mut w = World::five();
     w.submit(number(1));
     w.certify();
@@ -362,8 +362,11 @@ fn what_is_collected_leaves_its_final_state() {
     w.now += 24 * 3_600_000 - 1;
     assert_eq!(w.refused(&collect), "TOO_EARLY");
     w.now += 1;
+    let last_view = w.state.view(&w.tx).unwrap();
     assert_eq!(kinds(&w.ok(&collect)), ["collected"]);
     assert_eq!(w.state.collected(&w.tx), Some(Confirmed));
+    assert_eq!(w.state.view_of_any_age(&w.tx), Some(last_view));
+    assert_eq!(w.state.list(&[Confirmed], None, 9).len(), 1);
     assert!(w.state.ballot(&w.tx).is_none() && w.state.view(&w.tx).is_none());
     assert_eq!(w.apply(&lost_reply), Err(Refusal::Collected(Confirmed)));
     let fresh = w.vote_op(4, number(9));

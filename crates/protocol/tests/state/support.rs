@@ -273,6 +273,7 @@ pub(crate) fn kinds(events: &[Event]) -> Vec<&'static str> {
         Event::LeaseChanged(_) => "lease",
         Event::RulesProposed(_) => "proposed",
         Event::RulesChanged(_) => "rules",
+        Event::RequestChanged(_) => "request",
         Event::Collected(_) => "collected",
     };
     events.iter().map(kind).collect()

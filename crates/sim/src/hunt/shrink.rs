@@ -228,9 +228,11 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
 /// The ballot that a step is about.
 fn ballot_of(step: &TimedAct) -> Option<Tx> {
     match step.act {
-        Act::Vote { tx, .. } | Act::Revert { tx } | Act::GiveUp { tx } | Act::Collect { tx } => {
-            Some(tx)
-        }
+        Act::Vote { tx, .. }
+        | Act::Request { tx, .. }
+        | Act::Revert { tx }
+        | Act::GiveUp { tx }
+        | Act::Collect { tx } => Some(tx),
         _ => None,
     }
 }
@@ -264,6 +266,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
     let mut act = act.clone();
     match &mut act {
         Act::Vote { node, .. }
+        | Act::Request { node, .. }
         | Act::Crash { node, .. }
         | Act::Backup { node }
         | Act::Pause { node, .. }

@@ -98,7 +98,7 @@ impl Size {
         };
         for step in &plan.steps {
             match &step.act {
-                Act::Vote { tx, .. } => {
+                Act::Vote { tx, .. } | Act::Request { tx, .. } => {
                     ballots.insert(*tx);
                 }
                 act => {
@@ -141,6 +141,7 @@ fn restarts(act: &Act, plan: &Plan) -> u64 {
 fn kind(act: &Act) -> &'static str {
     match act {
         Act::Vote { .. } => "vote asked for",
+        Act::Request { .. } => "request or answer",
         Act::Crash { disk, .. } => match disk {
             Disk::Kept => "crash",
             Disk::Unsynced => "crash losing writes",

@@ -107,11 +107,11 @@ fn judge(world: &World, place: usize) -> Result<(), String> {
     let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
     let bounds = [
         ("transactions", load.transactions, caused),
-        // There is one timer for each stream and each pending item, and four more.
+        // There is one timer for each stream and each pending item, and five more.
         (
             "timers",
             load.timers,
-            load.transactions + 2 * load.streams + 4,
+            load.transactions + 2 * load.streams + 5,
         ),
         ("requests", load.requests, world.clients().len()),
     ];

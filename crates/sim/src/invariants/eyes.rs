@@ -40,6 +40,9 @@ impl Invariant for Eyes {
                         ask: ChainAsk::Look { reservation, .. },
                     },
             } => {
+                // An engine ignores the answer to a look that it has repeated.
+                let look = (*place, reservation.nonce);
+                self.looks.retain(|(by, _), nonce| (*by, *nonce) != look);
                 self.looks.insert((*place, *ticket), reservation.nonce);
                 Ok(())
             }

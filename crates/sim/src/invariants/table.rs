@@ -203,6 +203,12 @@ fn judge(
         13 => matches!(from, Confirmed | Failed) && to == Submitted,
         16 => matches!(from, Collecting | ThresholdReached) && to == Failed,
         17 => is_change && rules.safe().is_none() && (from, to) == (Submitted, Confirmed),
+        19 => {
+            let op = entry.op.as_ref().and_then(|op| op.op.as_ref());
+            matches!(op, Some(Op::AdvanceRequest(_)))
+                && matches!(from, Collecting | ThresholdReached)
+                && to == AbortedTimeout
+        }
         _ => false,
     };
     if !in_table {

@@ -12,6 +12,7 @@ use crate::liars::LiarKind;
 use crate::tx::Tx;
 
 mod faults;
+mod requests;
 mod rules;
 mod safe;
 
@@ -142,6 +143,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     let rng = dice(seed);
     let mut plan = Draw { rng, family }.plan(seed);
     safe::choose(&mut plan, family);
+    requests::choose(&mut plan);
     plan
 }
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::Choice;
-use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::wire::{DissentPolicy, RequestAct, SilencePolicy};
 
 use crate::liars::LiarKind;
 use crate::tx::Tx;
@@ -210,6 +210,20 @@ pub enum Act {
         choice: Choice,
         /// Who signs it.
         handed: Handed,
+    },
+    /// The trustee of member `node` makes a request or answers one, and repeats that until the
+    /// replicated log shows it.
+    Request {
+        /// Whose trustee.
+        node: usize,
+        /// What the trustee does.
+        act: RequestAct,
+        /// The transaction.
+        tx: Tx,
+        /// The requested number.
+        of: u64,
+        /// How long a new request lasts. It is 0 for an answer.
+        lasts_ms: u64,
     },
     /// The process of a node dies before it has carried out the `effects`-th effect
     /// from now on (0: at once), and is started again `down_ms` later.
@@ -445,6 +459,7 @@ impl Act {
         !matches!(
             self,
             Self::Vote { .. }
+                | Self::Request { .. }
                 | Self::Rules { .. }
                 | Self::Backup { .. }
                 | Self::Collect { .. }

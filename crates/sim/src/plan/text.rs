@@ -28,6 +28,8 @@
 //! at 1200 vote node1 tx-3 42
 //! at 1200 vote node2 tx-3 0x00ff signed +150
 //! at 1300 vote node4 tx-3 abstain
+//! at 1400 request node1 tx-4 42 for 60000    # it expires after that time
+//! at 1500 approve node2 tx-4 42              # or decline, or withdraw
 //! at 9200 vote node1 tx-9 42/tx-3    # with a Safe: repeat the payment of tx-3
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
 //! at 1500 partition node1,node2 for 1000
@@ -40,7 +42,7 @@
 use std::fmt;
 
 use quorate_protocol::Choice;
-use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::wire::{DissentPolicy, RequestAct, SilencePolicy};
 
 use super::{Act, ChainKind, Disk, Forgery, Handed, Noise, Plan, Shape, TimedAct, Way};
 use crate::calls;
@@ -427,6 +429,19 @@ impl fmt::Display for ActText<'_> {
             Act::Fee { attempt } => write!(f, "fee {attempt}"),
             Act::Unexpected => f.write_str("stranger"),
             Act::Revert { tx } => write!(f, "revert {tx}"),
+            Act::Request {
+                node,
+                act,
+                tx,
+                of,
+                lasts_ms,
+            } => {
+                write!(f, "{} {} {tx} {of}", request_verb(*act), id(*node))?;
+                match act {
+                    RequestAct::Request => write!(f, " for {lasts_ms}"),
+                    _ => Ok(()),
+                }
+            }
             Act::GiveUp { tx } => write!(f, "give up {tx}"),
             Act::Impostor { liar, name, to } => {
                 let (liar, name, to) = (id(*liar), id(*name), id(*to));
@@ -438,5 +453,15 @@ impl fmt::Display for ActText<'_> {
             Act::RollBack { entries } => write!(f, "roll back {entries}"),
             Act::Fork { side } => write!(f, "fork {}", self.side(side)),
         }
+    }
+}
+
+/// The word with which a step about a request begins.
+pub(crate) fn request_verb(act: RequestAct) -> &'static str {
+    match act {
+        RequestAct::Request | RequestAct::Unspecified => "request",
+        RequestAct::Approve => "approve",
+        RequestAct::Decline => "decline",
+        RequestAct::Withdraw => "withdraw",
     }
 }

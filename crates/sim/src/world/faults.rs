@@ -144,6 +144,13 @@ impl World {
                     });
                 }
             },
+            Act::Request {
+                node,
+                act,
+                tx,
+                of,
+                lasts_ms,
+            } => self.intend(*node, *act, *tx, *of, *lasts_ms),
             Act::Rules { .. } => self.want_rules(act),
             Act::Backup { node } => {
                 let place = &mut self.places[*node];

@@ -4,6 +4,7 @@
 
 use quorate_engine::{Event, Ticket, Written};
 use quorate_protocol::segment::{Head, compose};
+use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BoardEntry, BoardOp, LogBatch};
 use quorate_testkit::messages_of;
 
@@ -68,11 +69,14 @@ impl World {
     /// Writes an operation of a liar or of operators directly to the log, in a member's name.
     pub(super) fn log_say(&mut self, place: usize, op: &BoardOp, time_ms: u64, wait: u64) {
         let Some(op) = &op.op else { return };
+        let said = messages_of(op).into_iter().filter_map(|it| it.said);
+        self.log_compose(place, said.collect(), time_ms, wait);
+    }
+
+    /// Writes a segment that no engine has made.
+    pub(super) fn log_compose(&mut self, place: usize, said: Vec<Said>, time_ms: u64, wait: u64) {
         let view = self.places[place].view;
         let head = self.store.views[view].state().head();
-        let said = messages_of(op)
-            .into_iter()
-            .filter_map(|message| message.said);
         let member = self.places[place].member;
         let segment = self.cluster.segment(member, &head, said, time_ms);
         let turn = Turn::Write {

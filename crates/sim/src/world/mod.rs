@@ -2,7 +2,7 @@
 //! clients, liars, and a queue of timed events. Simulated time advances only here.
 //!
 //! `process` starts and kills nodes, `effects` carries out the engines' effects, `faults` injects
-//! faults, and `net` carries frames. `clients` and `liars` drive the clients and the liars.
+//! faults, and `net` carries frames. `clients`, `people` and `liars` drive the actors.
 //! `place`, `store` and `chain` model the machines and services, and all requests to the
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
 //! without a plan.
@@ -21,6 +21,7 @@ mod look;
 mod net;
 pub(crate) mod panics;
 mod paying;
+mod people;
 mod place;
 mod process;
 mod queue;
@@ -96,6 +97,7 @@ pub struct World {
     plan: Arc<Plan>,
     cluster: Arc<Cluster>,
     epochs: epochs::Epochs,
+    people: people::People,
     now: u64,
     pub(super) places: Vec<Machine>,
     pub(super) store: Store,
@@ -172,6 +174,7 @@ impl World {
             once_more: None,
             story,
             epochs: epochs::Epochs::default(),
+            people: people::People::default(),
             plan,
             cluster,
         }
@@ -283,7 +286,7 @@ impl World {
         let asking = self.clients.iter().any(|client| {
             !client.is_done() && !self.is_liar_member(client.node) && self.may_answer(client)
         });
-        if asking || self.wants_rules() {
+        if asking || self.wants_rules() || self.has_requests_under_way() {
             return false;
         }
         // What was undone is noticed in the end.
@@ -376,6 +379,7 @@ impl World {
         }
         match due {
             Due::Rules => self.pursue_rules(),
+            Due::People => self.pursue_intentions(),
             Due::Epoch => self.begin_epoch(),
             Due::Resume(place) => self.resume(place),
             Due::Event(place, life, event) => {
@@ -443,6 +447,7 @@ impl World {
     pub(super) fn judge(&mut self, what: &Happening<'_>) {
         if let Happening::Entry { entry, .. } = what {
             self.follow_rules(entry);
+            self.follow_requests(entry);
         }
         let sort = what.sort() as usize;
         if self.watching[sort].is_empty() && self.story.is_none() {

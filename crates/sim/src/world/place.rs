@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::{Alert, Durable, Engine, JournalEntry, Record};
+use quorate_engine::{Alert, Approval, Durable, Engine, JournalEntry, Record};
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Address, Domain, NodeId, TxId};
 
@@ -19,6 +19,8 @@ pub struct Journal {
     pub entries: BTreeMap<TxId, JournalEntry>,
     /// The log, as far as it was read.
     pub segments: Vec<Vec<u8>>,
+    /// The requests that its trustee approves.
+    pub approvals: BTreeMap<TxId, Approval>,
     /// Where members are reached.
     pub addresses: BTreeMap<NodeId, SignedStatement>,
 }
@@ -66,6 +68,10 @@ impl Journal {
             }
             Record::Final { tx_id, state } => {
                 self.entries.entry(tx_id).or_default().ended = Some(state);
+            }
+            Record::Approval { tx_id, approval } => {
+                self.approvals.remove(&tx_id);
+                self.approvals.extend(approval.map(|it| (tx_id, it)));
             }
             Record::Address { node_id, signed } => {
                 self.addresses.insert(node_id, signed);

@@ -70,6 +70,7 @@ impl World {
         place.unsynced.clear();
         let durable = place.journal.durable;
         let mut engine = Engine::restore(config, durable, Arc::new(FakeVerifier))
+            .approving(place.journal.approvals.clone())
             .remembering(place.journal.addresses.values().cloned());
         if let Some(address) = place.advertises.clone() {
             engine = engine.advertising(address);

@@ -48,6 +48,8 @@ pub(super) enum Due {
     Reconcile(usize),
     /// The trustees look how far their change of rules has come.
     Rules,
+    /// People look whether their requests and answers have arrived.
+    People,
     /// An epoch has begun.
     Epoch,
     /// The faults are over.

@@ -209,6 +209,9 @@ impl Story {
         }
         let asked = world.plan().steps.iter().any(|step| match step.act {
             Act::Vote { tx: asked, .. } => asked.id().as_str() == tx,
+            Act::Request { tx: asked, .. } => {
+                quorate_protocol::TxId::new(tx).is_ok_and(|it| it.user_id() == asked.id())
+            }
             _ => false,
         });
         if asked {
@@ -522,6 +525,9 @@ fn told(event: &BoardEvent) -> Option<String> {
         Happened::Unbanned(unbanned) => format!("lifts the ban of {}", unbanned.node_id),
         Happened::RulesProposed(it) => format!("{} proposes {tx}: {}", it.node_id, it.changes),
         Happened::RulesChanged(it) => format!("epoch {} begins: {}", it.epoch, it.changes),
+        Happened::RequestChanged(it) => {
+            format!("{tx}: {}", quorate_protocol::words::request_change(it))
+        }
         Happened::GivenUp(_) => format!("{tx} is given up"),
         Happened::Accused(accused) => {
             let kind = accusation_word(accused.kind());

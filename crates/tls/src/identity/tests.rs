@@ -12,6 +12,9 @@ fn identities_go_to_text_and_back() {
         "spiffe://demo/node/node1",
         "spiffe://demo/client/node1/alice",
         "spiffe://my-cluster-2/operator/node_1/Olga.O-2_b",
+        "spiffe://demo/reader/node1/auditor",
+        "spiffe://demo/requester/node1/billing",
+        "spiffe://demo/approver/node1/alice",
     ];
     for uri in uris {
         assert_eq!(Identity::parse(uri).unwrap().to_string(), uri);

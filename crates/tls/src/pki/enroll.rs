@@ -270,7 +270,9 @@ pub(super) fn usages(role: Role) -> Vec<ExtendedKeyUsagePurpose> {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ],
-        Role::Client | Role::Operator => vec![ExtendedKeyUsagePurpose::ClientAuth],
+        Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
+            vec![ExtendedKeyUsagePurpose::ClientAuth]
+        }
     }
 }
 

@@ -146,7 +146,9 @@ pub fn verify(params: &Verify) -> Result<CertFacts, VerifyError> {
         cluster: identity.cluster.clone(),
         kind: match identity.role {
             Role::Node => AuthorityKind::Cluster,
-            Role::Client | Role::Operator => AuthorityKind::Clients(identity.node_id.clone()),
+            Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
+                AuthorityKind::Clients(identity.node_id.clone())
+            }
         },
     };
     // A CA that was not made by us carries no name of ours to compare.

@@ -51,7 +51,9 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
     }
     let wanted = match old.identity.role {
         Role::Node => AuthorityKind::Cluster,
-        Role::Client | Role::Operator => AuthorityKind::Clients(old.identity.node_id.clone()),
+        Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
+            AuthorityKind::Clients(old.identity.node_id.clone())
+        }
     };
     if authority.name.kind != wanted || authority.name.cluster != old.identity.cluster {
         return Err(PkiError::WrongAuthority {

@@ -4,9 +4,10 @@ use quorate_engine::ChainAsk;
 use quorate_protocol::evm::{Amount, Call, Owners};
 use quorate_protocol::wire::ChainOutcome::{Cancelled, Confirmed, Reverted};
 use quorate_testkit::servers::{Fork, Geth};
+use serde::Deserialize as _;
 use serde_json::json;
 
-use super::super::encoding::{data, quantity};
+use super::super::encoding::{Quantity, data, quantity};
 use super::super::{
     Endpoints, check_chain, check_network, create_account, gas_to_send, unmeasured_gas,
 };
@@ -194,4 +195,45 @@ async fn signed_gas_that_is_too_small_is_named_beforehand() {
         };
         assert_eq!(reason(too_much).await.unwrap(), "WOULD_FAIL");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn balances_are_read_in_ether_and_in_tokens() {
+    let geth = Geth::start(Fork::Osaka, 0);
+    let rig = account(&geth, 100_000).await;
+    let ethereum = rig.open(&geth.endpoint()).await;
+    assert_eq!(ethereum.balance(None).await.unwrap(), ETHER);
+
+    // Each contract returns the word that its first instructions compute.
+    let token = |word: &[u8]| geth.deploy(&[word, &[0x5f, 0x52, 0x60, 0x20, 0x5f, 0xf3]].concat());
+    let ether_of_the_argument = token(&[0x60, 0x04, 0x35, 0x31]);
+    let all_ones = token(&[0x5f, 0x19]);
+    for (token, expected) in [(ether_of_the_argument, ETHER), (all_ones, u128::MAX)] {
+        assert_eq!(ethereum.balance(Some(token)).await.unwrap(), expected);
+    }
+    for other in [fresh(), geth.deploy(&[0x5f, 0x5f, 0xfd])] {
+        let error = ethereum.balance(Some(other)).await.unwrap_err().to_string();
+        assert!(error.contains("check the token's address"), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_payment_and_its_time_are_found_after_a_restart() {
+    let geth = Geth::start(Fork::Osaka, 0);
+    let rig = account(&geth, 100_000).await;
+    let payment = rig.safe().payment(&rig.reservation(0, &pay(fresh())));
+    let (to, call) = (rig.safe().account.to_lower(), rig.approve(&payment).call);
+    geth.execute(json!({"to": to, "data": data(&call), "gas": quantity(1_000_000_u64)}));
+    let block = geth.ask("eth_getBlockByNumber", json!(["latest", false]));
+    let number = |field: &str| Quantity::<u64>::deserialize(&block[field]).unwrap().0;
+    // By then geth has dropped the state of the payment's block.
+    geth.mine(200);
+
+    let ethereum = rig.open(&geth.endpoint()).await;
+    let hash = rig.safe().hash(&payment);
+    let found = ethereum.transaction(&hash, number("number")).await;
+    assert_eq!(data(&found.unwrap()), block["transactions"][0]);
+    let time = ethereum.block_time_ms(number("number")).await;
+    assert_eq!(time.unwrap(), number("timestamp") * 1_000);
+    assert!(ethereum.block_time_ms(1 << 40).await.is_err());
 }

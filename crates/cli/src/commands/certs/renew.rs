@@ -60,7 +60,9 @@ pub(super) fn renew(args: RenewArgs, out: Out) -> Outcome {
                 "on the machine that has the cluster CA (or add --new-key to create a request \
                  for that CA)"
             }
-            Role::Client | Role::Operator => "on the machine that has the trustee's own CA",
+            Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
+                "on the machine that has the trustee's own CA"
+            }
         };
         let text = format!("the CA's key {} does not exist", issuer.key.display());
         return Err(Failure::usage(text).hint(format!(

@@ -1,4 +1,4 @@
-//! `quorate demo` runs seven scenarios on local clusters and checks the result of each.
+//! `quorate demo` runs eight scenarios on local clusters and checks the result of each.
 
 use std::path::PathBuf;
 
@@ -19,12 +19,12 @@ Each scenario starts five real nodes with their own keys, TLS certificates and m
 connections. Their files are in a temporary directory that is removed afterwards. The exit code
 is 0 only if every check passes.";
 
-/// Run seven scenarios on a cluster of five trustees, and check each result
+/// Run eight scenarios on a cluster of five trustees, and check each result
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DemoArgs {
     /// Run only this scenario (can be repeated)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=8))]
     scenario: Vec<u8>,
 
     /// Save the decision certificates, abort proofs and evidence in this directory

@@ -13,9 +13,11 @@ use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::lab::local::{
-    Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, check_not_running, clean,
+    ACME, Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, check_not_running,
+    clean,
 };
 use crate::lab::playground::{Act, Control, Playground};
+use crate::lab::requests::{EXAMPLE, make_examples};
 use crate::output::{Out, Tone, clock, clock_ms};
 use crate::remote::Target;
 use crate::signals;
@@ -37,6 +39,8 @@ The subcommands inject faults into the running cluster. docs/playground.md has a
 The cluster runs until Ctrl-C or SIGTERM. Its files are in ~/.local/share/quorate/dev unless you
 give --data-dir. If you start it again with the same directory, the same cluster continues, and
 flags cannot change its rules. Use --clean to delete it and create a new one.
+
+A new cluster starts with three open requests, which `quorate inbox` shows.
 
 This command saves a context (an address and TLS certificates) for each node, so that other
 commands find the cluster without flags.";
@@ -266,9 +270,6 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     served
 }
 
-/// An example payee on a local chain: the second of anvil's default accounts.
-const PAYEE: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
-
 /// The ready file in the cluster's directory, where other commands look for it.
 pub(crate) fn standing_ready_file(dir: &Path) -> PathBuf {
     dir.join("ready.json")
@@ -282,6 +283,15 @@ async fn serve(
     told_to_stop: &mut (impl Future<Output = &'static str> + Unpin),
 ) -> Outcome {
     let contexts = write_contexts(playground.cluster())?;
+    if !playground.cluster().continued() {
+        let made = tokio::select! {
+            made = make_examples(playground.cluster()) => made,
+            _ = &mut *told_to_stop => return Ok(()),
+        };
+        if let Err(failure) = made {
+            out.note(format!("the example requests were not made: {failure}"));
+        }
+    }
     let ui = Ui::start(first_node(playground.cluster())?, 0, jaeger.jaeger_url).await?;
     let mut control = Control::listen(playground.cluster().layout().control())?;
     let write_ready = |cluster: &Cluster| -> Outcome {
@@ -423,9 +433,13 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
         out.bold(&ui.link)
     ));
     out.line("\nTry these commands in another terminal:");
+    out.line("  quorate inbox");
+    if !cluster.continued() {
+        out.line(format!("  quorate approve {EXAMPLE}"));
+    }
     let (tx_id, what) = match &ready.chain {
         None => ("tx_001", "--value 42".to_owned()),
-        Some(_) => ("invoice-17", format!("--call {PAYEE} --amount 0.1ether")),
+        Some(_) => ("invoice-17", format!("--call {ACME} --amount 0.1ether")),
     };
     out.line(format!(
         "  quorate vote {tx_id} {what} --node {} --wait confirmed",

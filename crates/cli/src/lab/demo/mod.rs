@@ -1,6 +1,7 @@
-//! The seven scenarios of `quorate demo`. Each runs on a new cluster of five trustees with a
+//! The eight scenarios of `quorate demo`. Each runs on a new cluster of five trustees with a
 //! threshold of four, over real mutual TLS connections, and prints a table of its checks.
 
+mod approvals;
 mod check;
 mod crash;
 mod honest;
@@ -21,7 +22,7 @@ use crate::output::{Out, Tone};
 use crate::signals;
 
 /// The scenarios, in the order in which they run.
-const SCENARIOS: [(u8, &str); 7] = [
+const SCENARIOS: [(u8, &str); 8] = [
     (
         1,
         "Four trustees vote for the same value, and it is submitted exactly once",
@@ -49,6 +50,10 @@ const SCENARIOS: [(u8, &str); 7] = [
     (
         7,
         "A client tries to change its vote, and its node refuses to sign",
+    ),
+    (
+        8,
+        "A payment is requested: one trustee declines, four approve, and it is paid once",
     ),
 ];
 
@@ -132,7 +137,8 @@ async fn show(number: u8, title: &'static str, theatre: &Theatre) -> Report {
         4 => liars::forged_vote(&mut report, theatre).await,
         5 => liars::silence(&mut report, theatre).await,
         6 => crash::after_sending(&mut report, theatre).await,
-        _ => honest::second_value(&mut report, theatre).await,
+        7 => honest::second_value(&mut report, theatre).await,
+        _ => approvals::declined_and_paid(&mut report, theatre).await,
     };
     if let Err(failure) = shown {
         report.broke_off(&failure);

@@ -18,5 +18,6 @@ pub(crate) use chain::{Fork, LocalChain, Software};
 pub(crate) use clean::clean;
 pub(crate) use cluster::{Cluster, Mode};
 pub(crate) use etcd::LocalEtcd;
+pub(crate) use ethereum::ACME;
 pub(crate) use layout::{Layout, NodeLayout};
 pub(crate) use ready::{Ready, ReadyNode};

@@ -65,6 +65,7 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::Boot(signed)
         | Said::Move(signed)
         | Said::Report(signed)
+        | Said::Request(signed)
         | Said::Head(signed) => Some(signed),
         Said::Proposal(proposal) => proposal.act.as_ref(),
         Said::Note(_) | Said::Equivocation(_) | Said::Supports(_) => None,
@@ -165,7 +166,10 @@ impl Backlog {
         if self.places.contains_key(&digest) {
             return;
         }
-        let alone = matches!(said, Said::Boot(_) | Said::Proposal(_) | Said::Move(_));
+        let alone = matches!(
+            said,
+            Said::Boot(_) | Said::Proposal(_) | Said::Move(_) | Said::Request(_)
+        );
         self.arrived += 1;
         self.places.insert(digest, self.arrived);
         if let Some(vote) = &vote {
@@ -237,6 +241,7 @@ impl Backlog {
             if let Said::Vote(signed)
             | Said::Accusation(signed)
             | Said::Boot(signed)
+            | Said::Request(signed)
             | Said::Report(signed) = said
                 && let Some(place) = self.places.get(&digest_of(signed))
                 && let Some(gone) = self.waiting.remove(place)

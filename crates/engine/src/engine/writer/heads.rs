@@ -12,7 +12,7 @@ use quorate_protocol::wire::{self, SignedStatement};
 use crate::api::{Alert, Effect, Now};
 use crate::engine::mesh::Worth;
 use crate::engine::writer::{HEAD_EVERY_MS, RETRY_MS};
-use crate::engine::{Engine, Pending, Signing};
+use crate::engine::{Engine, Pending, Signing, Timer};
 
 impl Engine {
     /// A ballot has come to where decisions or aborts are signed.
@@ -21,6 +21,11 @@ impl Engine {
         if let Some(local) = self.locals.get_mut(tx_id) {
             local.decided_at = Some(number);
         }
+        self.writer.tells = true;
+    }
+
+    /// Signs a head as soon as possible, because others wait until t members hold the log.
+    pub(in crate::engine) fn tell_head_soon(&mut self) {
         self.writer.tells = true;
     }
 
@@ -65,6 +70,9 @@ impl Engine {
     }
 
     pub(in crate::engine) fn look_at_unheld(&mut self) {
+        if std::mem::take(&mut self.approvals.awaits_heads) {
+            self.wake_by(Timer::Requests, 0);
+        }
         if self.writer.unheld.is_empty() {
             return;
         }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prost::Message as _;
-use quorate_engine::{Durable, JournalEntry, Record};
+use quorate_engine::{Approval, Durable, JournalEntry, Record};
 use quorate_log::packed::pack;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
 use quorate_protocol::{Choice, ClusterId, Domain, NodeId, TxId};
@@ -24,7 +24,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, param
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 6;
+const SCHEMA: i64 = 7;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -186,6 +186,11 @@ const V6: &str = "
 ALTER TABLE segment ADD COLUMN packed INTEGER NOT NULL DEFAULT 0;
 ";
 
+/// What version 7 adds: the open requests that this trustee approves.
+const V7: &str = "
+CREATE TABLE approval (tx_id TEXT PRIMARY KEY, digest BLOB NOT NULL, expires_ms INTEGER NOT NULL, counter INTEGER NOT NULL) WITHOUT ROWID;
+";
+
 impl Journal {
     /// Opens the journal in `data_dir`, makes directory and journal if there are
     /// none, and keeps every other process out of the directory.
@@ -225,7 +230,7 @@ impl Journal {
                 params![node_id.as_str(), cluster_id.as_bytes()],
             )?;
         }
-        for (since, tables) in [(2, V2), (3, V3), (4, V4), (5, V5), (6, V6)] {
+        for (since, tables) in [(2, V2), (3, V3), (4, V4), (5, V5), (6, V6), (7, V7)] {
             if version < since {
                 transaction.execute_batch(tables)?;
             }
@@ -293,6 +298,28 @@ impl Journal {
                 approval: Vec::new(),
             })
         };
+        Ok(all.query_map([], read)?.collect::<Result<_, _>>()?)
+    }
+
+    /// The open requests that this trustee approves.
+    ///
+    /// # Errors
+    /// [`JournalError`].
+    pub fn approvals(&self) -> Result<Vec<(TxId, Approval)>, JournalError> {
+        let sql = "SELECT tx_id, digest, expires_ms, counter FROM approval";
+        let read = |row: &rusqlite::Row<'_>| {
+            let tx_id = TxId::new(row.get_ref(0)?.as_str()?);
+            let approval = Approval {
+                digest: row.get(1)?,
+                expires_ms: row.get(2).map(i64::cast_unsigned)?,
+                counter: row.get(3).map(i64::cast_unsigned)?,
+            };
+            Ok((
+                tx_id.map_err(rusqlite::types::FromSqlError::other)?,
+                approval,
+            ))
+        };
+        let mut all = self.connection.prepare(sql)?;
         Ok(all.query_map([], read)?.collect::<Result<_, _>>()?)
     }
 
@@ -488,6 +515,21 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             "INSERT INTO final VALUES (?1, ?2) ON CONFLICT (tx_id) DO UPDATE SET state = excluded.state",
             params![tx_id.as_str(), *state as i32],
         ),
+        Record::Approval { tx_id, approval } => match approval {
+            None => run(
+                "DELETE FROM approval WHERE tx_id = ?1",
+                params![tx_id.as_str()],
+            ),
+            Some(it) => run(
+                "REPLACE INTO approval VALUES (?1, ?2, ?3, ?4)",
+                params![
+                    tx_id.as_str(),
+                    it.digest,
+                    it.expires_ms.cast_signed(),
+                    it.counter.cast_signed()
+                ],
+            ),
+        },
         Record::Address { node_id, signed } => run(
             "INSERT INTO address VALUES (?1, ?2, ?3) ON CONFLICT (node_id) DO UPDATE
              SET statement = excluded.statement, signature = excluded.signature",

@@ -5,10 +5,11 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use prost::Message as _;
 use quorate_log::packed::{pack, unpack};
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{Archive, Archived, ListCursor, LogState, Snapshot, Whole};
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::{Ballot, BallotState};
 use quorate_protocol::{Rules, TxId};
 use rusqlite::types::FromSqlError;
 use rusqlite::{Row, params};
@@ -33,6 +34,10 @@ impl Replica {
                 && self.digest(log_state.revision()).is_some()
                 && holds(log_state.head())?
             {
+                // The later entries are derived again, and may now be those of another fork.
+                let sql = "DELETE FROM closed WHERE revision > ?1";
+                self.connection()
+                    .execute(sql, [column(log_state.revision())])?;
                 self.whole.send_replace(log_state.revision());
                 return Ok(Some(log_state));
             }
@@ -44,7 +49,7 @@ impl Replica {
         self.failure().map_or(Ok(()), Err)?;
         self.connection().execute_batch(
             "BEGIN; DELETE FROM snapshot; DELETE FROM ballots; DELETE FROM nonces;
-             DELETE FROM mentions; COMMIT",
+             DELETE FROM mentions; DELETE FROM closed; DELETE FROM calls; COMMIT",
         )?;
         Ok(None)
     }
@@ -58,19 +63,27 @@ impl Replica {
             [pack(&snapshot.state)],
         )?;
         for (tx_id, row) in &snapshot.ballots {
-            let Some(Archived { state, whole }) = row else {
-                let mut delete = all.prepare_cached("DELETE FROM ballots WHERE tx_id = ?1")?;
-                delete.execute([tx_id.as_str()])?;
-                continue;
+            let (state, opened_ms, alarm_ms, bytes) = match row {
+                Some(Archived::Whole(it)) => {
+                    (it.state, it.opened_ms, Some(it.alarm_ms), pack(&it.bytes))
+                }
+                Some(Archived::Collected(it)) => {
+                    (it.state(), it.opened_ms, None, pack(&it.encode_to_vec()))
+                }
+                None => {
+                    let mut delete = all.prepare_cached("DELETE FROM ballots WHERE tx_id = ?1")?;
+                    delete.execute([tx_id.as_str()])?;
+                    continue;
+                }
             };
-            let whole = whole.as_ref();
             let mut put = all.prepare_cached("REPLACE INTO ballots VALUES (?1, ?2, ?3, ?4, ?5)")?;
+            let (state, opened_ms) = (i32::from(state), column(opened_ms));
             put.execute(params![
                 tx_id.as_str(),
-                i32::from(*state),
-                whole.map(|whole| column(whole.opened_ms)),
-                whole.map(|whole| column(whole.alarm_ms)),
-                whole.map(|whole| pack(&whole.bytes)),
+                state,
+                opened_ms,
+                alarm_ms.map(column),
+                bytes
             ])?;
         }
         for (nonce, tx_id) in &snapshot.nonces {
@@ -81,7 +94,7 @@ impl Replica {
     }
 }
 
-fn tx_id(row: &Row<'_>) -> rusqlite::Result<TxId> {
+pub(super) fn tx_id(row: &Row<'_>) -> rusqlite::Result<TxId> {
     Ok(TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?)
 }
 
@@ -95,16 +108,23 @@ impl Archive for Replica {
         let read = |row: &Row<'_>| {
             let state =
                 BallotState::try_from(row.get::<_, i32>(0)?).map_err(FromSqlError::other)?;
-            let whole = match row.get_ref(3)?.as_blob_or_null()? {
-                None => None,
-                Some(bytes) => Some(Whole {
-                    opened_ms: time(row, 1)?,
-                    alarm_ms: time(row, 2)?,
-                    // The state notices that empty bytes are damaged.
-                    bytes: unpack(bytes).unwrap_or_default(),
-                }),
+            // The state notices that empty bytes are damaged.
+            let bytes = unpack(row.get_ref(3)?.as_blob()?).unwrap_or_default();
+            // A collected ballot has no alarm.
+            let Some(alarm_ms) = row.get::<_, Option<i64>>(2)? else {
+                let view = Ballot::decode(&*bytes)
+                    .ok()
+                    .filter(|view| view.state() == state);
+                let damaged =
+                    || FromSqlError::Other(format!("the ballot of {tx_id} is damaged").into());
+                return Ok(Archived::Collected(Arc::new(view.ok_or_else(damaged)?)));
             };
-            Ok(Archived { state, whole })
+            Ok(Archived::Whole(Whole {
+                state,
+                opened_ms: time(row, 1)?,
+                alarm_ms: alarm_ms.cast_unsigned(),
+                bytes,
+            }))
         };
         self.select(sql, [tx_id.as_str()], read).pop()
     }

@@ -19,11 +19,13 @@ use crate::peers::exchange::{Admission, Dialler, Roster};
 use crate::peers::pbft::{Streams, Surroundings};
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal};
+use crate::record::notifier::Notifier;
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
 use crate::run::parts::{Parts, StartError};
 use crate::serve::service::Quota;
 use crate::shared::beats::Beats;
+use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::network::Distant;
@@ -130,6 +132,8 @@ pub(super) async fn assemble(
         data_dir: parts.data_dir,
         peers,
         lacks: watch::Sender::new(None),
+        book: Arc::new(AddressBook::new(parts.address_book)),
+        notify_trouble: watch::Sender::new(None),
         rules: in_force.clone(),
         clock,
         clocks,
@@ -165,6 +169,20 @@ pub(super) async fn assemble(
         shares_files,
         drain: CancellationToken::new(),
     };
+    if let Some(webhook) = parts.webhook {
+        let notifier = Notifier {
+            webhook,
+            own: common.node_id.clone(),
+            signs_votes: parts.vote_key.is_some(),
+            data_dir: common.data_dir.clone(),
+            feed: common.feed.clone(),
+            rules: in_force.clone(),
+            book: common.book.clone(),
+            pulse: common.pulse.clone(),
+            trouble: common.notify_trouble.clone(),
+        };
+        tokio::spawn(notifier.run());
+    }
     let keys = (parts.vote_key, parts.node_key);
     let driver = common.driver(engine, journal.clone(), inbox, keys, traces, beat);
     let drained = CancellationToken::new();

@@ -41,6 +41,7 @@ use crate::serve::probes::sample::Sampler;
 use crate::serve::server;
 use crate::serve::service::{Api, GateRules, Quota};
 use crate::shared::beats::Beats;
+use crate::shared::book::AddressBook;
 use crate::shared::clock::{Clock, wall_ms};
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::{Mailbox, Message, Pulse};
@@ -60,6 +61,8 @@ pub(super) struct Common {
     pub(super) data_dir: PathBuf,
     pub(super) peers: Whereabouts,
     pub(super) lacks: watch::Sender<Option<String>>,
+    pub(super) notify_trouble: watch::Sender<Option<String>>,
+    pub(super) book: Arc<AddressBook>,
     pub(super) rules: InForce,
     pub(super) clock: Clock,
     pub(super) clocks: Arc<PeerClocks>,
@@ -143,6 +146,8 @@ impl Common {
         let monitor = Monitor {
             limits,
             lacks: self.lacks.subscribe(),
+            notify_trouble: self.notify_trouble.subscribe(),
+            book: self.book.clone(),
             beats: self.beats.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
@@ -273,6 +278,8 @@ impl Common {
         let api = Arc::new(Api {
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
+            kept: self.kept.clone(),
+            book: self.book.clone(),
             rules: self.rules.clone(),
             own: self.node_id.clone(),
             mailbox: self.mailbox.clone(),

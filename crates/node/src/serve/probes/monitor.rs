@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::peers::clocks::PeerClocks;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
+use crate::shared::book::AddressBook;
 use crate::shared::clock::wall_ms;
 use crate::shared::human;
 use crate::shared::mailbox::{Mailbox, Pulse};
@@ -35,6 +36,9 @@ pub(crate) struct Monitor {
     pub(crate) limits: HealthLimits,
     /// What the node waits for from its peers.
     pub(crate) lacks: watch::Receiver<Option<String>>,
+    /// Why notifications are delayed.
+    pub(crate) notify_trouble: watch::Receiver<Option<String>>,
+    pub(crate) book: Arc<AddressBook>,
     pub(crate) beats: Arc<Beats>,
     pub(crate) mailbox: Mailbox,
     pub(crate) pulse: watch::Receiver<Pulse>,
@@ -177,6 +181,10 @@ impl Monitor {
         let ignored = self.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
         warnings.extend(bans);
+        let delayed = self.notify_trouble.borrow().clone();
+        warnings.extend(delayed.map(|why| ("webhook_failing", why)));
+        let mistake = self.book.current().err();
+        warnings.extend(mistake.map(|why| ("address_book_invalid", why)));
         Readiness {
             looked: true,
             findings,

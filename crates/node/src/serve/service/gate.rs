@@ -36,25 +36,66 @@ enum Allowed {
     Nodes,
     /// Nodes, even banned ones.
     AllNodes,
-    /// Clients and operators of this node.
-    OwnPeople,
-    /// Operators of this node.
-    OwnOperators,
+    /// The people of this node who have at least these rights.
+    Own(Rights),
     /// Any caller with a certificate. This covers health, reflection, unknown methods, and
     /// PBFT, which checks membership itself.
     Anybody,
 }
 
+/// What a person may do. Each level includes the levels before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rights {
+    Read,
+    Request,
+    Approve,
+    Vote,
+    Operate,
+}
+
+impl Rights {
+    fn of(role: Role) -> Option<Self> {
+        match role {
+            Role::Node => None,
+            Role::Reader => Some(Self::Read),
+            Role::Requester => Some(Self::Request),
+            Role::Approver => Some(Self::Approve),
+            Role::Client => Some(Self::Vote),
+            Role::Operator => Some(Self::Operate),
+        }
+    }
+
+    fn holders(self) -> &'static str {
+        match self {
+            Self::Read => "readers, requesters, approvers, clients and operators of this node",
+            Self::Request => "requesters, approvers, clients and operators of this node",
+            Self::Approve => "approvers, clients and operators of this node",
+            Self::Vote => "clients and operators of this node",
+            Self::Operate => "operators of this node",
+        }
+    }
+}
+
 fn allowed(path: &str) -> Allowed {
-    if path.starts_with("/quorate.v1.OperatorService/") {
-        return Allowed::OwnOperators;
-    }
-    match path.strip_prefix("/quorate.v1.VoteService/") {
-        Some("Exchange" | "ReadLog") => Allowed::Nodes,
-        Some("RelayUnban") => Allowed::AllNodes,
-        Some(_) => Allowed::OwnPeople,
-        None => Allowed::Anybody,
-    }
+    let ours = path.strip_prefix("/quorate.v1.");
+    Allowed::Own(match ours.and_then(|rest| rest.split_once('/')) {
+        Some(("OperatorService", _)) => Rights::Operate,
+        Some(("VoteService", method)) => match method {
+            "Exchange" | "ReadLog" => return Allowed::Nodes,
+            "RelayUnban" => return Allowed::AllNodes,
+            "Status" | "Watch" | "List" | "GetCertificate" | "GetRules" | "Simulate" => {
+                Rights::Read
+            }
+            _ => Rights::Vote,
+        },
+        Some(("RequestService", method)) => match method {
+            "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
+            "CreateRequests" => Rights::Request,
+            "AnswerRequests" => Rights::Approve,
+            _ => Rights::Vote,
+        },
+        _ => return Allowed::Anybody,
+    })
 }
 
 /// The state of the gate, shared by all calls.
@@ -145,19 +186,14 @@ impl Rules {
                 }))
             }
             Allowed::Nodes | Allowed::AllNodes => Ok(()),
-            Allowed::OwnOperators if caller.role != Role::Operator => {
-                Err(wrong("operators of this node"))
+            Allowed::Own(needed) if Rights::of(caller.role) < Some(needed) => {
+                Err(wrong(needed.holders()))
             }
-            Allowed::OwnPeople if caller.role == Role::Node => {
-                Err(wrong("clients and operators of this node"))
-            }
-            Allowed::OwnPeople | Allowed::OwnOperators if caller.node_id != self.own => {
-                Err(ApiError::OtherNodesClient {
-                    caller: caller.to_string(),
-                    own: self.own.to_string(),
-                })
-            }
-            Allowed::OwnPeople | Allowed::OwnOperators => Ok(()),
+            Allowed::Own(_) if caller.node_id != self.own => Err(ApiError::OtherNodesClient {
+                caller: caller.to_string(),
+                own: self.own.to_string(),
+            }),
+            Allowed::Own(_) => Ok(()),
         }
     }
 
@@ -268,7 +304,7 @@ where
 }
 
 /// The methods that have their own metric label. All other paths share the label `other`.
-const METHODS: [&str; 25] = [
+const METHODS: [&str; 31] = [
     "Replicate",
     "MoveLog",
     "Exchange",
@@ -282,6 +318,12 @@ const METHODS: [&str; 25] = [
     "GetCertificate",
     "GetRules",
     "Simulate",
+    "Review",
+    "CreateRequests",
+    "AnswerRequests",
+    "ListPayments",
+    "GetPayment",
+    "GetAddressBook",
     "Check",
     "Info",
     "Peers",
@@ -411,6 +453,48 @@ mod tests {
         assert_eq!(code(rules.judge(Allowed::Nodes, &node)), PermissionDenied);
         rules.admission.set(&id("node2"), true);
         assert_eq!(code(rules.judge(Allowed::Nodes, &node)), Ok);
+    }
+
+    #[tokio::test]
+    async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_people_may() {
+        use PersonRole::{Approver, Client, Operator, Reader, Requester};
+        let rules = rules(1000);
+        let roles = [Reader, Requester, Approver, Client, Operator];
+        for (service, methods, least) in [
+            (
+                "Vote",
+                "Status Watch List GetCertificate GetRules Simulate",
+                Reader,
+            ),
+            (
+                "Request",
+                "Review ListPayments GetPayment GetAddressBook",
+                Reader,
+            ),
+            ("Request", "CreateRequests", Requester),
+            ("Request", "AnswerRequests", Approver),
+            ("Request", "Status FromALaterVersion", Client),
+            (
+                "Vote",
+                "Submit SubmitStream Review FromALaterVersion",
+                Client,
+            ),
+            ("Operator", "Info Ban Status FromALaterVersion", Operator),
+        ] {
+            for name in methods.split(' ') {
+                let path = format!("/quorate.v1.{service}Service/{name}");
+                let may = |caller| rules.judge(allowed(&path), &caller).is_ok();
+                let found = roles.into_iter().filter(|role| may(person(*role, "node1")));
+                let expected = roles.into_iter().skip_while(|role| *role != least);
+                assert!(found.eq(expected), "{path}");
+                assert!(
+                    !roles.iter().any(|role| may(person(*role, "node2"))),
+                    "{path}"
+                );
+                assert!(!may(Identity::node("c", id("node1"))), "{path}");
+                assert_eq!(method(&path) == name, name != "FromALaterVersion");
+            }
+        }
     }
 
     #[tokio::test]

@@ -66,11 +66,11 @@ impl Query {
     }
 }
 
-fn token((opened, tx_id): &ListCursor) -> String {
+pub(super) fn token((opened, tx_id): &ListCursor) -> String {
     hex::encode(format!("{}/{tx_id}", opened.0))
 }
 
-fn read_token(token: &str) -> Option<ListCursor> {
+pub(super) fn read_token(token: &str) -> Option<ListCursor> {
     let text = String::from_utf8(hex::decode(token).ok()?).ok()?;
     let (opened, tx_id) = text.split_once('/')?;
     Some((

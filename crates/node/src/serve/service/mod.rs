@@ -6,6 +6,7 @@ mod gate;
 mod list;
 mod patience;
 mod quota;
+mod requests;
 mod route;
 mod simulate;
 mod stream;
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
 use quorate_grpc::v1::vote_service_server::VoteService;
+use quorate_protocol::ballot::is_final;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{
     self, Ballot, ExchangeRequest, ExchangeResponse, GetCertificateRequest, GetCertificateResponse,
@@ -36,8 +38,10 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::peers::clocks::PeerClocks;
 use crate::record::compaction::serve;
 use crate::record::feed::Feed;
+use crate::record::replica::Replica;
 use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
+use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
 use crate::shared::rules::InForce;
@@ -48,6 +52,7 @@ use crate::watch::payments::waits::Waits;
 
 pub(crate) use gate::{GateLayer, Rules as GateRules};
 pub(crate) use quota::Quota;
+pub(crate) use requests::MAX_ITEMS_LEN;
 pub(crate) use route::Routes;
 
 /// How long a call may take when it names no deadline of its own.
@@ -66,6 +71,8 @@ pub(crate) struct Api {
     pub(crate) own: quorate_protocol::NodeId,
     pub(crate) mailbox: Mailbox,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) kept: Arc<Replica>,
+    pub(crate) book: Arc<AddressBook>,
     pub(crate) history: Arc<serve::History>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) meter: Arc<Meter>,
@@ -340,26 +347,30 @@ fn parse_timeout(text: &str) -> Option<Duration> {
     })
 }
 
-/// Returns the engine's view of a ballot, with the reason why its payment waits. Of a
-/// collected ballot only the final state is left.
+/// Returns the view of a ballot of any age, with the reason why its payment waits.
 fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
-    let log_state = engine.state();
-    let waits = waits.and_then(|waits| waits.of(log_state.ballot(tx_id)?, log_state));
-    let view = engine.view(tx_id).map(|mut view| {
-        if let Some(waits) = waits {
-            view.reason = format!("{}; {waits}", view.reason);
+    let state = engine.state();
+    let mut view = engine
+        .view(tx_id)
+        .or_else(|| state.view_of_any_age(tx_id))?;
+    if let Some(waits) = waits.and_then(|waits| waits.of(state.ballot(tx_id)?, state)) {
+        view.reason = format!("{}; {waits}", view.reason);
+    }
+    // Somebody who sees only this ballot could otherwise pay a second time under a new id.
+    if is_final(view.state()) && view.state() != wire::BallotState::Confirmed {
+        let user_id = tx_id.user_id();
+        if let Some(last) = state
+            .ballots_of(&user_id)
+            .pop()
+            .filter(|last| last != tx_id)
+        {
+            view.reason = format!("{}; a request continues it as {last}", view.reason);
+            view.continued_as = last.to_string();
+        } else if state.requested(&user_id).is_some() {
+            view.reason = format!("{}; an open request can still pay it", view.reason);
         }
-        view
-    });
-    view.or_else(|| {
-        let state = engine.state().collected(tx_id)?;
-        Some(Ballot {
-            tx_id: tx_id.to_string(),
-            state: state.into(),
-            reason: "finished long ago; the details are in the audit store".to_owned(),
-            ..Ballot::default()
-        })
-    })
+    }
+    Some(view)
 }
 
 /// What is proposed for the next epoch, and how far each ballot has come.

@@ -15,7 +15,7 @@ use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{Block, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
-use quorate_protocol::evm::{Call, Word};
+use quorate_protocol::evm::{Call, ChainAddress, Word};
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
 use quorate_telemetry::metrics::{Histogram, Many};
@@ -214,6 +214,14 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
             self.inner.gas_to_send(approval),
         )
         .await
+    }
+
+    async fn balance(&self, token: Option<ChainAddress>) -> Result<u128, ChainError> {
+        self.inner.balance(token).await
+    }
+
+    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+        self.inner.block_time_ms(number).await
     }
 
     fn expect_owners(&self, owners: Ownership) {

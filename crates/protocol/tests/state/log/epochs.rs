@@ -19,7 +19,7 @@ impl Log {
     }
 
     /// Proposes a document, and brings its ballot to its certificate.
-    fn certify(&mut self, document: &[u8]) -> TxId {
+    pub(super) fn certify(&mut self, document: &[u8]) -> TxId {
         assert_eq!(self.propose(document), ["proposed"]);
         let id = self.state.proposals().next().unwrap().1.tx_id.clone();
         let (cluster, now, value) = (
@@ -37,7 +37,7 @@ impl Log {
         id
     }
 
-    fn conclude(
+    pub(super) fn conclude(
         &mut self,
         id: &TxId,
         outcome: ChainOutcome,

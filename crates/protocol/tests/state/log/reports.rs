@@ -11,7 +11,7 @@ use super::*;
 
 impl Log {
     /// Member `i` starts, and announces a version if it is new enough to do so.
-    fn start(&mut self, i: usize, generation: u64, protocol: Option<u32>) {
+    pub(super) fn start(&mut self, i: usize, generation: u64, protocol: Option<u32>) {
         let boot = Said::Boot(self.cluster.boot(i, generation, self.now));
         let supports = protocol.map(|protocol| {
             Said::Supports(Supports {

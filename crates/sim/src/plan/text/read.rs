@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::{FromStr, SplitWhitespace};
 
-use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+use quorate_protocol::wire::{DissentPolicy, RequestAct, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 
 use super::{
@@ -288,10 +288,24 @@ impl Reader {
         }
     }
 
+    fn request(&self, act: RequestAct, words: &mut Words<'_>) -> Result<Act, Problem> {
+        Ok(Act::Request {
+            node: self.member(words)?,
+            act,
+            tx: words.tx()?,
+            of: words.parse("a number")?,
+            lasts_ms: match act {
+                RequestAct::Request => words.for_ms()?,
+                _ => 0,
+            },
+        })
+    }
+
     fn act(&self, words: &mut Words<'_>) -> Result<Act, Problem> {
         let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
-                     reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, forge, roll or fork";
+                     reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
+                     request, approve, decline, withdraw, forge, roll or fork";
         Ok(match words.next(right)? {
             "vote" => Act::Vote {
                 node: self.member(words)?,
@@ -302,6 +316,10 @@ impl Reader {
                     false => Handed::Choice,
                 },
             },
+            "request" => self.request(RequestAct::Request, words)?,
+            "approve" => self.request(RequestAct::Approve, words)?,
+            "decline" => self.request(RequestAct::Decline, words)?,
+            "withdraw" => self.request(RequestAct::Withdraw, words)?,
             "crash" => Act::Crash {
                 node: self.member(words)?,
                 effects: match words.takes("after") {

@@ -199,6 +199,15 @@ impl Story {
                 "an unexpected transaction uses the account's next nonce".into(),
                 None,
             ),
+            Act::Request {
+                node, act, tx, of, ..
+            } => {
+                let verb = crate::plan::text::request_verb(*act);
+                (
+                    format!("the trustee of {} wants to {verb} {of} on {tx}", id(*node)),
+                    None,
+                )
+            }
             Act::GiveUp { tx } => {
                 let t = world.cluster().t();
                 (format!("{t} operators give {tx} up"), None)

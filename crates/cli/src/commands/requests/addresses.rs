@@ -1,0 +1,62 @@
+//! `quorate addresses` shows this trustee's address book and the account's balances.
+
+use clap::Args;
+
+use crate::client::Client;
+use crate::failure::Outcome;
+use crate::output::{Out, message_json};
+use crate::remote::RemoteArgs;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate addresses
+  quorate addresses --json | jq .assets
+
+The address book is the file address-book.toml in the node's data directory. The node reads it
+again when it changes. Each trustee keeps its own, and checks every address itself:
+
+  [payees]
+  acme = \"0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed\"
+
+  [tokens.USDC]
+  address = \"0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48\"
+  decimals = 6";
+
+/// Show this trustee's names for payees and tokens, and the account's balances
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct AddressesArgs {
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
+    let client = Client::connect(&args.remote.target()?)?;
+    let book = client.get_address_book().await?;
+    out.json_pretty(&message_json("GetAddressBookResponse", &book));
+    out.line(format!("address book on the node: {}", book.path));
+    if book.assets.is_empty() {
+        out.line("this cluster does not pay on Ethereum, so it has no assets");
+    } else {
+        let mut table = out.table(&["asset", "token", "decimals", "balance"]);
+        for asset in &book.assets {
+            let balance = match asset.balance_error.as_str() {
+                "" => asset.balance.clone(),
+                error => format!("unknown: {error}"),
+            };
+            let decimals = asset.decimals.to_string();
+            table.add_row([&asset.symbol, &asset.token, &decimals, &balance]);
+        }
+        out.line(table);
+    }
+    if book.payees.is_empty() {
+        out.line("the address book has no payees: `quorate addresses --help` shows how to add one");
+    } else {
+        let mut table = out.table(&["payee", "address"]);
+        for payee in &book.payees {
+            table.add_row([&payee.name, &payee.address]);
+        }
+        out.line(table);
+    }
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! `quorate export` writes the confirmed payments as CSV or JSON. It holds one page at a time, so
+//! its memory does not grow with the history.
+
+use std::fs::Permissions;
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use quorate_wire::v1::{ListPaymentsRequest, PaymentScope};
+use serde_json::json;
+use time::{Date, Month};
+
+use super::count;
+use crate::client::Client;
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, Out, message_json};
+use crate::remote::RemoteArgs;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate export --from 2026-03-01 --to 2026-03-31 -o march-paid.csv
+  quorate export --payee acme --asset USDC -o acme.json
+  quorate export --json | jq -r '.payments[].transaction_hash'
+
+The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC, and are compared
+with the time of the block. A CSV cell that a spreadsheet would run as a formula gets an apostrophe
+in front. The file is written only if the whole export succeeds.";
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The node asks the chain about each payment of a page, and must do so within the timeout.
+const PAGE: u32 = 250;
+
+/// Export the confirmed payments as CSV or JSON
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct ExportArgs {
+    /// The first day to include
+    #[arg(long, value_name = "YYYY-MM-DD", value_parser = day_ms)]
+    from: Option<u64>,
+
+    /// The last day to include
+    #[arg(long, value_name = "YYYY-MM-DD", value_parser = day_ms)]
+    to: Option<u64>,
+
+    /// Include only payees whose name or address contains this text
+    #[arg(long, value_name = "TEXT")]
+    payee: Option<String>,
+
+    /// Include only this asset: ETH, or a token's symbol or address
+    #[arg(long)]
+    asset: Option<String>,
+
+    /// Write to this file instead of standard output
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+
+    /// The format. The default is JSON for a file named *.json or for standard output with --json,
+    /// and otherwise CSV
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Format {
+    Csv,
+    Json,
+}
+
+/// The start of a day in UTC, in milliseconds since the Unix epoch.
+fn day_ms(text: &str) -> Result<u64, String> {
+    let parse = || {
+        let (year, rest) = text.split_once('-')?;
+        let (month, day) = rest.split_once('-')?;
+        let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
+        let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
+        u64::try_from(date.midnight().assume_utc().unix_timestamp() * 1000).ok()
+    };
+    parse().ok_or_else(|| "give a date that exists, from 1970 on, such as 2026-03-31".into())
+}
+
+pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
+    if args.to.is_some() && args.from > args.to {
+        return Err(Failure::usage("--from is later than --to").hint("swap the two dates"));
+    }
+    let path = args.output.as_deref().filter(|it| *it != Path::new("-"));
+    let is_json = match (args.format, path) {
+        (Some(format), _) => format == Format::Json,
+        (_, Some(path)) => (path.extension()).is_some_and(|it| it.eq_ignore_ascii_case("json")),
+        (None, None) => out.is_json(),
+    };
+    let request = ListPaymentsRequest {
+        scope: PaymentScope::History.into(),
+        from_ms: args.from.unwrap_or(0),
+        until_ms: args.to.map_or(0, |day| day + DAY_MS),
+        payee: args.payee.unwrap_or_default(),
+        asset: args.asset.unwrap_or_default(),
+        confirmed_only: true,
+        chain_details: true,
+        page_size: PAGE,
+        ..ListPaymentsRequest::default()
+    };
+    let client = Client::connect(&args.remote.target()?)?;
+    let Some(path) = path else {
+        let print = |bytes: &[u8]| {
+            output::write_file(bytes);
+            Ok(())
+        };
+        return export(&client, request, is_json, print).await.map(drop);
+    };
+
+    let cannot = |e| Failure::failed(format!("cannot write {}: {e}", path.display()));
+    if path.exists() && !path.is_file() {
+        let message = format!("{} is not a regular file", path.display());
+        return Err(Failure::usage(message).hint("name a file, or leave out -o"));
+    }
+    let directory = path.parent().filter(|it| *it != Path::new(""));
+    let mut file = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o666))
+        .tempfile_in(directory.unwrap_or(Path::new(".")))
+        .map_err(cannot)?;
+    let write = |bytes: &[u8]| file.write_all(bytes).map_err(cannot);
+    let exported = tokio::select! {
+        exported = export(&client, request, is_json, write) => exported?,
+        // Returning removes the temporary file.
+        Ok(()) = tokio::signal::ctrl_c() => {
+            return Err(Failure::failed("the export was interrupted, and no file was written"));
+        }
+    };
+    file.as_file().sync_all().map_err(cannot)?;
+    file.persist(path).map_err(|e| cannot(e.error))?;
+    let (number, path) = (count(exported, "payment"), path.display());
+    out.line(format!("{number} exported to {path}"));
+    out.json_pretty(&json!({ "file": path.to_string(), "exported": exported }));
+    Ok(())
+}
+
+/// Writes all pages, and returns the number of payments.
+async fn export(
+    client: &Client,
+    mut request: ListPaymentsRequest,
+    is_json: bool,
+    mut write: impl FnMut(&[u8]) -> Outcome,
+) -> Outcome<usize> {
+    let mut bytes = match is_json {
+        true => b"{\"payments\":[".to_vec(),
+        false => quorate_sheet::export_header(),
+    };
+    let mut exported = 0;
+    loop {
+        let page = client.list_payments(request.clone()).await?;
+        for payment in &page.payments {
+            let comma = if exported == 0 { "" } else { "," };
+            bytes.extend(match is_json {
+                true => format!("{comma}\n{}", message_json("Payment", payment)).into_bytes(),
+                false => quorate_sheet::export_row(payment),
+            });
+            exported += 1;
+        }
+        request.page_token = page.next_page_token;
+        let is_last = request.page_token.is_empty();
+        if is_last && is_json {
+            bytes.extend(b"\n]}\n");
+        }
+        write(&std::mem::take(&mut bytes))?;
+        if is_last || output::is_closed() {
+            return Ok(exported);
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! `quorate request` asks the trustees to approve one value, or every row of a spreadsheet.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use quorate_protocol::TxId;
+use quorate_protocol::request::MAX_LIFETIME_MS;
+use quorate_wire::v1::choice::Kind;
+use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{
+    Choice, CreateRequestsRequest, Payment, PaymentOrder, Request, RequestItem,
+};
+use serde_json::json;
+
+use super::{CHUNK, count, is_open, is_paid, payments_json, progress, review};
+use crate::args::parse_tx_id;
+use crate::client::Client;
+use crate::commands::vote;
+use crate::failure::{Failure, Outcome};
+use crate::output::Out;
+use crate::remote::RemoteArgs;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate request inv-17 --pay acme --amount \"1250.50 USDC\" --memo \"March hosting\"
+  quorate request --file march.csv --expires 14d
+  quorate request release-3 --data @release.sha256
+  quorate request tx_001 --value 42
+
+A request is not an approval, so your own trustee must still run `quorate approve`. It is safe to
+repeat the command, because what is already requested or paid does not change.
+
+A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, amount and asset, or
+the columns id and value. A column named memo is optional. Nothing is requested unless the whole
+file is valid.
+
+The command asks you to confirm a file, and a single request that has a warning. Without a
+terminal it fails instead, unless you give --yes.";
+
+/// Ask the trustees to approve a payment, a value, or every row of a spreadsheet
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file"]))]
+pub(crate) struct RequestArgs {
+    /// The transaction id, such as an invoice number. An id is paid at most once
+    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present = "file")]
+    id: Option<TxId>,
+
+    /// Pay this name from the address book, or this address
+    #[arg(long, value_name = "PAYEE", requires = "amount")]
+    pay: Option<String>,
+
+    /// The amount and its asset, such as "1250.50 USDC" or "0.1 ETH"
+    #[arg(long, value_parser = amount, conflicts_with_all = ["value", "data", "file"])]
+    amount: Option<(String, String)>,
+
+    /// Request a number, 0 to 18446744073709551615
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = vote::number)]
+    value: Option<u64>,
+
+    /// Request up to 1024 bytes, given in hexadecimal or as @FILE for a file's content
+    #[arg(long, value_name = "HEX|@FILE")]
+    data: Option<String>,
+
+    /// Request every row of this CSV or xlsx file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo"])]
+    file: Option<PathBuf>,
+
+    /// A description for the other trustees: one line of at most 256 bytes
+    #[arg(long, value_name = "TEXT")]
+    memo: Option<String>,
+
+    /// How long the request stays open, such as 30m, 12h or 7d. The limit is 90d
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = lifetime_ms)]
+    expires: u64,
+
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// Splits an amount from its asset. The node parses both.
+fn amount(text: &str) -> Result<(String, String), String> {
+    let text = text.trim();
+    // Without a space, "10x…" could be the amount 1 of a token at 0x….
+    let joined = || {
+        let (number, asset) = text.split_at(text.find(char::is_alphabetic)?);
+        (asset.chars().all(char::is_alphabetic)).then_some((number, asset))
+    };
+    match text.rsplit_once(char::is_whitespace).or_else(joined) {
+        Some((number, asset)) if !number.is_empty() => Ok((number.trim().into(), asset.into())),
+        _ => Err("give a number and an asset, such as \"1250.50 USDC\" or \"0.1 ETH\"".into()),
+    }
+}
+
+fn lifetime_ms(text: &str) -> Result<u64, String> {
+    let units = [("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)];
+    let ms = units.iter().find_map(|(unit, seconds)| {
+        let number: u64 = text.strip_suffix(unit)?.trim().parse().ok()?;
+        number.checked_mul(seconds * 1000)
+    });
+    ms.filter(|ms| (1..=MAX_LIFETIME_MS).contains(ms))
+        .ok_or_else(|| "give a duration from 1s to 90d, such as 30m, 12h or 7d".into())
+}
+
+impl RequestArgs {
+    /// The item that the flags describe.
+    fn item(&self) -> Outcome<RequestItem> {
+        let value = |kind| What::Value(Choice { kind: Some(kind) });
+        let what = match (&self.data, self.value) {
+            (Some(data), _) => value(Kind::Data(vote::data(data)?)),
+            (_, Some(number)) => value(Kind::Number(number)),
+            // Clap requires --pay and --amount here.
+            (None, None) => {
+                let (amount, asset) = self.amount.clone().unwrap_or_default();
+                What::Order(PaymentOrder {
+                    payee: self.pay.clone().unwrap_or_default(),
+                    amount,
+                    asset,
+                })
+            }
+        };
+        Ok(RequestItem {
+            tx_id: self.id.as_ref().map(TxId::to_string).unwrap_or_default(),
+            what: Some(what),
+            memo: self.memo.clone().unwrap_or_default(),
+        })
+    }
+}
+
+pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
+    let sheet = args.file.as_deref().map(review::read_sheet).transpose()?;
+    let items = match &sheet {
+        Some(sheet) => sheet.rows.iter().map(|row| row.item.clone()).collect(),
+        None => vec![args.item()?],
+    };
+    let client = Client::connect(&args.remote.target()?)?;
+    let mut review = review::review(&client, &items, out).await?;
+    let errors = review.reviews.iter().enumerate();
+    let errors = errors.filter_map(|(index, it)| Some((index, it.error.as_ref()?)));
+    let errors: Vec<_> = errors.collect();
+    if let Some((_, first)) = errors.first() {
+        let Some((sheet, path)) = sheet.zip(args.file) else {
+            return Err(Failure::named(&first.reason, &first.message));
+        };
+        let located = errors.iter().map(|(index, it)| sheet.locate(*index, it));
+        return Err(review::invalid_file(&path, &located.collect::<Vec<_>>()));
+    }
+
+    let (mut new, mut wanted, mut known) = (Vec::new(), Vec::new(), Vec::new());
+    let payments = review.reviews.drain(..).filter_map(|it| it.payment);
+    for (payment, item) in payments.zip(&items) {
+        if is_open(&payment) || is_paid(&payment) {
+            known.push(payment);
+        } else {
+            // The reviewed bytes are sent, because the address book could change meanwhile.
+            wanted.push(review::exact(&payment, &item.memo));
+            let request = Some(Request {
+                memo: item.memo.clone(),
+                ..Request::default()
+            });
+            new.push(Payment { request, ..payment });
+        }
+    }
+    if !new.is_empty() {
+        review::print(out, &new, &review);
+        let is_plain = sheet.is_none() && review.warnings.is_empty() && new[0].warnings.is_empty();
+        let question = format!("Create {}?", count(new.len(), "request"));
+        review::confirm(out, &question, args.yes || is_plain)?;
+    }
+    let (created, payments) = create(&client, &wanted, args.expires, out).await?;
+
+    let paid = known.iter().filter(|it| is_paid(it)).count();
+    let requested = items.len().saturating_sub(created + paid);
+    out.line(format!(
+        "{created} requested, {requested} already requested, {paid} already paid"
+    ));
+    if created > 0 {
+        let which = match &args.file {
+            Some(_) => "--file FILE` with its own copy of the file".to_owned(),
+            None => format!("{}`", items[0].tx_id),
+        };
+        out.line(format!(
+            "A request is not an approval. Each trustee can now run `quorate approve {which}."
+        ));
+    }
+    let json = json!({
+        "created": created,
+        "already_requested": requested,
+        "already_paid": paid,
+        "payments": payments_json(payments.iter().chain(&known).filter(|_| out.is_json())),
+    });
+    out.json_pretty(&review::with_totals(json, &review));
+    Ok(())
+}
+
+/// Creates the requests. Returns how many are new, and all of them.
+async fn create(
+    client: &Client,
+    items: &[RequestItem],
+    lifetime_ms: u64,
+    out: Out,
+) -> Outcome<(usize, Vec<Payment>)> {
+    let bar = progress(out, "requesting", items.len());
+    let (mut created, mut payments) = (0, Vec::new());
+    for chunk in items.chunks(CHUNK) {
+        let request = CreateRequestsRequest {
+            items: chunk.to_vec(),
+            lifetime_ms,
+        };
+        let answer = client.create_requests(request).await;
+        let answer = answer.map_err(|failure| match payments.len() {
+            0 => failure,
+            done => failure.hint(format!(
+                "the first {done} of {} new rows are requested. Repeating the command is safe, \
+                 and requests the others",
+                items.len()
+            )),
+        })?;
+        created += answer.created as usize;
+        payments.extend(answer.payments);
+        bar.inc(chunk.len() as u64);
+    }
+    Ok((created, payments))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_amount_needs_its_asset() {
+        let split = |number: &str, asset: &str| Ok((number.into(), asset.into()));
+        assert_eq!(amount(" 1,250.50  USDC"), split("1,250.50", "USDC"));
+        assert_eq!(amount("0.1ETH"), split("0.1", "ETH"));
+        for wrong in ["12", "ETH", "10xab12", "1e18"] {
+            assert!(amount(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_lifetime_has_a_unit_and_a_limit() {
+        assert_eq!(lifetime_ms("12h"), Ok(43_200_000));
+        for wrong in ["7", "0d", "91d", "18446744073709551615d"] {
+            assert!(lifetime_ms(wrong).is_err(), "{wrong}");
+        }
+    }
+}

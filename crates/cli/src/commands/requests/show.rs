@@ -1,0 +1,100 @@
+//! Prints requests in human-readable form.
+
+use comfy_table::ColumnConstraint;
+use quorate_wire::v1::{Ballot, Payment};
+
+use super::review::print_warnings;
+use super::{CHUNK, is_open};
+use crate::output::{Out, Tone, ago, clock, clock_ms, state_word};
+
+/// Prints one row for each payment, up to a limit.
+pub(super) fn print_table(out: Out, payments: &[Payment]) {
+    if payments.is_empty() {
+        return;
+    }
+    let mut table = out.table(&["id", "value", "memo (unverified)", "approved by", "status"]);
+    for payment in payments.iter().take(CHUNK) {
+        let memo = payment.request.as_ref().map_or("", |it| &it.memo);
+        let tone = match payment.warnings.is_empty() {
+            true => Tone::Plain,
+            false => Tone::Warn,
+        };
+        let status = match payment.status.as_str() {
+            "" => "new",
+            status => status,
+        };
+        table.add_row([
+            out.cell(tone, &payment.tx_id),
+            out.cell(tone, &payment.description),
+            out.cell(Tone::Faint, memo),
+            out.cell(Tone::Plain, approvals(payment)),
+            out.cell(Tone::Plain, status),
+        ]);
+    }
+    // An id that is broken over two lines cannot be copied.
+    if let Some(ids) = table.column_mut(0) {
+        ids.set_constraint(ColumnConstraint::ContentWidth);
+    }
+    out.line(table);
+    if payments.len() > CHUNK {
+        out.line(format!("and {} more", payments.len() - CHUNK));
+    }
+}
+
+fn approvals(payment: &Payment) -> String {
+    let names = payment.approved_by.join(", ");
+    match &payment.request {
+        // A request that is still to be made has only its memo.
+        Some(request) if request.threshold == 0 => names,
+        Some(request) if names.is_empty() => format!("0 of {}", request.threshold),
+        Some(request) => {
+            let number = payment.approved_by.len();
+            format!("{names} ({number} of {})", request.threshold)
+        }
+        None => names,
+    }
+}
+
+/// Prints a request with its answers and its tries. `ballots` are the ballots of its id.
+pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
+    let Some(request) = &payment.request else {
+        return;
+    };
+    let fact = |name: &str, text: &str| {
+        if !text.is_empty() {
+            let name = out.paint(Tone::Faint, format!("{name:<11}"));
+            out.line(format!("{name} {text}"));
+        }
+    };
+    let moment = |ms| format!("{} ({})", clock(ms), ago(ms, clock_ms()));
+    let (tx_id, by) = (out.bold(&payment.tx_id), &request.requested_by);
+    out.line(format!("{tx_id}  {}  requested by {by}", payment.status));
+    fact("value", &payment.description);
+    if !request.memo.is_empty() {
+        fact("memo", &format!("{} (unverified)", request.memo));
+    }
+    fact("digest", &hex::encode(&request.digest));
+    fact("requested", &moment(request.opened_ms));
+    if is_open(payment) {
+        fact("expires", &moment(request.expires_ms));
+    }
+    fact("approved by", &approvals(payment));
+    for decline in &request.declines {
+        let text = match decline.reason.as_str() {
+            "" => decline.node_id.clone(),
+            reason => format!("{}: {reason}", decline.node_id),
+        };
+        fact("declined by", &text);
+    }
+    for (number, id) in (1..).zip(&request.tries) {
+        let ballot = ballots.iter().find(|ballot| ballot.tx_id == *id);
+        let state = ballot.map_or("", |ballot| state_word(ballot.state()).0);
+        fact(&format!("try {number}"), &format!("{id}  {state}"));
+    }
+    fact("transaction", &payment.transaction_hash);
+    if !payment.waits_for.is_empty() {
+        out.line(format!("  {}", payment.waits_for));
+    }
+    print_warnings(out, std::slice::from_ref(payment));
+    out.line("");
+}

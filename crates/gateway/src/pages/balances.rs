@@ -1,0 +1,45 @@
+//! The page with the account's balances and the trustee's address book.
+
+use maud::html;
+use quorate_protocol::wire::{GetAddressBookRequest, GetAddressBookResponse};
+
+use super::words::{copyable, moment, table};
+use super::{Page, View};
+
+pub(super) async fn page(view: View) -> Page {
+    // Balances come from the chain, so an automatic refresh does not ask for them.
+    let book: GetAddressBookResponse = match view.fresh {
+        true => {
+            let request = GetAddressBookRequest { balances: true };
+            let method = "RequestService/GetAddressBook";
+            view.node.ask(method, request).await?
+        }
+        false => GetAddressBookResponse::default(),
+    };
+    let assets = book.assets.iter().map(|it| {
+        let cells = [
+            html! { (it.symbol) },
+            html! { @if it.balance.is_empty() { "could not be read: " (it.balance_error) } @else { strong { (it.balance) } } },
+            html! { @if !it.token.is_empty() { (copyable(&it.token, "token's address")) } },
+        ];
+        ("", cells)
+    });
+    let payees = book.payees.iter().map(|it| {
+        let query = serde_urlencoded::to_string([("payee", &it.name)]).unwrap_or_default();
+        let name = html! { a href={ "./history?" (query) } { (it.name) } };
+        ("", [name, copyable(&it.address, "address")])
+    });
+    let main = html! {
+        @if book.assets.is_empty() {
+            p .notice { "This cluster does not vote on Ethereum calls, so it has no balances and no address book." }
+        } @else {
+            p .faint { "The balances were read at " (moment(view.rules.server_time_ms)) ". " a href="./balances" { "Read them again" } }
+            div #assets .bare { (table(["Asset", "Balance", "Token address"], assets)) }
+            h2 { "Payees" }
+            @if book.payees.is_empty() { p { "Your address book has no payees." } }
+            @else { div .bare { (table(["Name", "Address"], payees)) } }
+            p .faint { "Payees and tokens come from your own address book. It is the file " code { (book.path) } " on your node's machine." }
+        }
+    };
+    view.show("Balances", &main)
+}

@@ -1,0 +1,269 @@
+//! Gathers what the replicated log says about one payment, and describes it for this trustee. The
+//! gathering runs between two events of the engine, so it only copies.
+
+use std::sync::Arc;
+
+use quorate_engine::{Engine, Holding};
+use quorate_protocol::ballot::{is_final, state_name};
+use quorate_protocol::request::Request;
+use quorate_protocol::wire::{self, BallotState, DueVote, Payment, RequestAct, RequestState};
+use quorate_protocol::words::{duration, request_word};
+use quorate_protocol::{NodeId, Rules, TxId, Value};
+
+use crate::record::replica::history::closed_by;
+use crate::serve::service::{Api, ballot_of, in_time, shutting_down};
+use crate::shared::book::{Book, warning};
+use crate::shared::status::ApiError;
+
+/// How many payments are looked up in one query of the engine, so that votes are not delayed.
+const LOOKED_UP: usize = 200;
+
+/// A request, a ballot, or both.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    pub(super) request: Option<wire::Request>,
+    pub(super) ballot: Option<wire::Ballot>,
+    /// Why this node holds its vote back.
+    holding: Option<Holding>,
+    due_vote: Option<DueVote>,
+    /// How many other open requests have the same id.
+    competing: usize,
+}
+
+impl Facts {
+    pub(super) fn of_request(engine: &Engine, tx_id: &TxId, request: &Request) -> Self {
+        let state = engine.state();
+        let owed = engine
+            .owed_vote(tx_id)
+            .filter(|(it, _)| it.digest == request.digest);
+        let due = owed.filter(|(_, holding)| holding.is_none() && !engine.signs_votes());
+        Self {
+            request: Some(state.request_view(tx_id, request)),
+            ballot: request
+                .tries
+                .last()
+                .and_then(|it| ballot_of(engine, it, None)),
+            holding: owed.and_then(|(_, holding)| holding),
+            due_vote: due.map(|(release, _)| DueVote {
+                tx_id: release.ballot.to_string(),
+                value: Some((&release.value).into()),
+            }),
+            competing: state.requested(tx_id).map_or(0, |it| it.all.len() - 1),
+        }
+    }
+
+    /// A ballot with its request, if that is still open. See [`Viewer::add_closed`].
+    pub(super) fn of_ballot(engine: &Engine, ballot: &TxId) -> Self {
+        let tx_id = ballot.user_id();
+        let mut open = engine
+            .state()
+            .requested(&tx_id)
+            .into_iter()
+            .flat_map(|it| &it.all);
+        let request = open.find(|request| request.tries.contains(ballot));
+        let facts = request.map(|request| Self::of_request(engine, &tx_id, request));
+        Self {
+            ballot: ballot_of(engine, ballot, None),
+            ..facts.unwrap_or_default()
+        }
+    }
+
+    pub(super) fn of_closed(request: wire::Request, ballot: Option<wire::Ballot>) -> Self {
+        Self {
+            request: Some(request),
+            ballot,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it is paid, or can be paid whatever any trustee answers now.
+    pub(super) fn is_decided(&self) -> bool {
+        let state = self.ballot.as_ref().map(wire::Ballot::state);
+        matches!(state, Some(BallotState::Submitted | BallotState::Confirmed))
+    }
+
+    /// The requested value, or else the ballot's decided or leading value.
+    pub(super) fn value(&self) -> Option<Value> {
+        let of_ballot = || {
+            let ballot = self.ballot.as_ref()?;
+            ballot
+                .value
+                .as_ref()
+                .or(ballot.tally.first()?.value.as_ref())
+        };
+        let requested = self.request.as_ref().and_then(|it| it.value.as_ref());
+        Value::try_from(requested.or_else(of_ballot)?).ok()
+    }
+}
+
+/// Describes payments for one call.
+pub(super) struct Viewer<'a> {
+    pub(super) api: &'a Api,
+    pub(super) book: Arc<Book>,
+    pub(super) rules: Arc<Rules>,
+    /// The ended requests that are not in `log.db` yet, oldest first.
+    pub(super) unkept: Vec<wire::Request>,
+}
+
+impl<'a> Viewer<'a> {
+    pub(super) fn new(api: &'a Api) -> Result<Self, ApiError> {
+        Ok(Self::with(api, api.address_book()?))
+    }
+
+    pub(super) fn with(api: &'a Api, book: Arc<Book>) -> Self {
+        Self {
+            api,
+            book,
+            rules: api.rules.get(),
+            unkept: Vec::new(),
+        }
+    }
+
+    /// Asks the engine about each item.
+    pub(super) async fn look_up<I: Clone + Send + 'static, T: Send + 'static>(
+        &self,
+        items: &[I],
+        look: fn(&Engine, &I) -> T,
+    ) -> Result<Vec<T>, ApiError> {
+        let mut found = Vec::with_capacity(items.len());
+        for some in items.chunks(LOOKED_UP).map(<[I]>::to_vec) {
+            let all =
+                move |engine: &Engine| some.iter().map(|it| look(engine, it)).collect::<Vec<_>>();
+            found.extend(self.api.look(all).await?);
+        }
+        Ok(found)
+    }
+
+    /// Makes every request that has ended so far available to [`Self::closed`].
+    pub(super) async fn catch_up(&mut self) -> Result<(), ApiError> {
+        let revision = self.api.look(|engine| engine.state().revision()).await?;
+        let mut heads = self.api.feed.heads();
+        let fed = in_time(async { heads.wait_for(|head| *head >= revision).await.is_ok() });
+        if !fed.await? {
+            return Err(shutting_down());
+        }
+        let entries = self.api.feed.unkept(usize::MAX);
+        let events = entries.iter().flat_map(|(entry, _)| &entry.events);
+        self.unkept = events.filter_map(closed_by).cloned().collect();
+        Ok(())
+    }
+
+    /// The ended requests for an id, newest first.
+    pub(super) fn closed(&self, tx_id: &TxId) -> Vec<wire::Request> {
+        let recent = self
+            .unkept
+            .iter()
+            .rev()
+            .filter(|it| it.tx_id == tx_id.as_str());
+        let mut all: Vec<_> = recent.cloned().collect();
+        let mut kept = self.api.kept.closed_requests(tx_id);
+        kept.retain(|request| !all.contains(request));
+        all.extend(kept);
+        all
+    }
+
+    /// Adds the ended request that a ballot was for, if there is one.
+    pub(super) fn add_closed(&self, tx_id: &TxId, facts: &mut Facts) {
+        if let (None, Some(ballot)) = (&facts.request, &facts.ballot) {
+            let mut closed = self.closed(tx_id).into_iter();
+            facts.request = closed.find(|request| stands_for(ballot, request));
+        }
+    }
+
+    pub(super) fn payment(&self, tx_id: &TxId, facts: Facts) -> Payment {
+        let mut payment = match facts.value() {
+            Some(value) => self.book.describe(&self.rules, tx_id, &value),
+            None => Payment {
+                tx_id: tx_id.to_string(),
+                description: "no value has a vote".to_owned(),
+                ..Payment::default()
+            },
+        };
+        if let Some(ballot) = &facts.ballot {
+            add_ballot(&mut payment, ballot);
+        }
+        if let Some(request) = &facts.request {
+            let decides = facts.is_decided()
+                || request.state() == RequestState::Released && !payment.waits_for.is_empty();
+            if !decides {
+                payment.status = request_word(request.state()).to_owned();
+                payment.waits_for = self.waits_for(request);
+            }
+            payment.opened_ms = request.opened_ms;
+            payment.approved_by.clone_from(&request.approved_by);
+            payment.set_own_answer(answer_of(request, &self.api.own));
+        }
+        if let Some(holding) = facts.holding {
+            payment.waits_for = match holding {
+                Holding::Unreachable => {
+                    "this node votes once it can reach enough of the approvers' nodes"
+                }
+                Holding::Unheld => "this node votes once enough trustees hold the replicated log",
+            }
+            .to_owned();
+        }
+        if facts.competing > 0 {
+            let message =
+                "another request has the same id and a different value, and only one can be paid";
+            payment.warnings.push(warning("COMPETING_REQUEST", message));
+        }
+        (payment.request, payment.due_vote) = (facts.request, facts.due_vote);
+        payment
+    }
+
+    fn waits_for(&self, request: &wire::Request) -> String {
+        let missing = (request.threshold as usize).saturating_sub(request.approved_by.len());
+        let wait_ms = request.retry_ms.saturating_sub(self.api.clock.wall_ms());
+        match request.state() {
+            _ if request.closed => String::new(),
+            RequestState::Declined => "too many trustees have declined it".to_owned(),
+            RequestState::Released => "it waits for the approvers' nodes".to_owned(),
+            _ if missing == 1 => "it needs 1 more approval".to_owned(),
+            _ if missing > 1 => format!("it needs {missing} more approvals"),
+            _ if wait_ms > 0 => format!(
+                "its last try has failed, and the next starts in {} or when another trustee approves",
+                duration(wait_ms)
+            ),
+            _ => "it waits until another ballot with this id, or a change of rules, has ended"
+                .to_owned(),
+        }
+    }
+}
+
+/// Whether a ballot has decided a request, as one of its tries or by direct votes for its value.
+pub(super) fn stands_for(ballot: &wire::Ballot, request: &wire::Request) -> bool {
+    let was_decided = matches!(
+        request.state(),
+        RequestState::Confirmed | RequestState::Failed
+    );
+    request.tries.contains(&ballot.tx_id) || was_decided && ballot.value == request.value
+}
+
+pub(super) fn answer_of(request: &wire::Request, own: &NodeId) -> RequestAct {
+    if request.approved_by.iter().any(|it| it == own.as_str()) {
+        RequestAct::Approve
+    } else if request.declines.iter().any(|it| it.node_id == own.as_str()) {
+        RequestAct::Decline
+    } else {
+        RequestAct::Unspecified
+    }
+}
+
+fn add_ballot(payment: &mut Payment, ballot: &wire::Ballot) {
+    let voters = ballot.trustees.iter();
+    let voters = voters.filter(|it| it.choice.is_some() && it.choice == payment.value);
+    payment.approved_by = voters.map(|it| it.node_id.clone()).collect();
+    payment.ballot_id.clone_from(&ballot.tx_id);
+    payment.ballot_state = ballot.state;
+    payment.status = state_name(ballot.state()).to_owned();
+    payment.opened_ms = ballot.opened_ms;
+    match is_final(ballot.state()) {
+        true => payment.ended_ms = ballot.since_ms,
+        false => payment.waits_for.clone_from(&ballot.reason),
+    }
+    payment.block_number = ballot.submission.as_ref().map_or(0, |it| it.block_number);
+    if ballot.tally.len() > 1 && !is_final(ballot.state()) {
+        let message = "trustees have voted for different values, and a vote against t others gets its trustee banned";
+        payment.warnings.push(warning("DISSENT", message));
+    }
+}

@@ -1,0 +1,248 @@
+//! Finds payments of any age: those of one transaction id, and pages of the whole history.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use quorate_engine::Engine;
+use quorate_protocol::state::ListCursor;
+use quorate_protocol::wire::{BallotState, GetPaymentResponse, Payment};
+use quorate_protocol::{Settlement, TxId};
+
+use super::AT_ONCE;
+use super::facts::{Facts, Viewer, stands_for};
+use super::list::Filter;
+use crate::record::replica::history::is_untried;
+use crate::serve::service::{Api, ballot_of};
+use crate::shared::status::ApiError;
+
+/// How many entries of the history one call searches.
+const SEARCHED: usize = 20_000;
+
+/// A page ends after so long, so that a slow endpoint makes short pages and no timeouts.
+const PAGE_TIME: Duration = Duration::from_secs(3);
+
+/// The most payments of which one step asks an Ethereum endpoint for details.
+const DETAILED: usize = 4 * AT_ONCE;
+
+/// How far a block's time can be before the opening of its ballot, when clocks differ.
+const CLOCKS_MS: u64 = 3_600_000;
+
+pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, ApiError> {
+    let mut viewer = Viewer::new(api)?;
+    let (id, waits) = (tx_id.clone(), api.payments.waits());
+    let look = move |engine: &Engine| {
+        let open = engine
+            .state()
+            .requested(&id)
+            .into_iter()
+            .flat_map(|it| &it.all);
+        let open: Vec<_> = open.map(|it| Facts::of_request(engine, &id, it)).collect();
+        let ballots = engine.state().ballots_of(&id).into_iter();
+        let ballots = ballots.filter_map(|it| ballot_of(engine, &it, waits.as_ref()));
+        (open, ballots.collect::<Vec<_>>())
+    };
+    let (mut all, mut ballots) = api.look(look).await?;
+    viewer.catch_up().await?;
+    for ballot in &mut ballots {
+        api.payments.add_transaction(ballot).await;
+    }
+    for request in viewer.closed(&tx_id) {
+        // It may have ended since the engine was asked.
+        let is_same = |it: &Facts| {
+            it.request.as_ref().is_some_and(|it| {
+                (&it.digest, it.opened_ms) == (&request.digest, request.opened_ms)
+            })
+        };
+        if !all.iter().any(is_same) {
+            all.push(Facts::of_closed(request, None));
+        }
+    }
+    for facts in &mut all {
+        let own = ballots.iter().filter(|it| {
+            facts
+                .request
+                .as_ref()
+                .is_some_and(|request| stands_for(it, request))
+        });
+        // An earlier try can be paid after all, when the chain undoes its failure.
+        facts.ballot = own
+            .max_by_key(|it| it.state() == BallotState::Confirmed)
+            .cloned();
+    }
+    let is_requested = |it| {
+        all.iter()
+            .flat_map(|facts| &facts.request)
+            .any(|request| stands_for(it, request))
+    };
+    if let Some(direct) = ballots.first().filter(|it| !is_requested(it)) {
+        let mut facts = Facts::default();
+        facts.ballot = Some(direct.clone());
+        all.push(facts);
+    }
+    if all.is_empty() {
+        return Err(ApiError::UnknownTransaction(tx_id));
+    }
+    let mut payments = Vec::new();
+    for facts in all {
+        let mut found = Found::new(&viewer, &tx_id, facts);
+        // The payment is shown even if the endpoint is slow or unavailable.
+        let _ = tokio::time::timeout(PAGE_TIME, found.add_details(&viewer)).await;
+        payments.push(found.payment);
+    }
+    Ok(GetPaymentResponse { payments, ballots })
+}
+
+/// A payment, and the hash that the trustees observed for it.
+struct Found {
+    payment: Payment,
+    observed: Vec<u8>,
+}
+
+impl Found {
+    fn new(viewer: &Viewer<'_>, tx_id: &TxId, facts: Facts) -> Self {
+        let submission = facts.ballot.as_ref().and_then(|it| it.submission.as_ref());
+        let observed = submission.map(|it| it.tx_hash.clone()).unwrap_or_default();
+        let payment = viewer.payment(tx_id, facts);
+        Self { payment, observed }
+    }
+
+    async fn add_details(&mut self, viewer: &Viewer<'_>) -> Result<(), String> {
+        let (chain, block) = (viewer.api.payments.chain(), self.payment.block_number);
+        let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
+            return Ok(());
+        };
+        let hash = match viewer.rules.settlement() {
+            Settlement::Ledger | Settlement::Certificate => observed,
+            Settlement::Ethereum(_) => {
+                let found = chain.transaction(&observed, block).await;
+                found
+                    .ok_or_else(|| format!("no endpoint shows its transaction in block {block}"))?
+            }
+        };
+        self.payment.transaction_hash = format!("0x{}", hex::encode(hash));
+        let time_ms = chain.block_time_ms(block).await;
+        self.payment.block_time_ms = time_ms.map_err(|error| error.to_string())?;
+        Ok(())
+    }
+}
+
+/// Returns up to `size` matches after a position, and the position at which the search goes on.
+pub(super) async fn page(
+    viewer: &mut Viewer<'_>,
+    filter: &Filter,
+    mut after: Option<ListCursor>,
+    size: usize,
+) -> Result<(Vec<Payment>, Option<ListCursor>), ApiError> {
+    let (began, wanted) = (tokio::time::Instant::now(), &filter.0);
+    if after.is_none() && wanted.until_ms > 0 {
+        let opened_ms = wanted.until_ms.saturating_add(CLOCKS_MS);
+        after = TxId::new("-").ok().map(|least| (Reverse(opened_ms), least));
+    }
+    let asks_endpoints = wanted.chain_details && viewer.rules.safe().is_some();
+    let (mut payments, mut searched) = (Vec::new(), 0);
+    while payments.len() < size && searched < SEARCHED && began.elapsed() < PAGE_TIME {
+        let limit = size.max(200);
+        let places = places(viewer, wanted.confirmed_only, after.clone(), limit).await?;
+        let is_last = places.len() < limit;
+        let ballots = viewer.look_up(&places, entry).await?;
+        viewer.catch_up().await?;
+        let (mut found, mut is_cut) = (Vec::new(), false);
+        for (place, facts) in places.into_iter().zip(ballots) {
+            if payments.len() + found.len() >= size || asks_endpoints && found.len() >= DETAILED {
+                is_cut = true;
+                break;
+            }
+            found.extend(at(viewer, filter, &place, facts));
+            (after, searched) = (Some(place), searched + 1);
+        }
+        let viewer = &*viewer;
+        let detailed = stream::iter(found).map(|mut found| async move {
+            if wanted.chain_details {
+                found
+                    .add_details(viewer)
+                    .await
+                    .map_err(|why| ApiError::Unavailable {
+                        reason: "CHAIN_UNAVAILABLE",
+                        why: format!("cannot read the details of {}: {why}", found.payment.tx_id),
+                        retry: Duration::from_secs(5),
+                    })?;
+            }
+            Ok::<_, ApiError>(found.payment)
+        });
+        let detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
+        payments.extend(detailed.into_iter().filter(|it| filter.is_in_time(it)));
+        if is_last && !is_cut {
+            return Ok((payments, None));
+        }
+    }
+    Ok((payments, after))
+}
+
+/// The next positions of ballots and of requests that ended without a ballot.
+async fn places(
+    viewer: &mut Viewer<'_>,
+    confirmed_only: bool,
+    after: Option<ListCursor>,
+    limit: usize,
+) -> Result<Vec<ListCursor>, ApiError> {
+    let (states, from) = (
+        Vec::from_iter(confirmed_only.then_some(BallotState::Confirmed)),
+        after.clone(),
+    );
+    let list = move |engine: &Engine| engine.state().list(&states, from.as_ref(), limit);
+    let mut places = viewer.api.look(list).await?;
+    if !confirmed_only {
+        viewer.catch_up().await?;
+        let recent = viewer.unkept.iter().filter(|it| is_untried(it));
+        let recent =
+            recent.filter_map(|it| Some((Reverse(it.opened_ms), TxId::new(&it.tx_id).ok()?)));
+        places.extend(recent.filter(|place| Some(place) > after.as_ref()));
+        places.extend(viewer.api.kept.untried_requests(after.as_ref(), limit));
+        places.sort_unstable();
+        places.dedup();
+        places.truncate(limit);
+    }
+    Ok(places)
+}
+
+/// The ballot at a position, unless a later try stands for it.
+fn entry(engine: &Engine, (opened, ballot_id): &ListCursor) -> Option<Facts> {
+    let facts = Facts::of_ballot(engine, ballot_id);
+    let ballot = facts.ballot.as_ref()?;
+    (ballot.opened_ms == opened.0 && ballot.continued_as.is_empty()).then_some(facts)
+}
+
+/// The matches at one position, apart from an exact check of their block time.
+fn at(
+    viewer: &Viewer<'_>,
+    filter: &Filter,
+    (opened, id): &ListCursor,
+    ballot: Option<Facts>,
+) -> Vec<Found> {
+    let (tx_id, wanted) = (id.user_id(), &filter.0);
+    // A ballot ends after its block, so this one is too early without a look at the chain.
+    let is_early = |facts: &Facts| {
+        let ballot = facts
+            .ballot
+            .as_ref()
+            .filter(|it| it.state() == BallotState::Confirmed);
+        ballot.is_some_and(|it| it.since_ms.saturating_add(CLOCKS_MS) < wanted.from_ms)
+    };
+    let mut all = Vec::from_iter(ballot.filter(|facts| !is_early(facts)));
+    all.iter_mut()
+        .for_each(|facts| viewer.add_closed(&tx_id, facts));
+    if !wanted.confirmed_only {
+        let closed = viewer.closed(id).into_iter();
+        let untried = closed.filter(|it| is_untried(it) && it.opened_ms == opened.0);
+        all.extend(untried.map(|request| Facts::of_closed(request, None)));
+    } else if tx_id.is_rules() {
+        return Vec::new();
+    }
+    let found = all.into_iter().map(|facts| {
+        let mut found = Found::new(viewer, &tx_id, facts);
+        found.payment.opened_ms = opened.0;
+        found
+    });
+    found.filter(|it| filter.matches(&it.payment)).collect()
+}

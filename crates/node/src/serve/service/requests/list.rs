@@ -1,0 +1,262 @@
+//! Implements `ListPayments`: the inbox and the open requests, and the filters and orders of all
+//! lists.
+
+use std::sync::Arc;
+
+use quorate_engine::Engine;
+use quorate_protocol::proof::rules_value;
+use quorate_protocol::request::Requested;
+use quorate_protocol::wire::{
+    self, BallotState, ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope,
+    PaymentSort, RequestAct, RequestState,
+};
+use quorate_protocol::{TxId, Value};
+
+use super::MOST_ITEMS;
+use super::facts::{Facts, Viewer};
+use super::history;
+use crate::serve::service::Api;
+use crate::serve::service::list::{read_token, token};
+use crate::shared::status::ApiError;
+
+const DEFAULT_PAGE: usize = 100;
+
+/// A request whose texts are in lower case.
+pub(super) struct Filter(pub(super) ListPaymentsRequest);
+
+impl Filter {
+    pub(super) fn matches(&self, payment: &Payment) -> bool {
+        let has = |text: &str, part: &str| part.is_empty() || text.to_lowercase().contains(part);
+        let is = |text: &str, whole: &str| whole.is_empty() || text.to_lowercase() == whole;
+        let (wanted, memo) = (&self.0, payment.request.as_ref().map_or("", |it| &it.memo));
+        (has(&payment.payee, &wanted.payee) || has(&payment.payee_name, &wanted.payee))
+            && (is(&payment.asset, &wanted.asset) || is(&payment.token, &wanted.asset))
+            && (has(&payment.tx_id, &wanted.text) || has(memo, &wanted.text))
+            && (!wanted.confirmed_only || payment.ballot_state() == BallotState::Confirmed)
+    }
+
+    pub(super) fn is_in_time(&self, payment: &Payment) -> bool {
+        let times = [payment.block_time_ms, payment.ended_ms, payment.opened_ms];
+        let time_ms = times.into_iter().find(|it| *it > 0).unwrap_or(0);
+        time_ms >= self.0.from_ms && (self.0.until_ms == 0 || time_ms < self.0.until_ms)
+    }
+
+    fn sort<T>(&self, rows: &mut [T], payment: impl Fn(&T) -> &Payment) {
+        match self.0.sort() {
+            PaymentSort::Unspecified | PaymentSort::Time => {
+                rows.sort_by_key(|it| payment(it).opened_ms)
+            }
+            PaymentSort::Id => rows.sort_by(|a, b| payment(a).tx_id.cmp(&payment(b).tx_id)),
+            PaymentSort::Payee => rows.sort_by_cached_key(|it| {
+                (
+                    payment(it).payee_name.to_lowercase(),
+                    payment(it).payee.to_lowercase(),
+                )
+            }),
+            PaymentSort::Amount => rows.sort_by_cached_key(|it| {
+                let it = payment(it);
+                let number = if it.amount.is_empty() {
+                    &it.description
+                } else {
+                    &it.amount
+                };
+                // Numbers with equally many digits before the point sort like their texts.
+                (
+                    it.asset.clone(),
+                    number.find('.').unwrap_or(number.len()),
+                    number.clone(),
+                )
+            }),
+        }
+        if self.0.descending {
+            rows.reverse();
+        }
+    }
+}
+
+/// An entry of the inbox or of the open requests.
+#[derive(Clone)]
+enum Row {
+    Request(Arc<Requested>, usize),
+    /// A ballot that others have opened with a direct vote.
+    Ballot(u64, Value),
+    /// A proposal of new rules, and what it changes.
+    Proposal(u64, Value, String),
+}
+
+pub(super) async fn list(
+    api: &Api,
+    mut request: ListPaymentsRequest,
+) -> Result<ListPaymentsResponse, ApiError> {
+    let invalid = |field, detail: &str| ApiError::Invalid {
+        field,
+        detail: detail.to_owned(),
+    };
+    let size = match request.page_size as usize {
+        0 => DEFAULT_PAGE,
+        size @ ..=MOST_ITEMS => size,
+        _ => return Err(invalid("page_size", "must be 0 to 1000")),
+    };
+    let unknown = "is not a value that this node knows";
+    let scope = PaymentScope::try_from(request.scope).map_err(|_| invalid("scope", unknown))?;
+    PaymentSort::try_from(request.sort).map_err(|_| invalid("sort", unknown))?;
+    for text in [&mut request.payee, &mut request.asset, &mut request.text] {
+        *text = text.trim().to_lowercase();
+    }
+    let bad_token = || {
+        invalid(
+            "page_token",
+            "is not a token of this list: start again without it",
+        )
+    };
+    let (filter, mut viewer) = (Filter(request), Viewer::new(api)?);
+    let given = Some(&*filter.0.page_token).filter(|token| !token.is_empty());
+    if let PaymentScope::Inbox | PaymentScope::Open = scope {
+        let skip = given.map_or(Ok(0), str::parse).map_err(|_| bad_token())?;
+        return open(&viewer, &filter, scope == PaymentScope::Inbox, skip, size).await;
+    }
+    let after = given
+        .map(|it| read_token(it).ok_or_else(bad_token))
+        .transpose()?;
+    let (mut payments, next) = history::page(&mut viewer, &filter, after, size).await?;
+    if filter.0.sort() != PaymentSort::Unspecified || filter.0.descending {
+        filter.sort(&mut payments, |it| it);
+    }
+    Ok(ListPaymentsResponse {
+        payments,
+        next_page_token: next.as_ref().map(token).unwrap_or_default(),
+        total: 0,
+    })
+}
+
+fn rows(engine: &Engine, is_inbox: bool) -> Vec<(TxId, Row)> {
+    let (state, own, mut rows) = (engine.state(), engine.node_id(), Vec::new());
+    for (tx_id, requested) in state.requests() {
+        for (at, request) in requested.all.iter().enumerate() {
+            let waits = || match (
+                request.answer_of(own),
+                state.request_state(requested, request),
+            ) {
+                (RequestAct::Approve, _) => {
+                    !engine.signs_votes() && matches!(engine.owed_vote(tx_id), Some((_, None)))
+                }
+                (RequestAct::Decline, _) | (_, RequestState::Declined) => false,
+                _ => {
+                    let ballot = requested
+                        .release
+                        .as_ref()
+                        .and_then(|it| state.ballot(&it.ballot));
+                    ballot.is_none_or(|ballot| !ballot.is_decided())
+                }
+            };
+            if !is_inbox || waits() {
+                rows.push((tx_id.clone(), Row::Request(requested.clone(), at)));
+            }
+        }
+    }
+    if !is_inbox {
+        return rows;
+    }
+    for ballot in state
+        .ballots()
+        .filter(|it| it.is_open() && it.requested.is_none())
+    {
+        if let Some((value, _)) = ballot.leading()
+            && !ballot.tx_id.is_rules()
+            && !ballot.votes.contains_key(own)
+        {
+            rows.push((
+                ballot.tx_id.clone(),
+                Row::Ballot(ballot.opened_ms, value.clone()),
+            ));
+        }
+    }
+    for (_, it) in state.proposals() {
+        let waits = state
+            .ballot(&it.tx_id)
+            .is_none_or(|it| it.is_open() && !it.votes.contains_key(own));
+        if waits && state.collected(&it.tx_id).is_none() {
+            let row = Row::Proposal(
+                it.time_ms,
+                rules_value(it.rules.digest()),
+                it.rules.changes_in_words(),
+            );
+            rows.push((it.tx_id.clone(), row));
+        }
+    }
+    rows
+}
+
+async fn open(
+    viewer: &Viewer<'_>,
+    filter: &Filter,
+    is_inbox: bool,
+    skip: usize,
+    size: usize,
+) -> Result<ListPaymentsResponse, ApiError> {
+    let rows = viewer
+        .api
+        .look(move |engine| rows(engine, is_inbox))
+        .await?;
+    // Decoding thousands of values takes time, so it is done only if a filter or the order needs it.
+    let decodes = !(filter.0.payee.is_empty() && filter.0.asset.is_empty())
+        || matches!(filter.0.sort(), PaymentSort::Amount | PaymentSort::Payee);
+    let outline = |(tx_id, row): (TxId, Row)| {
+        let (opened_ms, value, memo) = match &row {
+            Row::Request(all, at) => (
+                all.all[*at].opened_ms,
+                &all.all[*at].value,
+                &*all.all[*at].memo,
+            ),
+            Row::Ballot(at_ms, value) | Row::Proposal(at_ms, value, _) => (*at_ms, value, ""),
+        };
+        let mut payment = match decodes {
+            true => viewer.book.describe(&viewer.rules, &tx_id, value),
+            false => Payment::default(),
+        };
+        (payment.tx_id, payment.opened_ms) = (tx_id.to_string(), opened_ms);
+        payment.request = Some(wire::Request {
+            memo: memo.to_owned(),
+            ..wire::Request::default()
+        });
+        (filter.matches(&payment) && filter.is_in_time(&payment))
+            .then(|| (Box::new(payment), (tx_id, row)))
+    };
+    let mut rows: Vec<_> = rows.into_iter().filter_map(outline).collect();
+    filter.sort(&mut rows, |(payment, _)| payment);
+    let total = rows.len();
+    let page: Vec<_> = rows
+        .into_iter()
+        .skip(skip)
+        .take(size)
+        .map(|(_, row)| row)
+        .collect();
+    let facts = viewer.look_up(&page, |engine, (tx_id, row)| match row {
+        Row::Request(all, at) => {
+            let request = engine
+                .state()
+                .requested(tx_id)?
+                .of_digest(&all.all[*at].digest)?;
+            Some(Facts::of_request(engine, tx_id, request))
+        }
+        Row::Ballot(..) | Row::Proposal(..) => Some(Facts::of_ballot(engine, tx_id)),
+    });
+    let facts = facts.await?;
+    let payments = page
+        .into_iter()
+        .zip(facts)
+        .filter_map(|((tx_id, row), facts)| {
+            let mut payment = viewer.payment(&tx_id, facts?);
+            if let Row::Proposal(at_ms, value, changes) = row {
+                (payment.opened_ms, payment.value) = (at_ms, Some((&value).into()));
+                payment.description = format!("a change of the rules: {changes}");
+            }
+            Some(payment)
+        });
+    let next = Some(skip.saturating_add(size)).filter(|next| *next < total);
+    Ok(ListPaymentsResponse {
+        payments: payments.collect(),
+        next_page_token: next.map(|it| it.to_string()).unwrap_or_default(),
+        total: total as u32,
+    })
+}

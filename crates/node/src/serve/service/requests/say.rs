@@ -1,0 +1,302 @@
+//! Implements `CreateRequests` and `AnswerRequests`. Both have the engine sign statements, and then
+//! wait until the replicated log shows them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_engine::{Engine, OperatorAct, Reject, RequestId};
+use quorate_protocol::request::{
+    DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
+};
+use quorate_protocol::statement::{RequestBody, check_memo};
+use quorate_protocol::wire::{
+    AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateRequestsRequest,
+    CreateRequestsResponse, RequestAct, RequestState,
+};
+use quorate_protocol::{Choice, TxId};
+use quorate_tls::PeerInfo;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::check_count;
+use super::facts::{Facts, Viewer, answer_of};
+use super::review::{describe, error_of, read_item, standing};
+use crate::serve::service::{Api, deadline, tx_id};
+use crate::shared::book::item_error;
+use crate::shared::mailbox::{Gone, Message};
+use crate::shared::status::ApiError;
+
+/// The shortest time for which a request stays open.
+const LEAST_LIFETIME_MS: u64 = 1_000;
+
+/// One call of a client.
+pub(super) struct Call<'a> {
+    api: &'a Api,
+    client: Option<PeerInfo>,
+    until: Instant,
+}
+
+fn invalid(field: &'static str, detail: impl ToString) -> ApiError {
+    let detail = detail.to_string();
+    ApiError::Invalid { field, detail }
+}
+
+fn check_distinct<'a>(
+    field: &'static str,
+    mut ids: impl Iterator<Item = &'a TxId>,
+) -> Result<(), ApiError> {
+    let mut seen = BTreeSet::new();
+    let twice = ids.find(|tx_id| !seen.insert(*tx_id));
+    twice.map_or(Ok(()), |tx_id| {
+        Err(invalid(field, format!("{tx_id} is named twice")))
+    })
+}
+
+fn repeat() -> ApiError {
+    ApiError::Unavailable {
+        reason: "NOT_RECORDED",
+        why: "the replicated log does not show everything yet; repeating the call is safe"
+            .to_owned(),
+        retry: Duration::from_secs(1),
+    }
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new<T>(api: &'a Api, request: &tonic::Request<T>) -> Self {
+        Self {
+            api,
+            client: request.extensions().get::<PeerInfo>().cloned(),
+            until: Instant::now() + deadline(request.metadata()),
+        }
+    }
+
+    /// Passes statements to the engine, and returns its verdict on each.
+    async fn say(&self, all: Vec<RequestBody>) -> Result<Vec<Result<(), Reject>>, ApiError> {
+        let api = self.api;
+        api.not_now().map_or(Ok(()), Err)?;
+        let mut verdicts = Vec::with_capacity(all.len());
+        for said in all {
+            if let Some(client) = &self.client {
+                let (choice, now_ms) = (Choice::from(said.value.clone()), api.clock.wall_ms());
+                api.requests
+                    .note_act(client, said.tx_id.clone(), said.act, &choice, now_ms);
+            }
+            let request = RequestId(api.next_request.fetch_add(1, Ordering::Relaxed));
+            let ((answer, verdict), act) = (oneshot::channel(), OperatorAct::Request(said));
+            api.mailbox
+                .send(Message::Operate(request, Box::new(act), answer))
+                .await?;
+            verdicts.push(verdict);
+        }
+        let verdicts = futures_util::future::try_join_all(verdicts);
+        let verdicts = tokio::time::timeout_at(self.until, verdicts).await;
+        Ok(verdicts.map_err(|_| repeat())?.map_err(|_| Gone)?)
+    }
+
+    async fn wait(
+        &self,
+        ids: Vec<TxId>,
+        is_done: impl Fn(&Engine, usize, &TxId) -> bool + Clone + Send + 'static,
+    ) -> Result<(), ApiError> {
+        let ids = Arc::new(ids);
+        let look = move |engine: &Engine| {
+            let mut latest_first = ids.iter().enumerate().rev();
+            latest_first
+                .all(|(at, it)| is_done(engine, at, it))
+                .then_some(())
+        };
+        let done = self.api.mailbox.until(&self.api.pulse, look);
+        Ok(tokio::time::timeout_at(self.until, done)
+            .await
+            .map_err(|_| repeat())??)
+    }
+
+    pub(super) async fn create(
+        self,
+        request: CreateRequestsRequest,
+    ) -> Result<CreateRequestsResponse, ApiError> {
+        check_count("items", request.items.len())?;
+        let lifetime_ms = match request.lifetime_ms {
+            0 => DEFAULT_LIFETIME_MS,
+            ms @ LEAST_LIFETIME_MS..=MAX_LIFETIME_MS => ms,
+            _ => return Err(invalid("lifetime_ms", "must be 0, or 1 s to 90 days")),
+        };
+        let mut viewer = Viewer::new(self.api)?;
+        let refused = |at: usize, why: &str| {
+            invalid(
+                "items",
+                format!("item {}: {why}. Nothing was requested", at + 1),
+            )
+        };
+        let items = request.items.iter().enumerate();
+        let items = items
+            .map(|(at, it)| read_item(&viewer, it).map_err(|error| refused(at, &error.message)));
+        let items = items.collect::<Result<Vec<_>, _>>()?;
+        check_distinct("items", items.iter().map(|it| &it.tx_id))?;
+        let expires_ms = self.api.clock.wall_ms() + lifetime_ms;
+        let mut new = Vec::new();
+        let standings = viewer.look_up(&items, standing).await?;
+        for (at, (item, standing)) in items.iter().zip(standings).enumerate() {
+            if let Some(error) = error_of(item, None) {
+                return Err(refused(at, &error.message));
+            }
+            standing
+                .refusal
+                .map_or(Ok(()), |it| Err(Reject::Request(it)))?;
+            new.extend(standing.facts.is_none().then(|| RequestBody {
+                memo: request.items[at].memo.clone(),
+                ..RequestBody::new(
+                    RequestAct::Request,
+                    item.tx_id.clone(),
+                    item.value.clone(),
+                    expires_ms,
+                )
+            }));
+        }
+        let open = self
+            .api
+            .look(|engine| engine.state().requests_of(engine.node_id()));
+        if open.await? + new.len() > MAX_OPEN_REQUESTS {
+            return Err(Reject::Request(RequestError::TooMany).into());
+        }
+        let (created, wanted) = (new.len() as u32, Arc::new(new.clone()));
+        let ids = new.iter().map(|it| it.tx_id.clone()).collect();
+        self.say(new)
+            .await?
+            .into_iter()
+            .collect::<Result<(), _>>()?;
+        // A request that the log would now refuse has nothing more to wait for.
+        let is_done = move |engine: &Engine, at: usize, _: &TxId| {
+            engine.state().takes_request(engine.node_id(), &wanted[at]) != Ok(true)
+        };
+        self.wait(ids, is_done).await?;
+        let standings = viewer.look_up(&items, standing).await?;
+        viewer.catch_up().await?;
+        let mut payments = Vec::with_capacity(items.len());
+        for (item, standing) in items.iter().zip(standings) {
+            let lost = || Reject::Request(standing.refusal.unwrap_or(RequestError::Expiry));
+            payments.push(describe(
+                &viewer,
+                item,
+                Some(standing.facts.ok_or_else(lost)?),
+            ));
+        }
+        Ok(CreateRequestsResponse { payments, created })
+    }
+
+    pub(super) async fn answer(
+        self,
+        request: AnswerRequestsRequest,
+    ) -> Result<AnswerRequestsResponse, ApiError> {
+        check_count("requests", request.requests.len())?;
+        let (act, own) = (request.act(), &self.api.own);
+        let shown = match act {
+            RequestAct::Approve | RequestAct::Decline => act,
+            RequestAct::Withdraw => RequestAct::Unspecified,
+            _ => return Err(invalid("act", "must be APPROVE, DECLINE or WITHDRAW")),
+        };
+        check_memo(&request.reason).map_err(|why| invalid("reason", why))?;
+        let names = request
+            .requests
+            .into_iter()
+            .map(|name| match name.digest.len() {
+                32 => Ok((tx_id(&name.tx_id)?, name.digest)),
+                _ => Err(invalid(
+                    "digest",
+                    "must be the 32 bytes that identify the request",
+                )),
+            });
+        let names = names.collect::<Result<Vec<_>, _>>()?;
+        check_distinct("requests", names.iter().map(|(tx_id, _)| tx_id))?;
+        // A broken address book must not keep a trustee from taking an approval back.
+        let mut viewer = match Viewer::new(self.api) {
+            Err(_) if act != RequestAct::Approve => Viewer::with(self.api, Arc::default()),
+            viewer => viewer?,
+        };
+        let open = viewer.look_up(&names, |engine, (tx_id, digest)| {
+            let request = engine.state().requested(tx_id)?.of_digest(digest)?;
+            let is_approved = engine.approves(tx_id, request) && !engine.is_answering(tx_id);
+            Some((request.value.clone(), request.expires_ms, is_approved))
+        });
+        let (mut places, mut all) = (Vec::new(), Vec::new());
+        for (at, open) in open.await?.into_iter().enumerate() {
+            if let Some((value, expires_ms, is_approved)) = open
+                && !(is_approved && act == RequestAct::Approve)
+            {
+                places.push(at);
+                all.push(RequestBody {
+                    memo: if act == RequestAct::Decline {
+                        request.reason.clone()
+                    } else {
+                        String::new()
+                    },
+                    ..RequestBody::new(act, names[at].0.clone(), value, expires_ms)
+                });
+            }
+        }
+        let ids = all.iter().map(|it| it.tx_id.clone()).collect();
+        let mut errors = vec![None; names.len()];
+        for (at, verdict) in places.into_iter().zip(self.say(all).await?) {
+            match verdict {
+                Ok(()) | Err(Reject::Request(RequestError::Unknown(_))) => {}
+                Err(Reject::Request(error)) => {
+                    errors[at] = Some(item_error("tx_id", error.reason(), error))
+                }
+                Err(reject) => return Err(reject.into()),
+            }
+        }
+        self.wait(ids, |engine, _, tx_id| !engine.is_answering(tx_id))
+            .await?;
+        let after = viewer.look_up(&names, |engine, (tx_id, digest)| {
+            let request = engine.state().requested(tx_id)?.of_digest(digest)?;
+            Some(Facts::of_request(engine, tx_id, request))
+        });
+        let after = after.await?;
+        viewer.catch_up().await?;
+        let mut results = Vec::with_capacity(names.len());
+        for (((tx_id, digest), facts), mut error) in names.into_iter().zip(after).zip(errors) {
+            let closed = || {
+                viewer
+                    .closed(&tx_id)
+                    .into_iter()
+                    .find(|it| it.digest == digest)
+            };
+            let facts = facts.or_else(|| Some(Facts::of_closed(closed()?, None)));
+            let Some((facts, request)) = facts.and_then(|it| Some((it.clone(), it.request?)))
+            else {
+                let unknown = RequestError::Unknown(tx_id);
+                let error = Some(item_error("digest", unknown.reason(), unknown));
+                results.push(AnswerResult {
+                    payment: None,
+                    error,
+                });
+                continue;
+            };
+            let is_shown = answer_of(&request, own) == shown;
+            let was_in_time = match act {
+                RequestAct::Approve => {
+                    is_shown && (!request.closed || request.state() == RequestState::Confirmed)
+                }
+                _ => !request.closed && !facts.is_decided(),
+            };
+            if error.is_none() && !is_shown && !request.closed {
+                return Err(repeat());
+            }
+            let payment = viewer.payment(&tx_id, facts);
+            if error.is_none() && !was_in_time {
+                let message = format!(
+                    "{tx_id} is already {}, so this answer changes nothing",
+                    payment.status
+                );
+                error = Some(item_error("tx_id", "TOO_LATE", message));
+            }
+            results.push(AnswerResult {
+                payment: Some(payment),
+                error,
+            });
+        }
+        Ok(AnswerRequestsResponse { results })
+    }
+}

@@ -1,0 +1,253 @@
+//! Collects events into one message, and writes that message as JSON or for Slack.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::wire::{Payment, Request, RequestState};
+use quorate_protocol::words::request_word;
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::Format;
+
+/// A JSON message is sent as soon as it has this many events.
+const JSON_EVENTS: usize = 200;
+
+/// A Slack message shows this many events, and only counts the others.
+const SLACK_EVENTS: usize = 10;
+
+/// The most characters of a description or a memo in Slack. Slack refuses a section of more than
+/// 3,000 characters, and escaping can make a text five times as long.
+const SLACK_TEXT: usize = 256;
+
+/// What a trustee is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    /// The request is released, and the trustee's client must sign the vote.
+    VoteDue,
+    Created,
+    Closed(RequestState),
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::VoteDue => "request.vote_due",
+            Self::Created => "request.created",
+            Self::Closed(_) => "request.closed",
+        }
+    }
+
+    fn words(self) -> String {
+        match self {
+            Self::VoteDue => "waiting for your vote".into(),
+            Self::Created => "new".into(),
+            Self::Closed(state) => request_word(state).to_lowercase(),
+        }
+    }
+}
+
+struct Event {
+    id: String,
+    time_ms: u64,
+    kind: Kind,
+    request: Request,
+    payment: Payment,
+}
+
+/// A message and its id. Both stay the same when the message is sent again.
+pub(crate) struct Message {
+    pub(crate) id: String,
+    pub(crate) body: String,
+}
+
+/// The events of the next message.
+pub(crate) struct Batch {
+    format: Format,
+    shown: Vec<Event>,
+    counts: BTreeMap<Kind, usize>,
+}
+
+impl Batch {
+    pub(crate) fn new(format: Format) -> Self {
+        Self {
+            format,
+            shown: Vec::new(),
+            counts: BTreeMap::new(),
+        }
+    }
+
+    /// The number of events, including those that are only counted.
+    pub(crate) fn count(&self) -> usize {
+        self.counts.values().sum()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.format == Format::Json && self.shown.len() >= JSON_EVENTS
+    }
+
+    /// Adds an event. `describe` is called only if the message will show the event.
+    pub(crate) fn add(
+        &mut self,
+        (id, time_ms): (String, u64),
+        kind: Kind,
+        request: &Request,
+        describe: impl FnOnce() -> Payment,
+    ) {
+        *self.counts.entry(kind).or_default() += 1;
+        if self.format == Format::Json || self.shown.len() < SLACK_EVENTS {
+            self.shown.push(Event {
+                id,
+                time_ms,
+                kind,
+                request: request.clone(),
+                payment: describe(),
+            });
+        }
+    }
+
+    /// Writes the message, or returns `None` if there are no events.
+    pub(crate) fn message(&self, cluster: &str, node_id: &str) -> Option<Message> {
+        let (first, last) = (self.shown.first()?, self.shown.last()?);
+        let body = match self.format {
+            Format::Slack => self.slack(&format!("Requests in {cluster} at {node_id}")),
+            Format::Json => json!({
+                "type": "requests.changed",
+                "timestamp": rfc3339(last.time_ms),
+                "data": {
+                    "cluster": cluster,
+                    "node_id": node_id,
+                    "events": self.shown.iter().map(Event::json).collect::<Value>(),
+                },
+            }),
+        };
+        let body = body.to_string();
+        let digest = blake3::hash(format!("{}{body}", first.id).as_bytes());
+        let id = format!("msg_{}", &digest.to_hex()[..32]);
+        Some(Message { id, body })
+    }
+
+    /// Uses only plain text, so that a memo cannot format the message or mention anybody.
+    fn slack(&self, title: &str) -> Value {
+        let counts = self.counts.iter();
+        let counts: Vec<_> = counts
+            .map(|(kind, n)| format!("{n} {}", kind.words()))
+            .collect();
+        let summary = format!("{title}: {}", counts.join(", "));
+        let mut texts = vec![summary.clone()];
+        texts.extend(self.shown.iter().map(Event::slack));
+        match self.count() - self.shown.len() {
+            0 => {}
+            more => texts.push(format!(
+                "This message leaves out {more} more. `quorate inbox` lists what waits for you."
+            )),
+        }
+        let section = |text| {
+            let text = json!({"type": "plain_text", "text": text, "emoji": false});
+            json!({"type": "section", "text": text})
+        };
+        json!({
+            "text": summary,
+            "blocks": texts.into_iter().map(section).collect::<Value>(),
+            "unfurl_links": false,
+            "unfurl_media": false,
+        })
+    }
+}
+
+impl Event {
+    fn json(&self) -> Value {
+        let (request, payment) = (&self.request, &self.payment);
+        let declined_by = request.declines.iter().map(|decline| &*decline.node_id);
+        json!({
+            "id": self.id,
+            "type": self.kind.name(),
+            "timestamp": rfc3339(self.time_ms),
+            "tx_id": request.tx_id,
+            "digest": hex::encode(&request.digest),
+            "state": request_word(request.state()),
+            "description": payment.description,
+            "payee": payment.payee,
+            "payee_name": payment.payee_name,
+            "asset": payment.asset,
+            "token": payment.token,
+            "amount": payment.amount,
+            "memo": request.memo,
+            "requested_by": request.requested_by,
+            "approved_by": request.approved_by,
+            "declined_by": declined_by.collect::<Value>(),
+            "threshold": request.threshold,
+            "expires": rfc3339(request.expires_ms),
+            "ballot_id": request.tries.last().map_or("", String::as_str),
+        })
+    }
+
+    fn slack(&self) -> String {
+        let request = &self.request;
+        let mut text = format!(
+            "{} is {} (requested by {})\n{}",
+            request.tx_id,
+            self.kind.words(),
+            request.requested_by,
+            escaped(&self.payment.description),
+        );
+        if !request.memo.is_empty() {
+            text += &format!("\nMemo (not verified): {}", escaped(&request.memo));
+        }
+        text
+    }
+}
+
+/// Shortens a text to one line, and escapes the three characters that Slack interprets.
+fn escaped(text: &str) -> String {
+    let breaks = |c: char| c.is_control() || c.is_whitespace();
+    let mut chars = text.chars().map(|c| if breaks(c) { ' ' } else { c });
+    let mut line: String = chars.by_ref().take(SLACK_TEXT).collect();
+    line.extend(chars.next().map(|_| '…'));
+    line.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+}
+
+fn rfc3339(time_ms: u64) -> Option<String> {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(time_ms) * 1_000_000);
+    time.ok()?.format(&Rfc3339).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_events_with_the_longest_texts_fit_into_one_slack_message() {
+        let request = Request {
+            tx_id: "t".repeat(110),
+            requested_by: "n".repeat(63),
+            memo: "&".repeat(256),
+            ..Request::default()
+        };
+        let describe = || Payment {
+            description: "&".repeat(5_000),
+            ..Payment::default()
+        };
+        let mut batch = Batch::new(Format::Slack);
+        for n in 0..10_000 {
+            let kind = match n {
+                0..9_000 => Kind::VoteDue,
+                _ => Kind::Closed(RequestState::Expired),
+            };
+            batch.add((n.to_string(), 0), kind, &request, describe);
+        }
+        assert!(!batch.is_full());
+        let body: Value = serde_json::from_str(&batch.message("c", "n").unwrap().body).unwrap();
+        let summary = "Requests in c at n: 9000 waiting for your vote, 1000 expired";
+        assert_eq!(body["text"], summary);
+        let blocks = body["blocks"].as_array().unwrap().iter();
+        let texts: Vec<_> = blocks
+            .map(|it| it["text"]["text"].as_str().unwrap())
+            .collect();
+        assert_eq!(texts.len(), SLACK_EVENTS + 2);
+        assert!(texts.iter().all(|text| text.chars().count() <= 3_000));
+        assert!(texts[SLACK_EVENTS + 1].contains("9990 more"));
+    }
+}

@@ -1,0 +1,350 @@
+//! Tests the webhook against a local HTTPS server, and the roles that may make and answer requests.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_crypto::{file, pem};
+use quorate_engine::PROTOCOL_VERSION;
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
+use quorate_node::{NodeHandle, Parts, Readiness};
+use quorate_protocol::wire::{self, RequestAct};
+use quorate_testkit::servers::Certificates;
+use quorate_tls::pki::{self, Issue, Validity};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::{ServerConfig, crypto::aws_lc_rs::default_provider};
+use tokio_rustls::server::TlsStream;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::common::*;
+
+const KEY: [u8; 32] = [7; 32];
+
+/// An HTTPS server whose requests the test reads and answers one by one.
+struct Receiver {
+    dir: TempDir,
+    listener: TcpListener,
+    acceptor: TlsAcceptor,
+}
+
+struct Post {
+    stream: BufReader<TlsStream<TcpStream>>,
+    headers: BTreeMap<String, String>,
+    body: Value,
+}
+
+impl Receiver {
+    async fn start() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let own = Certificates::new(dir.path()).server("receiver");
+        let (chain, key) = (pem::certificates(&own.cert), pem::private_key(&own.key));
+        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain.unwrap(), key.unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/hook/S3CRET\n", listener.local_addr().unwrap());
+        let secret = format!("whsec_{}\n", STANDARD.encode(KEY));
+        for (name, text) in [("url", url), ("secret", secret)] {
+            file::write_new(&dir.path().join(name), text.as_bytes(), file::SECRET).unwrap();
+        }
+        Self {
+            dir,
+            listener,
+            acceptor: Arc::new(config.unwrap()).into(),
+        }
+    }
+
+    /// Starts node 0 with this webhook, and waits until it has a cursor.
+    async fn node(
+        &self,
+        cluster: &mut Cluster,
+        format: &str,
+        change: impl FnOnce(&mut Parts),
+    ) -> NodeHandle {
+        let path = |name: &str| self.dir.path().join(name).display().to_string();
+        cluster.settings = vec![
+            ("notify.url_path".into(), path("url")),
+            ("notify.secret_path".into(), path("secret")),
+            ("notify.ca_path".into(), path("ca.crt")),
+            ("notify.format".into(), format.into()),
+        ];
+        let node = cluster.start_with(0, change).await;
+        cluster.settings.clear();
+        let cursor = cluster.home(0).join("data/notify.cursor");
+        let written = again_while(|_| true, async || std::fs::metadata(&cursor));
+        written.await.unwrap();
+        node
+    }
+
+    /// Waits for a message, and verifies its signature.
+    async fn next(&self) -> Post {
+        let (stream, _) = soon("a message", self.listener.accept()).await.unwrap();
+        let mut stream = BufReader::new(self.acceptor.accept(stream).await.unwrap());
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
+        }
+        assert!(head.starts_with("POST /hook/S3CRET "), "{head}");
+        let headers = head.lines().filter_map(|line| line.split_once(": "));
+        let headers: BTreeMap<String, String> =
+            headers.map(|(k, v)| (k.into(), v.into())).collect();
+        let mut body = vec![0; headers["content-length"].parse().unwrap()];
+        stream.read_exact(&mut body).await.unwrap();
+        let (id, seconds) = (&headers["webhook-id"], &headers["webhook-timestamp"]);
+        assert!((now_ms() / 1_000).abs_diff(seconds.parse().unwrap()) < 300);
+        let signed = [format!("{id}.{seconds}.").as_bytes(), &body].concat();
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &KEY), &signed);
+        assert_eq!(
+            headers["webhook-signature"],
+            format!("v1,{}", STANDARD.encode(tag))
+        );
+        let body = serde_json::from_slice(&body).unwrap();
+        Post {
+            stream,
+            headers,
+            body,
+        }
+    }
+}
+
+impl Post {
+    /// Sends a status line, which may be followed by headers.
+    async fn answer(&mut self, status: &str) {
+        let text = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+        self.stream.write_all(text.as_bytes()).await.unwrap();
+        self.stream.shutdown().await.unwrap();
+    }
+
+    /// Each event as its type, id and state.
+    fn events(&self) -> Vec<String> {
+        let events = self.body["data"]["events"].as_array().unwrap().iter();
+        let words = |event: &Value| {
+            let words = ["type", "tx_id", "state"].map(|field| event[field].as_str().unwrap());
+            words.join(" ")
+        };
+        events.map(words).collect()
+    }
+}
+
+type Requests = RequestServiceClient<Channel>;
+
+fn requests(cluster: &Cluster, i: usize, name: &str) -> Requests {
+    Requests::new(cluster.channel(i, &cluster.person(i, name)))
+}
+
+fn not_now(status: &Status) -> bool {
+    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
+}
+
+async fn takes_requests(nodes: &[&NodeHandle]) {
+    for node in nodes {
+        let look = |engine: &quorate_engine::Engine| {
+            (engine.is_in_service() && engine.state().protocol() == PROTOCOL_VERSION).then_some(())
+        };
+        soon("the latest protocol", node.until(look)).await.unwrap();
+    }
+}
+
+/// Requests the number 42 under each id, and returns the name of the first request.
+async fn create(mut at: Requests, ids: &[&str], memo: &str) -> Result<wire::RequestName, Status> {
+    let item = |id: &&str| wire::RequestItem {
+        tx_id: (*id).into(),
+        what: Some(wire::request_item::What::Value(
+            (&quorate_protocol::Value::Number(42)).into(),
+        )),
+        memo: memo.into(),
+    };
+    let request = wire::CreateRequestsRequest {
+        items: ids.iter().map(item).collect(),
+        lifetime_ms: 0,
+    };
+    let created = again_while(not_now, async || at.create_requests(request.clone()).await);
+    let first = created.await?.into_inner().payments.swap_remove(0);
+    Ok(wire::RequestName {
+        tx_id: first.tx_id,
+        digest: first.digest,
+    })
+}
+
+async fn approve(mut at: Requests, name: &wire::RequestName) -> Result<(), Status> {
+    let request = wire::AnswerRequestsRequest {
+        act: RequestAct::Approve.into(),
+        requests: vec![name.clone()],
+        reason: String::new(),
+    };
+    // The node may not have read the request from the replicated log yet.
+    let answered = again_while(not_now, async || {
+        let answer = at.answer_requests(request.clone()).await?.into_inner();
+        match &answer.results[0].error {
+            Some(error) => Err(Status::unavailable(&error.message)),
+            None => Ok(()),
+        }
+    });
+    answered.await
+}
+
+/// Waits until `/ready` has a warning, or no longer has it, and returns its text.
+async fn warned(node: &NodeHandle, name: &str, wanted: bool) -> Option<String> {
+    let text = |found: &Readiness| {
+        let warning = found.warnings.iter().find(|(word, _)| *word == name);
+        warning.map(|(_, text)| text.clone())
+    };
+    let found = node.until_found(|found| text(found).is_some() == wanted);
+    text(&soon(name, found).await.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_hears_of_every_later_request_despite_failures_and_restarts() {
+    let (mut cluster, receiver) = (Cluster::new(3, 2).without_pbft(), Receiver::start().await);
+    let others = [cluster.start(1).await, cluster.start(2).await];
+    let node = cluster.start(0).await;
+    takes_requests(&[&node, &others[0], &others[1]]).await;
+    node.shutdown().await;
+    let at = |cluster: &Cluster, i| requests(cluster, i, "client");
+    create(at(&cluster, 1), &["history"], "").await.unwrap();
+
+    let node = receiver.node(&mut cluster, "json", |_| {}).await;
+    let name = create(at(&cluster, 1), &["first"], "March").await.unwrap();
+    let mut failed = receiver.next().await;
+    assert_eq!(failed.events(), ["request.created first OPEN"]);
+    let event = &failed.body["data"]["events"][0];
+    assert_eq!(event["memo"], "March");
+    assert_eq!(event["digest"], hex::encode(&name.digest));
+    assert!(
+        event["description"].as_str().unwrap().contains("42"),
+        "{event}"
+    );
+    let began = Instant::now();
+    failed.answer("500 Oops\r\nretry-after: 2").await;
+    let mut again = receiver.next().await;
+    assert!(began.elapsed() >= Duration::from_secs(2));
+    assert_eq!(again.headers["webhook-id"], failed.headers["webhook-id"]);
+    assert_eq!(again.body, failed.body);
+    let warning = warned(&node, "webhook_failing", true).await.unwrap();
+    assert!(
+        warning.contains("500") && !warning.contains("S3CRET"),
+        "{warning}"
+    );
+    again.answer("204 No Content").await;
+    warned(&node, "webhook_failing", false).await;
+
+    // The node crashes before this message is accepted, and misses the outcome of the first.
+    create(at(&cluster, 1), &["second"], "").await.unwrap();
+    let unanswered = receiver.next().await;
+    assert_eq!(unanswered.events(), ["request.created second OPEN"]);
+    node.kill().await;
+    for i in [1, 2] {
+        approve(at(&cluster, i), &name).await.unwrap();
+    }
+    let _node = receiver.node(&mut cluster, "json", |_| {}).await;
+    let mut events = Vec::new();
+    while events.len() < 2 {
+        let mut post = receiver.next().await;
+        events.extend(post.events());
+        post.answer("200 OK").await;
+    }
+    assert_eq!(
+        events,
+        [
+            "request.created second OPEN",
+            "request.closed first CONFIRMED"
+        ]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
+    let (mut cluster, receiver) = (Cluster::new(3, 2).without_pbft(), Receiver::start().await);
+    let others = [cluster.start(1).await, cluster.start(2).await];
+    let keyless = |parts: &mut Parts| parts.vote_key = None;
+    let node = receiver.node(&mut cluster, "slack", keyless).await;
+    takes_requests(&[&node, &others[0], &others[1]]).await;
+    let at = |i| requests(&cluster, i, "client");
+    let ids: Vec<_> = (0..30).map(|n| format!("inv-{n:02}")).collect();
+    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
+    let name = create(at(1), &ids, "<!channel> R&D").await.unwrap();
+
+    let (mut told, mut messages) = (0, 0);
+    while told < ids.len() {
+        let mut post = receiver.next().await;
+        let summary = post.body["text"].as_str().unwrap();
+        let count = summary.strip_prefix("Requests in test at node1: ").unwrap();
+        told += count
+            .strip_suffix(" new")
+            .unwrap()
+            .parse::<usize>()
+            .unwrap();
+        messages += 1;
+        let text = &post.body["blocks"][1]["text"];
+        assert_eq!(text["type"], "plain_text");
+        let memo = "\nMemo (not verified): &lt;!channel&gt; R&amp;D";
+        assert!(text["text"].as_str().unwrap().ends_with(memo), "{text}");
+        post.answer("200 OK").await;
+    }
+    assert!(told == ids.len() && messages < 10, "{told} in {messages}");
+
+    for i in [0, 1] {
+        approve(at(i), &name).await.unwrap();
+    }
+    let due = receiver.next().await;
+    assert_eq!(
+        due.body["text"],
+        "Requests in test at node1: 1 waiting for your vote"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_address_book_is_a_warning_until_it_is_fixed() {
+    let mut cluster = Cluster::new(3, 2).without_pbft();
+    let path = cluster.home(0).join("book.toml");
+    cluster.settings = vec![("node.address_book".into(), path.display().to_string())];
+    let node = cluster.start(0).await;
+    let write = |path: &Path, text: &str| file::write_atomic(path, text.as_bytes(), file::PUBLIC);
+    write(&path, "[payees").unwrap();
+    let warning = warned(&node, "address_book_invalid", true).await.unwrap();
+    assert!(warning.contains("book.toml"), "{warning}");
+    write(&path, "").unwrap();
+    warned(&node, "address_book_invalid", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_requesters_and_approvers_may_do_only_what_their_role_says() {
+    let mut cluster = Cluster::new(3, 2);
+    let nodes = cluster.start_all().await;
+    takes_requests(&[&nodes[0]]).await;
+    let denied = |result| refused::<()>(result, Code::PermissionDenied, "WRONG_ROLE");
+    let at = |role| requests(&cluster, 0, role);
+    for role in ["reader", "requester", "approver"] {
+        let issued = pki::issue(&Issue {
+            trustee_dir: cluster.home(0),
+            node_id: cluster.ids[0].clone(),
+            role: role.parse().unwrap(),
+            name: role.into(),
+            out_dir: cluster.home(0),
+            validity: Validity::leaf(),
+        });
+        issued.unwrap();
+        let inbox = wire::ListPaymentsRequest {
+            scope: wire::PaymentScope::Inbox.into(),
+            ..Default::default()
+        };
+        at(role).list_payments(inbox).await.unwrap();
+        let mut votes = Client::new(cluster.channel(0, &cluster.person(0, role)));
+        denied(votes.submit(number("direct", 1)).await.map(drop));
+    }
+    denied(create(at("reader"), &["inv"], "").await.map(drop));
+    let name = create(at("requester"), &["inv"], "").await.unwrap();
+    denied(approve(at("requester"), &name).await);
+    approve(at("approver"), &name).await.unwrap();
+}

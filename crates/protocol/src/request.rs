@@ -1,0 +1,175 @@
+//! A [`Request`] asks the trustees to approve a value at their own pace. [`Requested`] holds
+//! everything that the replicated log says about the requests for one transaction id.
+
+use litemap::LiteMap;
+
+use crate::choice::Value;
+use crate::evm::CallError;
+use crate::ids::{NodeId, TxId};
+use crate::wire::RequestAct;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// How long a request stays open unless its requester says otherwise.
+pub const DEFAULT_LIFETIME_MS: u64 = 7 * DAY_MS;
+
+/// The longest that a request may stay open.
+pub const MAX_LIFETIME_MS: u64 = 90 * DAY_MS;
+
+/// The most open requests of one member. A lying member can fill only its own share.
+pub const MAX_OPEN_REQUESTS: usize = 20_000;
+
+/// The most open requests of one member for one transaction id.
+pub const MAX_COMPETING: usize = 8;
+
+/// A trustee's latest answer to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    /// Whether it approves, declines or has withdrawn.
+    pub act: RequestAct,
+    /// The reason of a decline.
+    pub reason: String,
+    /// Whether the trustee has ever approved. Only its first approval ends the wait for the next
+    /// try, so that a liar cannot hurry the tries by approving again and again.
+    pub has_approved: bool,
+}
+
+/// An open request. Times are in milliseconds since the Unix epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// See [`crate::statement::request_digest`].
+    pub digest: [u8; 32],
+    /// The requested value.
+    pub value: Value,
+    /// The requester's description.
+    pub memo: String,
+    /// The member that made the request.
+    pub by: NodeId,
+    /// When it entered the log.
+    pub opened_ms: u64,
+    /// When it expires.
+    pub expires_ms: u64,
+    /// The answers of the current members.
+    pub answers: LiteMap<NodeId, Answer>,
+    /// Whether an approver cannot vote under the transaction id itself.
+    pub needs_fresh_id: bool,
+    /// The ballots that were started for it.
+    pub tries: Vec<TxId>,
+    /// How many tries have ended since the last new approver.
+    pub lapses: u32,
+    /// The next try does not start before this time.
+    pub retry_ms: u64,
+}
+
+impl Request {
+    /// A trustee's latest answer, or `Unspecified` if it has given none.
+    pub fn answer_of(&self, node_id: &NodeId) -> RequestAct {
+        let answer = self.answers.get(node_id);
+        answer.map_or(RequestAct::Unspecified, |answer| answer.act)
+    }
+}
+
+/// The try that is under way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// The request that is released.
+    pub digest: [u8; 32],
+    /// The ballot in which the approvers vote.
+    pub ballot: TxId,
+    /// The only value that this ballot accepts.
+    pub value: Value,
+    /// The segment of the release. Nodes vote once t members hold it.
+    pub segment: u64,
+}
+
+/// The open requests for one transaction id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Requested {
+    /// The requests, oldest first. They have different values.
+    pub all: Vec<Request>,
+    /// The counter of each member's latest answer.
+    pub counters: LiteMap<NodeId, u64>,
+    /// The try that is under way, if any.
+    pub release: Option<Release>,
+}
+
+impl Requested {
+    /// The request for a value.
+    pub fn of_value(&self, value: &Value) -> Option<&Request> {
+        self.all.iter().find(|request| request.value == *value)
+    }
+
+    /// The request with a digest.
+    pub fn of_digest(&self, digest: &[u8]) -> Option<&Request> {
+        self.all.iter().find(|request| request.digest == digest)
+    }
+
+    /// The request that a trustee approves. There is at most one.
+    pub fn approved_by(&self, node_id: &NodeId) -> Option<&Request> {
+        let approves = |request: &&Request| request.answer_of(node_id) == RequestAct::Approve;
+        self.all.iter().find(approves)
+    }
+
+    /// The counter of a member's latest answer, or 0 if it has given none.
+    pub fn counter_of(&self, node_id: &NodeId) -> u64 {
+        self.counters.get(node_id).copied().unwrap_or(0)
+    }
+}
+
+/// Why a statement about a request was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    /// The cluster does not use protocol 5 yet.
+    #[error(
+        "requests need protocol version 5, which starts when every trustee has upgraded its \
+         node: `quorate info` says which trustees have not"
+    )]
+    NotUpgraded,
+    /// The chain cannot use the value.
+    #[error(transparent)]
+    Value(#[from] CallError),
+    /// The value leaves no room for the payment marker of a later try.
+    #[error(
+        "the call is too long for a request, because a later try must add the id to it: use a \
+         shorter id or less call data"
+    )]
+    TooLarge,
+    /// The expiry is in the past, or too far in the future.
+    #[error("a request must expire in the future, and within 90 days")]
+    Expiry,
+    /// A ballot with this id has been decided.
+    #[error("the id {0} is used up, because its ballot was decided: see `quorate status {0}`")]
+    IdUsed(TxId),
+    /// The member has too many open requests.
+    #[error(
+        "this trustee may have {MAX_OPEN_REQUESTS} open requests, and {MAX_COMPETING} for one \
+         id: wait until some are paid or have expired"
+    )]
+    TooMany,
+    /// There is no such open request.
+    #[error("{0} has no such open request. It may have ended: see `quorate status {0}`")]
+    Unknown(TxId),
+    /// The trustee already approves another request for this id.
+    #[error("this trustee approves another request for {0}: withdraw that approval first")]
+    OtherApproval(TxId),
+    /// The trustee is banned.
+    #[error("{0} is banned, so it can only take an approval back")]
+    Banned(NodeId),
+}
+
+impl RequestError {
+    /// A stable, upper-case reason for machines.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::NotUpgraded => "UPGRADE_PENDING",
+            Self::Value(_) => "NO_PAYLOAD",
+            Self::TooLarge => "CALL_TOO_LARGE",
+            Self::Expiry => "BAD_EXPIRY",
+            Self::IdUsed(_) => "ID_USED",
+            Self::TooMany => "TOO_MANY_REQUESTS",
+            Self::Unknown(_) => "UNKNOWN_REQUEST",
+            Self::OtherApproval(_) => "OTHER_APPROVAL",
+            Self::Banned(_) => "BANNED",
+        }
+    }
+}

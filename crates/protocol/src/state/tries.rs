@@ -1,0 +1,332 @@
+//! Releases a request that has t approvals, follows its tries, and closes it.
+//!
+//! The ballots of one transaction id form a row: the id itself, `request-try:2:ID`, and so on. The
+//! next one is started only when all earlier ones can no longer pay. The ballots are remembered for
+//! ever, so the row alone shows whether an id is used up, and a closed request needs no record.
+
+use std::sync::Arc;
+
+use super::step::{Effect, OpContext, malformed, tx_id};
+use super::upgrade::WITH_REQUESTS;
+use super::votes::release_unstarted;
+use super::{LogState, Refusal};
+use crate::ballot::{Ballot, is_aborted};
+use crate::choice::{Choice, Value};
+use crate::fsm::Move;
+use crate::ids::TxId;
+use crate::request::{Release, Request, Requested};
+use crate::wire::board_event::Event;
+use crate::wire::{
+    self, AdvanceRequestOp, BallotState, ChainOutcome, RequestChange, RequestChanged, RequestState,
+};
+
+/// The longest wait between two tries.
+const LONGEST_WAIT_MS: u64 = 6 * 3_600_000;
+
+/// What one ballot of the row means for the transaction id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    /// There is no such ballot.
+    Unused,
+    /// Votes can still change it.
+    Open,
+    /// It is aborted, but its abort proof is not in the log yet.
+    Aborting,
+    /// It has ended, and the next ballot may take its place.
+    Void,
+    Submitted,
+    Confirmed,
+    Failed,
+}
+
+/// The next step with the requests for one transaction id. Requests are named by their digests.
+enum Step {
+    /// Row 19.
+    Abort(TxId, &'static str),
+    Release([u8; 32], TxId),
+    Lapse([u8; 32]),
+    Close([u8; 32], RequestState),
+}
+
+impl LogState {
+    fn fate(&self, tx_id: &TxId) -> Fate {
+        let Some(ballot) = self.ballot(tx_id) else {
+            return match self.ballots.last_view(tx_id) {
+                None => Fate::Unused,
+                Some(view) if !view.continued_as.is_empty() => Fate::Void,
+                Some(view) if view.state() == BallotState::Confirmed => Fate::Confirmed,
+                Some(_) => Fate::Failed,
+            };
+        };
+        let observed = ballot.observed.as_ref().map(|seen| seen.outcome);
+        let lost_its_nonce = observed == Some(ChainOutcome::NonceTaken) && !ballot.given_up;
+        let shares_marker = self.rules.settlement().shares_markers();
+        match ballot.state {
+            _ if ballot.is_open() => Fate::Open,
+            BallotState::Submitted => Fate::Submitted,
+            BallotState::Confirmed => Fate::Confirmed,
+            _ if !ballot.aborts.is_empty() => Fate::Void,
+            // A change of rules has ended it, and there is no proof that it cannot be paid.
+            _ if shares_marker && (ballot.superseded || lost_its_nonce) => Fate::Void,
+            state if is_aborted(state) && !ballot.superseded => Fate::Aborting,
+            _ => Fate::Failed,
+        }
+    }
+
+    /// What remains of a ballot when it is collected. Its state alone does not show whether it is
+    /// void, so a void ballot names the id under which its row continues.
+    pub(super) fn view_to_keep(&self, tx_id: &TxId) -> wire::Ballot {
+        let mut view = self.view(tx_id).unwrap_or_default();
+        if let Fate::Void | Fate::Aborting = self.fate(tx_id) {
+            view.continued_as = tx_id.user_id().to_string();
+        }
+        view
+    }
+
+    /// The first ballot of the row that is not void.
+    fn frontier(&self, tx_id: &TxId) -> (TxId, Fate) {
+        let row = (1..).map_while(|number| tx_id.request_try(number));
+        let mut row = row.map(|ballot| (self.fate(&ballot), ballot));
+        let found = row.find(|(fate, _)| *fate != Fate::Void);
+        found.map_or((tx_id.clone(), Fate::Failed), |(fate, id)| (id, fate))
+    }
+
+    /// Whether a ballot of this id was decided or has failed, so that no request can use the id.
+    pub fn is_used(&self, tx_id: &TxId) -> bool {
+        let (_, fate) = self.frontier(tx_id);
+        matches!(fate, Fate::Submitted | Fate::Confirmed | Fate::Failed)
+    }
+
+    /// The ballots of a transaction id, oldest first: its own and the later tries of its requests.
+    pub fn ballots_of(&self, tx_id: &TxId) -> Vec<TxId> {
+        let row = (1..).map_while(|number| tx_id.request_try(number));
+        row.take_while(|it| self.fate(it) != Fate::Unused).collect()
+    }
+
+    /// The release that has started this ballot, while it is in force.
+    pub fn release_of(&self, ballot: &TxId) -> Option<&Release> {
+        let release = self.requested(&ballot.user_id())?.release.as_ref()?;
+        (release.ballot == *ballot).then_some(release)
+    }
+
+    /// Checks that a vote in a try is for the released value, or is an abstention. Otherwise delayed
+    /// direct votes for another value could make an honest approver a dissenter.
+    ///
+    /// # Errors
+    /// [`Refusal::Malformed`], which says what would be right.
+    pub fn check_requested(
+        &self,
+        tx_id: &TxId,
+        ballot: Option<&Ballot>,
+        choice: &Choice,
+    ) -> Result<(), Refusal> {
+        let released = match ballot {
+            Some(ballot) => ballot.requested.as_ref(),
+            None => self.release_of(tx_id).map(|release| &release.value),
+        };
+        match (released, choice.value()) {
+            (Some(released), Some(value)) if released != value => malformed(format!(
+                "{tx_id} decides a request, so it accepts only the requested value or an abstention"
+            )),
+            (None, _)
+                if ballot.is_none()
+                    && self.protocol >= WITH_REQUESTS
+                    && tx_id.tried_for().is_some()
+                    && self.collected(tx_id).is_none() =>
+            {
+                malformed(format!(
+                    "the replicated log has not started the try {tx_id}"
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn next_step(&self, tx_id: &TxId, requested: &Requested, now_ms: u64) -> Option<Step> {
+        let (frontier, fate) = self.frontier(tx_id);
+        let ballot = self.ballot(&frontier);
+        // The ballot's own move comes first.
+        if ballot.is_some_and(|ballot| self.move_of(ballot, now_ms).is_some()) {
+            return None;
+        }
+        if let Fate::Confirmed | Fate::Failed = fate {
+            let request = requested.all.first()?;
+            let is_ours = request.tries.contains(&frontier)
+                || ballot.is_some_and(|ballot| ballot.value.as_ref() == Some(&request.value));
+            let state = match fate {
+                _ if !is_ours => RequestState::Superseded,
+                Fate::Confirmed => RequestState::Confirmed,
+                _ => RequestState::Failed,
+            };
+            return Some(Step::Close(request.digest, state));
+        }
+        let expired = requested.all.iter().find_map(|request| {
+            let state = match self.request_state(requested, request) {
+                RequestState::Released => return None,
+                RequestState::Declined => RequestState::Declined,
+                _ => RequestState::Expired,
+            };
+            (request.expires_ms <= now_ms).then_some(Step::Close(request.digest, state))
+        });
+        let is_approved = |it: &Request| self.approvers(it).count() >= self.rules.threshold();
+        let is_collecting = ballot.is_none_or(|it| it.state == BallotState::Collecting);
+        let Some(release) = &requested.release else {
+            let mut ready = requested.all.iter();
+            let ready = ready.find(|it| it.retry_ms <= now_ms && is_approved(it));
+            // A change of rules would end the ballot before it is paid.
+            let ready = ready.filter(|_| self.changing.is_none());
+            return expired.or(match (ready, fate) {
+                (Some(ready), Fate::Unused) => Some(Step::Release(ready.digest, frontier)),
+                (Some(_), Fate::Open) if is_collecting => {
+                    Some(Step::Abort(frontier, "an approved request needs this id"))
+                }
+                _ => None,
+            });
+        };
+        if self.fate(&release.ballot) == Fate::Void {
+            return Some(Step::Lapse(release.digest));
+        }
+        let request = requested.of_digest(&release.digest)?;
+        let why = if release.ballot != frontier || !matches!(fate, Fate::Unused | Fate::Open) {
+            return expired;
+        } else if request.expires_ms <= now_ms {
+            "its request has expired"
+        } else if !is_approved(request) {
+            "its request no longer has enough approvals"
+        } else if request.needs_fresh_id && frontier == *tx_id && is_collecting {
+            "an approver has already voted otherwise under this id"
+        } else {
+            return expired;
+        };
+        Some(Step::Abort(frontier, why))
+    }
+
+    /// Notes when the time alone can make the next step due.
+    pub(super) fn set_request_alarm(&mut self, tx_id: &TxId) {
+        let all = self.requested(tx_id).into_iter().flat_map(|it| &it.all);
+        let times = all.flat_map(|request| [request.expires_ms, request.retry_ms]);
+        let next_ms = times.filter(|at_ms| *at_ms > self.time_ms).min();
+        self.requests.alarms.set(tx_id, next_ms);
+    }
+
+    pub(super) fn advance_request(
+        &mut self,
+        op: &AdvanceRequestOp,
+        step: &mut OpContext<'_>,
+    ) -> Result<Effect, Refusal> {
+        let tx_id = tx_id(&op.tx_id)?;
+        let requested = self.requested(&tx_id);
+        match requested.and_then(|it| self.next_step(&tx_id, it, step.now_ms)) {
+            None => return Ok(Effect::None),
+            Some(Step::Abort(ballot, why)) => self.abort_for_request(&ballot, why, step),
+            Some(Step::Release(digest, ballot)) => self.start_try(&tx_id, digest, ballot, step),
+            Some(Step::Lapse(digest)) => self.lapse(&tx_id, digest, step),
+            Some(Step::Close(digest, state)) => self.close_request(&tx_id, digest, state, step),
+        }
+        Ok(Effect::Changed)
+    }
+
+    /// Row 19. A try without votes is opened first, because nodes may have signed votes for it, and
+    /// its id must never be used for another value.
+    fn abort_for_request(&mut self, tx_id: &TxId, why: &str, step: &mut OpContext<'_>) {
+        if self.ballot(tx_id).is_none() {
+            let reason = "a request was released".to_owned();
+            self.open_ballot(tx_id, self.rules.clone(), reason, step);
+        }
+        let Some(ballot) = self.ballots.get_mut(tx_id).map(Arc::make_mut) else {
+            return;
+        };
+        if ballot.is_unstarted() {
+            release_unstarted(&mut self.members, ballot.votes.keys());
+        }
+        ballot.roll_called = true;
+        let next = Move {
+            row: 19,
+            to: BallotState::AbortedTimeout,
+            value: None,
+            reason: why.to_owned(),
+        };
+        step.enter(ballot, next);
+    }
+
+    fn request_mut(
+        &mut self,
+        tx_id: &TxId,
+        digest: [u8; 32],
+    ) -> Option<(&mut Request, &mut Option<Release>)> {
+        let requested = Arc::make_mut(self.requests.by_id.get_mut(tx_id)?);
+        let request = requested.all.iter_mut().find(|it| it.digest == digest)?;
+        Some((request, &mut requested.release))
+    }
+
+    fn start_try(
+        &mut self,
+        tx_id: &TxId,
+        digest: [u8; 32],
+        ballot: TxId,
+        step: &mut OpContext<'_>,
+    ) {
+        let (rules, segment) = (self.rules.clone(), self.head.number);
+        if let Some((request, release)) = self.request_mut(tx_id, digest) {
+            let retried: Option<Value> = match ballot == *tx_id {
+                true => None,
+                false => rules.settlement().retried(tx_id, &request.value),
+            };
+            request.tries.push(ballot.clone());
+            request.retry_ms = 0;
+            *release = Some(Release {
+                digest,
+                ballot,
+                value: retried.unwrap_or_else(|| request.value.clone()),
+                segment,
+            });
+        }
+        self.tell(tx_id, digest, RequestChange::Released, None, step);
+    }
+
+    /// The first retry starts at once. After that the wait doubles, so that a trustee who approves
+    /// and never votes cannot fill the log with tries.
+    fn lapse(&mut self, tx_id: &TxId, digest: [u8; 32], step: &mut OpContext<'_>) {
+        let timeout_ms = self.rules.vote_timeout_ms();
+        if let Some((request, release)) = self.request_mut(tx_id, digest) {
+            if let Some(doublings) = request.lapses.checked_sub(1) {
+                let wait_ms = (timeout_ms << doublings.min(20)).min(LONGEST_WAIT_MS);
+                request.retry_ms = step.now_ms.saturating_add(wait_ms);
+            }
+            request.lapses += 1;
+            *release = None;
+        }
+        self.tell(tx_id, digest, RequestChange::Lapsed, None, step);
+    }
+
+    fn close_request(
+        &mut self,
+        tx_id: &TxId,
+        digest: [u8; 32],
+        state: RequestState,
+        step: &mut OpContext<'_>,
+    ) {
+        let Some(request) = self.requested(tx_id).and_then(|it| it.of_digest(&digest)) else {
+            return;
+        };
+        let (mut view, by) = (self.request_view(tx_id, request), request.by.clone());
+        (view.state, view.closed, view.retry_ms) = (state.into(), true, 0);
+        let changed = RequestChanged {
+            change: RequestChange::Closed.into(),
+            node_id: String::new(),
+            request: Some(view),
+        };
+        step.event(Some(tx_id), Event::RequestChanged(changed));
+        let requests = &mut self.requests;
+        requests.counts.entry(by).and_modify(|count| *count -= 1);
+        if let Some(requested) = requests.by_id.get_mut(tx_id).map(Arc::make_mut) {
+            requested.all.retain(|request| request.digest != digest);
+            requested
+                .release
+                .take_if(|release| release.digest == digest);
+            if requested.all.is_empty() {
+                requests.by_id.remove(tx_id);
+            }
+        }
+    }
+}

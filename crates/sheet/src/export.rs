@@ -1,0 +1,60 @@
+//! Writes payments as CSV, one line at a time.
+
+use quorate_protocol::wire::Payment;
+
+/// The first line of the export. It starts with a byte-order mark, without which Excel does not
+/// read the file as UTF-8.
+pub fn export_header() -> Vec<u8> {
+    "\u{feff}id,payee,payee_name,asset,token,amount,memo,approvers,transaction_hash,block_number,\
+     block_time,description\r\n"
+        .into()
+}
+
+/// The line of one payment. No cell of it can become a spreadsheet formula.
+pub fn export_row(payment: &Payment) -> Vec<u8> {
+    let block_number = match payment.block_number {
+        0 => String::new(),
+        number => number.to_string(),
+    };
+    let cells: [&str; 12] = [
+        &payment.tx_id,
+        &payment.payee,
+        &payment.payee_name,
+        &payment.asset,
+        &payment.token,
+        &payment.amount,
+        payment.request.as_ref().map_or("", |it| &it.memo),
+        &payment.approved_by.join(" "),
+        &payment.transaction_hash,
+        &block_number,
+        &utc(payment.block_time_ms).unwrap_or_default(),
+        &payment.description,
+    ];
+    (cells.map(cell).join(",") + "\r\n").into_bytes()
+}
+
+/// Quotes a cell if necessary, and puts an apostrophe before a character that would start a
+/// formula. That includes a character after a semicolon, because a spreadsheet program that splits
+/// lines at semicolons starts a new cell there.
+fn cell(text: &str) -> String {
+    let (mut safe, mut at_start) = (String::new(), true);
+    for c in text.chars().map(|c| if c.is_control() { ' ' } else { c }) {
+        if at_start && "=+-@＝＋－＠".contains(c) {
+            safe.push('\'');
+        }
+        at_start = c == ';' || (at_start && (c.is_whitespace() || c == '"'));
+        safe.push(c);
+    }
+    match safe.contains([',', ';', '"']) {
+        true => format!("\"{}\"", safe.replace('"', "\"\"")),
+        false => safe,
+    }
+}
+
+fn utc(ms: u64) -> Option<String> {
+    let seconds = i64::try_from(ms / 1000).ok().filter(|it| *it > 0)?;
+    let moment = time::OffsetDateTime::from_unix_timestamp(seconds).ok()?;
+    let (hour, minute, second) = moment.to_hms();
+    let date = moment.date();
+    Some(format!("{date}T{hour:02}:{minute:02}:{second:02}Z"))
+}

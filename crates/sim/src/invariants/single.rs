@@ -1,0 +1,90 @@
+//! A transaction id is paid at most once, however many tries its requests need. This is required
+//! under the same assumptions as agreement (see [`super::is_binding`]). Once the faults are over, a
+//! request that t honest trustees approve does not expire unpaid.
+
+use std::collections::BTreeSet;
+
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{Request, RequestState};
+use quorate_protocol::{NodeId, TxId};
+
+use super::is_binding;
+use super::liveness::is_asked;
+use crate::calls;
+use crate::world::World;
+use crate::world::happening::{Happening, Invariant, Sort};
+
+/// How long after the faults an approved request may stay unpaid.
+const PAID_WITHIN_MS: u64 = 50_000;
+
+/// From this try on, the wait before the next one can be longer than [`PAID_WITHIN_MS`].
+const SLOW_TRY: usize = 3;
+
+/// A request is paid once.
+#[derive(Default)]
+pub(super) struct Single {
+    requested: BTreeSet<TxId>,
+}
+
+impl Invariant for Single {
+    fn name(&self) -> &'static str {
+        "single"
+    }
+
+    fn watches(&self) -> &'static [Sort] {
+        &[Sort::Entry, Sort::Mined]
+    }
+
+    fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
+        let Happening::Entry { entry, .. } = what else {
+            return self.ends(world);
+        };
+        for event in &entry.events {
+            if let Some(Event::RequestChanged(changed)) = &event.event {
+                self.requested.extend(TxId::new(&event.tx_id));
+                changed
+                    .request
+                    .iter()
+                    .try_for_each(|it| in_time(world, it))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn ends(&mut self, world: &World) -> Result<(), String> {
+        if !is_binding(world) || !world.sees_clearly() {
+            return Ok(());
+        }
+        let state = world.store().views()[0].state();
+        for tx_id in &self.requested {
+            let ballots = state.ballots_of(tx_id);
+            let reserved = ballots
+                .iter()
+                .filter_map(|it| state.ballot(it)?.reservation.as_ref());
+            let payloads: BTreeSet<_> = reserved.map(|it| &it.payload).collect();
+            let paid = world.mined().filter(|mined| match world.safe() {
+                Some(_) => mined.payee == Some(calls::payee(tx_id)),
+                None => mined.succeeded && payloads.contains(&mined.payload),
+            });
+            if let times @ 2.. = paid.count() {
+                return Err(format!("{tx_id} is paid {times} times"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn in_time(world: &World, request: &Request) -> Result<(), String> {
+    let is_honest = |name: &&String| NodeId::new(name).is_ok_and(|it| !world.is_liar_id(&it));
+    let is_neglected = request.state() == RequestState::Expired
+        && world.now_ms() > world.plan().calm_ms + PAID_WITHIN_MS
+        && request.tries.len() < SLOW_TRY
+        && request.approved_by.iter().filter(is_honest).count() >= world.rules().threshold();
+    match is_neglected && is_asked(world) {
+        true => Err(format!(
+            "{} expires unpaid, although t honest trustees approve it",
+            request.tx_id
+        )),
+        false => Ok(()),
+    }
+}

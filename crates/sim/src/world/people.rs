@@ -1,0 +1,194 @@
+//! Simulates the people who make requests and answer them. An honest trustee acts through its own
+//! node, and repeats an act until that node's copy of the log shows it. A liar writes its statements
+//! straight to the log, never votes for what it has approved, and replays old approvals of others.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::{Event, OperatorAct};
+use quorate_protocol::state::WITH_REQUESTS;
+use quorate_protocol::statement::{RequestBody, parse};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{
+    BoardEntry, BoardOp, RequestAct, RequestState, SignedStatement, Supports,
+};
+use quorate_protocol::{NodeId, TxId, Value};
+
+use super::{Due, World};
+use crate::calls;
+use crate::tx::Tx;
+
+/// How often people look whether their acts have arrived.
+const LOOK_MS: u64 = 300;
+
+/// How long after the faults people still repeat an act.
+const PATIENCE_MS: u64 = 5_000;
+
+struct Intention {
+    member: usize,
+    /// The expiry of an answer is filled in when its request is known.
+    said: RequestBody,
+}
+
+#[derive(Default)]
+pub(super) struct People {
+    intentions: Vec<Intention>,
+    looking: bool,
+    /// The latest approval of each member for each transaction.
+    approvals: BTreeMap<(NodeId, TxId), SignedStatement>,
+    /// Approvals that were taken back, and that a liar has yet to replay.
+    stale: Vec<SignedStatement>,
+}
+
+impl World {
+    pub(super) fn intend(
+        &mut self,
+        member: usize,
+        act: RequestAct,
+        tx: Tx,
+        of: u64,
+        lasts_ms: u64,
+    ) {
+        let tx_id = tx.id();
+        let choice = calls::choice(self.rules(), &tx_id, Value::Number(of).into());
+        let Some(value) = choice.value().cloned() else {
+            return;
+        };
+        // A person who changes their mind stops repeating the earlier answer.
+        self.people.intentions.retain(|it| {
+            let are_answers = ![act, it.said.act].contains(&RequestAct::Request);
+            !(are_answers && it.member == member && it.said.tx_id == tx_id)
+        });
+        let said = RequestBody::new(act, tx_id, value, self.true_wall() + lasts_ms);
+        let intention = Intention { member, said };
+        if !self.pursue(&intention) {
+            self.people.intentions.push(intention);
+        }
+        self.look_again();
+    }
+
+    fn look_again(&mut self) {
+        let has_work = !self.people.intentions.is_empty() || !self.people.stale.is_empty();
+        if has_work && !std::mem::replace(&mut self.people.looking, true) {
+            self.schedule(LOOK_MS, Due::People);
+        }
+    }
+
+    pub(super) fn pursue_intentions(&mut self) {
+        self.people.looking = false;
+        self.announce_for_liars();
+        let mut intentions = std::mem::take(&mut self.people.intentions);
+        if self.now < self.plan.calm_ms + PATIENCE_MS {
+            intentions.retain(|it| !self.pursue(it));
+            self.people.intentions = intentions;
+        }
+        let liar = self
+            .plan
+            .liars
+            .keys()
+            .copied()
+            .find(|it| self.is_member(*it));
+        for approval in std::mem::take(&mut self.people.stale) {
+            if let Some(liar) = liar {
+                self.write_request(liar, approval);
+            }
+        }
+        self.look_again();
+    }
+
+    /// Requests need every member to have announced their protocol version. A liar without an engine
+    /// does that here, because otherwise its schedules would have no requests.
+    fn announce_for_liars(&mut self) {
+        for liar in self.plan.liars.keys().copied().collect::<Vec<_>>() {
+            let (place, state) = (&self.places[liar], self.store.views[0].state());
+            let holds_back = state
+                .holding_back(WITH_REQUESTS)
+                .any(|it| *it == place.node_id);
+            if holds_back && !place.runs_engine {
+                let supports = Supports {
+                    generation: state.member(&place.node_id).map_or(0, |it| it.generation),
+                    protocol: WITH_REQUESTS,
+                };
+                self.log_compose(liar, vec![Said::Supports(supports)], self.true_wall(), 0);
+            }
+        }
+    }
+
+    /// Acts once more, unless the act has arrived. Returns whether nothing more has to be done.
+    fn pursue(&mut self, Intention { member, said }: &Intention) -> bool {
+        let (place, is_liar) = (&self.places[*member], self.is_liar_member(*member));
+        let state = match place.engine() {
+            _ if !self.is_member(*member) => return true,
+            _ if is_liar => self.store.views[place.view].state(),
+            Some(engine) => engine.state(),
+            None => return false,
+        };
+        let known = state.requested(&said.tx_id);
+        let mut said = said.clone();
+        match (known.and_then(|it| it.of_value(&said.value)), said.act) {
+            (Some(_), RequestAct::Request) => return true,
+            (None, RequestAct::Request) if said.expires_ms > self.true_wall() => {}
+            (None, RequestAct::Request) => return true,
+            (None, _) => return false,
+            (Some(request), act) => {
+                let is_answering = place
+                    .engine()
+                    .is_some_and(|it| it.is_answering(&said.tx_id));
+                if is_answering && !is_liar {
+                    return false;
+                }
+                if request.answer_of(&place.node_id) == act {
+                    return true;
+                }
+                said.expires_ms = request.expires_ms;
+            }
+        }
+        if is_liar {
+            if said.act != RequestAct::Request {
+                said.counter = self.true_wall();
+            }
+            self.write_request(*member, self.cluster.say(*member, &said));
+        } else {
+            let act = OperatorAct::Request(said);
+            self.request(*member, |request| Event::Operate { request, act });
+        }
+        false
+    }
+
+    fn write_request(&mut self, writer: usize, signed: SignedStatement) {
+        let op = BoardOp {
+            op: Some(Op::Request(signed)),
+        };
+        self.log_say(writer, &op, self.true_wall(), 1);
+    }
+
+    /// Remembers the approvals in the log, so that a liar can replay those that are taken back.
+    pub(super) fn follow_requests(&mut self, entry: &BoardEntry) {
+        let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|it| it.op.as_ref()) else {
+            return;
+        };
+        let Ok((header, said)) = parse::<RequestBody>(&signed.statement) else {
+            return;
+        };
+        let (people, key) = (&mut self.people, (header.node_id, said.tx_id));
+        match said.act {
+            RequestAct::Approve => drop(people.approvals.insert(key, signed.clone())),
+            RequestAct::Request => {}
+            _ => people.stale.extend(people.approvals.remove(&key)),
+        }
+        self.look_again();
+    }
+
+    /// Whether a person still acts, or a request can still be paid without one.
+    pub(super) fn has_requests_under_way(&self) -> bool {
+        let state = self.store.views[0].state();
+        let mut all = state.requests().map(|(_, requested)| requested);
+        !self.people.intentions.is_empty()
+            || all.any(|requested| {
+                requested.all.iter().any(|request| {
+                    state.request_state(requested, request) == RequestState::Released
+                        || state.approvers(request).count() >= state.rules().threshold()
+                })
+            })
+    }
+}
