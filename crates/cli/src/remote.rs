@@ -132,8 +132,16 @@ impl RemoteArgs {
                  use-context NAME`, or give --endpoint, --cacert, --cert and --key",
             ));
         }
+        // Policies tell people apart by their certificates, so --cert replaces the context's one.
+        // The environment's certificate belongs to the environment's endpoint, and does not.
+        let default = std::env::var_os("QUORATE_CERT").map(PathBuf::from);
+        let has_own_cert = self.cert.is_some() && self.cert != default;
         let target = |name: String| {
-            let context = contexts.named(&name)?.clone();
+            let known = contexts.named(&name)?;
+            let context = match has_own_cert {
+                true => self.with_flags(&known.endpoint, Some(known))?,
+                false => known.clone(),
+            };
             Ok(Target {
                 name,
                 context,
@@ -189,6 +197,10 @@ impl RemoteArgs {
             None => None,
             Some(name) => Some(Contexts::load(&Contexts::path()?)?.named(name)?.clone()),
         };
+        self.with_flags(endpoint, context.as_ref())
+    }
+
+    fn with_flags(&self, endpoint: &str, known: Option<&Context>) -> Outcome<Context> {
         let file = |flag: &str, given: &Option<PathBuf>, known: Option<&PathBuf>| {
             let given = given.as_deref().map(absolute);
             given.or_else(|| known.cloned()).ok_or_else(|| {
@@ -198,7 +210,6 @@ impl RemoteArgs {
                 ))
             })
         };
-        let known = context.as_ref();
         let cert = file("cert", &self.cert, known.map(|c| &c.cert))?;
         let key = file("key", &self.key, known.map(|c| &c.key))?;
         // A certificate from --cert is also tried as an operator's, and the node checks its role.
