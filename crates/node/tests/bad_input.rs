@@ -111,7 +111,13 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
             let result = call(channel, method, garbage).await;
             refused(result, Code::InvalidArgument, "MALFORMED_REQUEST");
         }
-        let large = vec![0; 300 * 1024];
+        // Calls with up to 1,000 items may have 2 MiB.
+        let kib = if method.contains("RequestService") {
+            2_100
+        } else {
+            300
+        };
+        let large = vec![0; kib * 1024];
         let result = call(channel, method, &large).await;
         refused(result, Code::InvalidArgument, "REQUEST_TOO_LARGE");
         let status = truncated(channel, method).await;

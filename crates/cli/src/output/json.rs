@@ -158,6 +158,7 @@ mod tests {
             "reason",
             "revision",
             "path",
+            "continued_as",
         ];
         let mut names: Vec<_> = names.iter().map(String::as_str).collect();
         names.sort_unstable();

@@ -36,8 +36,10 @@ impl Invariant for Single {
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
-        let Happening::Entry { entry, .. } = what else {
-            return self.ends(world);
+        let entry = match what {
+            Happening::Entry { entry, .. } => entry,
+            Happening::Mined(_) => return self.ends(world),
+            _ => return Ok(()),
         };
         for event in &entry.events {
             if let Some(Event::RequestChanged(changed)) = &event.event {
