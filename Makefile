@@ -34,6 +34,11 @@ demo: build ## Build, then run eight scenarios on five trustees; fails if any ou
 dev: build ## Build, then run five trustees on this machine until Ctrl-C
 	$(QUORATE) dev
 
+.PHONY: bridge
+bridge: build ## Build, then pay a deposit from one local chain on another, with no human step
+	@tools/setup chain
+	examples/bridge/run.py --quorate $(QUORATE)
+
 .PHONY: cluster
 cluster: build ## Start three etcd members, PostgreSQL and five nodes on this machine, in the background
 	@tools/setup cluster
@@ -194,6 +199,34 @@ bench-idle: ## Count the requests of an idle node on each network profile, in re
 invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of the five trustees are killed (5 minutes)
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_invoices
+
+.PHONY: spreadsheet
+spreadsheet: ## Pay a spreadsheet of 200 rows on geth, with one row tampered with, one declined and one node down
+	@tools/setup test
+	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_rows
+
+.PHONY: bridge-load
+bridge-load: ## Let a watcher catch up on 100,000 blocks, and on 1,000 events in one block
+	@tools/setup test
+	cargo test --workspace --locked --test cli -- --ignored --nocapture a_watcher_catches_up
+
+.PHONY: bench-requests
+bench-requests: ## Measure the import of 10,000 rows, the inbox, and the memory of an export
+	@tools/setup chain
+	cargo build --locked --profile measure -p quorate-cli
+	tools/bench-requests $(TARGET)/measure/quorate
+
+.PHONY: bench-policy
+bench-policy: ## Measure what a policy with 10,000 payees and 100 rules adds to a vote
+	@tools/setup build
+	cargo build --locked --profile test --workspace --example policy
+	$(TARGET)/debug/examples/policy
+
+.PHONY: bench-signals
+bench-signals: ## Tune and measure the anomaly signals on simulated ballots, and compare them with an isolation forest
+	@tools/setup build
+	cargo build --locked --profile test --workspace --example signals
+	$(TARGET)/debug/examples/signals
 
 .PHONY: load-test
 load-test: ## Run 1,000 ballots on ten nodes with t = 7 and three liars, and check that each liar is banned and nothing is paid twice

@@ -54,6 +54,58 @@ groups:
         annotations:
           summary: "Other trustees have opened ballots on which this trustee has not voted."
           runbook: docs/alerts.md#quoratevotewanted
+  - name: Policy
+    rules:
+      - alert: QuoratePaused
+        expr: 'max by (job, instance) (quorate_policy_trouble{trouble="paused"}) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: "A trustee is paused, so its node approves, votes for and decides nothing."
+          runbook: docs/alerts.md#quoratepaused
+      - alert: QuoratePolicyInvalid
+        expr: 'max by (job, instance) (quorate_policy_trouble{trouble="policy_invalid"}) > 0'
+        labels:
+          severity: critical
+        annotations:
+          summary: "A node's policy file is missing or has a mistake."
+          runbook: docs/alerts.md#quoratepolicyinvalid
+      - alert: QuorateAutomationStopped
+        expr: 'max by (job, instance) (quorate_policy_trouble{trouble="automation_stopped"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A watcher or a callback cannot work, so its node does not approve automatically."
+          runbook: docs/alerts.md#quorateautomationstopped
+      - alert: QuoratePolicyRefused
+        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="policy_refused"}[10m])) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: "A trustee's policy has refused a request, an approval or a vote."
+          runbook: docs/alerts.md#quoratepolicyrefused
+      - alert: QuorateEventUnpaid
+        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="event_unpaid"}[10m])) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: "A watcher has found a final event that it cannot pay."
+          runbook: docs/alerts.md#quorateeventunpaid
+      - alert: QuoratePaymentAnomaly
+        expr: 'max by (job, instance) (increase(quorate_alerts_total{alert="payment_anomaly"}[10m])) > 0'
+        labels:
+          severity: warning
+        annotations:
+          summary: "A request has a look-alike payee or an unusually large amount."
+          runbook: docs/alerts.md#quoratepaymentanomaly
+      - alert: QuorateTrusteeAnomaly
+        expr: 'max by (job, node_id, signal) (quorate_trustee_signal) > 0'
+        labels:
+          severity: info
+        annotations:
+          summary: "A trustee votes differently than it used to."
+          runbook: docs/alerts.md#quoratetrusteeanomaly
   - name: Submissions
     rules:
       - alert: QuorateSubmissionLatency

@@ -1283,3 +1283,130 @@ tests:
             exp_annotations:
               summary: "A node has lost the record of its PBFT votes, and does not count towards the quorum for now."
               runbook: docs/alerts.md#quoratereplicaquiet
+  - interval: 5s
+    input_series:
+      - series: 'quorate_policy_trouble{trouble="paused",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuoratePaused
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuoratePaused
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A trustee is paused, so its node approves, votes for and decides nothing."
+              runbook: docs/alerts.md#quoratepaused
+  - interval: 5s
+    input_series:
+      - series: 'quorate_policy_trouble{trouble="policy_invalid",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuoratePolicyInvalid
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuoratePolicyInvalid
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A node's policy file is missing or has a mistake."
+              runbook: docs/alerts.md#quoratepolicyinvalid
+  - interval: 5s
+    input_series:
+      - series: 'quorate_policy_trouble{trouble="automation_stopped",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateAutomationStopped
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateAutomationStopped
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A watcher or a callback cannot work, so its node does not approve automatically."
+              runbook: docs/alerts.md#quorateautomationstopped
+  - interval: 5s
+    input_series:
+      - series: 'quorate_alerts_total{alert="policy_refused",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuoratePolicyRefused
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuoratePolicyRefused
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A trustee's policy has refused a request, an approval or a vote."
+              runbook: docs/alerts.md#quoratepolicyrefused
+  - interval: 5s
+    input_series:
+      - series: 'quorate_alerts_total{alert="event_unpaid",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateEventUnpaid
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateEventUnpaid
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A watcher has found a final event that it cannot pay."
+              runbook: docs/alerts.md#quorateeventunpaid
+  - interval: 5s
+    input_series:
+      - series: 'quorate_alerts_total{alert="payment_anomaly",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuoratePaymentAnomaly
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuoratePaymentAnomaly
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "A request has a look-alike payee or an unusually large amount."
+              runbook: docs/alerts.md#quoratepaymentanomaly
+  - interval: 5s
+    input_series:
+      - series: 'quorate_trustee_signal{node_id="node3",signal="VOTES_FIRST",job="quorate",instance="node1"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 45s
+        alertname: QuorateTrusteeAnomaly
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateTrusteeAnomaly
+        exp_alerts:
+          - exp_labels:
+              severity: info
+              job: "quorate"
+              node_id: "node3"
+              signal: "VOTES_FIRST"
+            exp_annotations:
+              summary: "A trustee votes differently than it used to."
+              runbook: docs/alerts.md#quoratetrusteeanomaly

@@ -3,7 +3,7 @@
 //     node tools/browser/requests.mjs QUORATE TOOLS_DIR PICTURES_DIR
 
 import assert from "node:assert/strict";
-import { appendFileSync, readFileSync } from "node:fs";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 
@@ -179,6 +179,51 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await inspect(page, "proposal");
     await follow("Vote for this change…");
     await sees("main", "3 of 3, instead of 2 of 3");
+  });
+
+  await t.test("the policy shows its limits, holds a look-alike payee, and names a mistake", async () => {
+    const file = join(dirname(dev.cluster.nodes[0].config), "data/policy.toml");
+    const policy = `limit = [{ name = "dollars per day", amount = "20000 USDC", window = "24h" }]
+rule = [
+  { name = "unusual payees", signals = ["LOOKALIKE_PAYEE"], result = "hold", delay = "24h" },
+  { name = "known payees", payees = ["address-book"], result = "allow" },
+]
+`;
+    writeFileSync(file, policy);
+    await follow("Policy");
+    await sees("tr", /dollars per day.*300\.25.*19699\.75/);
+    await inspect(page, "policy");
+    const payee = `${ACME.slice(0, 8)}${"0".repeat(30)}${ACME.slice(-4)}`.toLowerCase();
+    await post("/requests", { items: [{ txId: "inv-21", order: { payee, amount: "5", asset: "USDC" } }] });
+    await follow("Inbox");
+    await box("inv-21").check();
+    await press("Approve…");
+    await sees("#reviewed", `begins and ends like ${ACME}`);
+    await sees(".ruling", "unusual payees");
+    await inspect(page, "review-held");
+    await press("Approve 1 request");
+    await inspect(page, "held");
+    await follow("Policy");
+    appendFileSync(file, "colour = 1\n");
+    await sees("#banner", /policy\.toml, line 6.*colour/);
+    writeFileSync(file, policy);
+    await page.locator("#banner p").waitFor({ state: "detached" });
+  });
+
+  await t.test("every page shows a pause until the trustee resumes", async () => {
+    await follow("Policy");
+    await follow("Pause…");
+    await inspect(page, "pause");
+    await press("Pause");
+    await follow("Inbox");
+    await sees("#banner", "This trustee is paused");
+    await inspect(page, "paused");
+    await follow("This trustee is paused");
+    await follow("Resume…");
+    await press("Resume");
+    await follow("Policy");
+    await sees("a.button", "Pause…");
+    assert.equal(await page.locator("#banner p").count(), 0);
   });
   assert.deepEqual(troubles, []);
 });

@@ -324,3 +324,52 @@ pub struct VoteRequest {
     /// The node's time of the request, in milliseconds since the Unix epoch.
     pub requested_ms: u64,
 }
+
+/// A row of `policy_results`: what a trustee's policy said about a value.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PolicyResult {
+    /// The transaction.
+    pub tx_id: TxId,
+    /// The trustee.
+    pub node_id: NodeId,
+    /// `request`, `approval`, `vote` or `callback`.
+    pub occasion: &'static str,
+    /// The names of the clients that asked, with commas between them.
+    pub client: String,
+    /// The value, as in [`VoteRequest::choice`].
+    pub choice: String,
+    /// The result and its rule.
+    pub ruling: quorate_protocol::wire::PolicyRuling,
+    /// Identifies the policy's text.
+    pub fingerprint: String,
+    /// The node's time, in milliseconds since the Unix epoch.
+    pub ruled_ms: u64,
+}
+
+impl PolicyResult {
+    /// The text columns, in the table's order.
+    pub(crate) fn texts(&self) -> Vec<String> {
+        let texts = [
+            self.tx_id.as_str(),
+            self.node_id.as_str(),
+            self.occasion,
+            &self.client,
+            &self.choice,
+            &self.ruling.result,
+            &self.ruling.rule,
+            &self.ruling.message,
+            if self.ruling.enforced {
+                "enforce"
+            } else {
+                "report"
+            },
+            &self.fingerprint,
+        ];
+        let key = blake3::hash(texts.join("\0").as_bytes()).to_hex();
+        texts
+            .into_iter()
+            .chain([&key[..32]])
+            .map(str::to_owned)
+            .collect()
+    }
+}

@@ -141,6 +141,15 @@ pub trait AuditStore: Send + Sync + 'static {
     /// The same as for [`Self::record_transactions`].
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError>;
 
+    /// Records the results of a trustee's policy. A repeated result keeps its first time.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn record_policy_results(
+        &self,
+        rows: &[crate::rows::PolicyResult],
+    ) -> Result<(), AuditError>;
+
     /// How many submissions are PENDING, and how many are archived. Counts rows: ask it
     /// seldom.
     ///

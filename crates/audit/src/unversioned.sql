@@ -20,3 +20,21 @@ CREATE TABLE IF NOT EXISTS vote_requests (
     requested_ms BIGINT NOT NULL,
     PRIMARY KEY (tx_id, node_id, serial, choice)
 );
+
+-- What each trustee's own policy said about a value, and when it first said so.
+CREATE TABLE IF NOT EXISTS policy_results (
+    tx_id TEXT NOT NULL,
+    node_id TEXT NOT NULL,
+    occasion TEXT NOT NULL,
+    client TEXT NOT NULL,
+    choice TEXT NOT NULL,
+    result TEXT NOT NULL,
+    rule TEXT NOT NULL,
+    message TEXT NOT NULL,
+    mode TEXT NOT NULL,
+    fingerprint TEXT NOT NULL,
+    -- A hash of all columns above, so that a repeated write adds no row.
+    row_key TEXT NOT NULL,
+    ruled_ms BIGINT NOT NULL,
+    PRIMARY KEY (tx_id, row_key)
+);

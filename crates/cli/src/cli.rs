@@ -6,9 +6,9 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use crate::commands::requests::{addresses, answer, export, inbox, request};
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
-    drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, peers,
-    reconcile, reputation, rules, run, safe, send, status, surface, trace, ui, unban, verify,
-    version, violations, vote, watch,
+    drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, pause,
+    peers, policy, reconcile, reputation, rules, run, safe, send, status, surface, trace, ui,
+    unban, verify, version, violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
@@ -61,6 +61,9 @@ enum Command {
     Withdraw(answer::WithdrawArgs),
     Export(export::ExportArgs),
     Addresses(addresses::AddressesArgs),
+    Policy(policy::PolicyArgs),
+    Pause(pause::PauseArgs),
+    Resume(pause::ResumeArgs),
     Vote(vote::VoteArgs),
     Status(status::StatusArgs),
     Watch(watch::WatchArgs),
@@ -116,6 +119,9 @@ impl Cli {
             Command::Withdraw(args) => answer::withdraw(args, out).await,
             Command::Export(args) => export::run(args, out).await,
             Command::Addresses(args) => addresses::run(args, out).await,
+            Command::Policy(args) => policy::run(args, out).await,
+            Command::Pause(args) => pause::pause(args, out).await,
+            Command::Resume(args) => pause::resume(args, out).await,
             Command::Vote(args) => vote::run(args, out).await,
             Command::Status(args) => status::run(args, out).await,
             Command::Watch(args) => watch::run(args, out).await,

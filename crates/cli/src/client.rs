@@ -1,9 +1,10 @@
-//! The gRPC client for a node's `VoteService` and `RequestService`. It connects with mutual TLS,
+//! The gRPC client for a node's vote, request and policy services. It connects with mutual TLS,
 //! has one function for each RPC method, and turns errors into a [`Failure`] with advice.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::{ClusterId, Rules};
@@ -11,12 +12,13 @@ use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
     AnswerRequestsRequest, AnswerRequestsResponse, Ballot, CreateRequestsRequest,
-    CreateRequestsResponse, GetAddressBookRequest, GetAddressBookResponse, GetCertificateRequest,
-    GetCertificateResponse, GetPaymentRequest, GetPaymentResponse, GetRulesRequest,
-    GetRulesResponse, ListPaymentsRequest, ListPaymentsResponse, ListRequest, ListResponse,
-    PayloadEncoding, ReviewRequest, ReviewResponse, SimulateRequest, SimulateResponse,
-    StatusRequest, SubmitRequest, SubmitResponse, SubmitStreamRequest, SubmitStreamResponse,
-    WatchRequest, WatchResponse,
+    CreateRequestsResponse, ExplainPolicyRequest, ExplainPolicyResponse, GetAddressBookRequest,
+    GetAddressBookResponse, GetCertificateRequest, GetCertificateResponse, GetPaymentRequest,
+    GetPaymentResponse, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse,
+    ListPaymentsRequest, ListPaymentsResponse, ListRequest, ListResponse, PauseRequest,
+    PauseResponse, PayloadEncoding, ResumeRequest, ResumeResponse, ReviewRequest, ReviewResponse,
+    SimulateRequest, SimulateResponse, StatusRequest, SubmitRequest, SubmitResponse,
+    SubmitStreamRequest, SubmitStreamResponse, WatchRequest, WatchResponse,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -38,6 +40,7 @@ pub(crate) struct Client {
     timeout: Duration,
     inner: VoteServiceClient<Channel>,
     requests: RequestServiceClient<Channel>,
+    policy: PolicyServiceClient<Channel>,
 }
 
 impl Client {
@@ -49,12 +52,14 @@ impl Client {
         let channel = channel(&target.context)?;
         let requests =
             RequestServiceClient::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_LEN);
+        let policy = PolicyServiceClient::new(channel.clone());
         let inner = VoteServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_LEN);
         Ok(Self {
             endpoint: target.context.endpoint.clone(),
             timeout: target.timeout,
             inner,
             requests,
+            policy,
         })
     }
 
@@ -143,43 +148,6 @@ impl Client {
             .into_inner())
     }
 
-    /// Says what values would do. Nothing is signed.
-    pub(crate) async fn review(&self, request: ReviewRequest) -> Outcome<ReviewResponse> {
-        let mut inner = self.requests.clone();
-        let answer = self.call(request, async |it| inner.review(it).await);
-        answer.await.map_err(explain_old_node)
-    }
-
-    /// Brings requests into the replicated log.
-    pub(crate) async fn create_requests(
-        &self,
-        request: CreateRequestsRequest,
-    ) -> Outcome<CreateRequestsResponse> {
-        let mut inner = self.requests.clone();
-        let answer = self.call(request, async |it| inner.create_requests(it).await);
-        answer.await.map_err(explain_old_node)
-    }
-
-    /// Approves, declines or withdraws.
-    pub(crate) async fn answer_requests(
-        &self,
-        request: AnswerRequestsRequest,
-    ) -> Outcome<AnswerRequestsResponse> {
-        let mut inner = self.requests.clone();
-        let answer = self.call(request, async |it| inner.answer_requests(it).await);
-        answer.await.map_err(explain_old_node)
-    }
-
-    /// One page of the inbox, the open requests or the history.
-    pub(crate) async fn list_payments(
-        &self,
-        request: ListPaymentsRequest,
-    ) -> Outcome<ListPaymentsResponse> {
-        let mut inner = self.requests.clone();
-        let answer = self.call(request, async |it| inner.list_payments(it).await);
-        answer.await.map_err(explain_old_node)
-    }
-
     /// The requests and the ballots of a transaction id.
     pub(crate) async fn get_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
         let mut inner = self.requests.clone();
@@ -208,11 +176,45 @@ impl Client {
     }
 }
 
-/// Adds advice to the failure of a node that has no `RequestService`.
+macro_rules! methods {
+    ($($(#[$doc:meta])* $service:ident.$name:ident: $request:ident -> $answer:ident;)*) => {
+        impl Client {
+            $(
+                $(#[$doc])*
+                pub(crate) async fn $name(&self, request: $request) -> Outcome<$answer> {
+                    let mut inner = self.$service.clone();
+                    let answer = self.call(request, async |it| inner.$name(it).await);
+                    answer.await.map_err(explain_old_node)
+                }
+            )*
+        }
+    };
+}
+
+methods! {
+    /// Says what values would do. Nothing is signed.
+    requests.review: ReviewRequest -> ReviewResponse;
+    /// Brings requests into the replicated log.
+    requests.create_requests: CreateRequestsRequest -> CreateRequestsResponse;
+    /// Approves, declines or withdraws.
+    requests.answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
+    /// One page of the inbox, the open requests or the history.
+    requests.list_payments: ListPaymentsRequest -> ListPaymentsResponse;
+    /// The state of the trustee's policy.
+    policy.get_policy: GetPolicyRequest -> GetPolicyResponse;
+    /// Says which rule decides a value.
+    policy.explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
+    /// Pauses the trustee.
+    policy.pause: PauseRequest -> PauseResponse;
+    /// Ends a pause.
+    policy.resume: ResumeRequest -> ResumeResponse;
+}
+
+/// Adds advice to the failure of a node that lacks a service.
 fn explain_old_node(failure: Failure) -> Failure {
     match failure.code() {
         Some(Code::Unimplemented) => {
-            failure.hint("upgrade the node, because its version does not support requests")
+            failure.hint("upgrade the node, because its version does not support this command")
         }
         _ => failure,
     }

@@ -368,6 +368,14 @@ fn with_ethereum(seen: &mut Seen) {
     ];
     seen.run(home, "vote", &pay);
     seen.run(home, "give-up", &["late"]);
+    seen.run(home, "policy init", &[]);
+    seen.run(home, "policy check", &[]);
+    seen.run(home, "policy replay", &[]);
+    crate::policy::install(home, &dev, quorate_node::policy::TEMPLATE);
+    crate::policy::until_policy(home, "node1", |it| it["limits"][0].is_object());
+    seen.run(home, "pause", &[]);
+    seen.run(home, "policy explain", &["bill"]);
+    seen.run(home, "resume", &[]);
 }
 
 fn with_requests(home: &Home, seen: &mut Seen, payee: &str) {

@@ -24,6 +24,7 @@ mod operator;
 mod output;
 mod pbft;
 mod playground;
+mod policy;
 mod reconcile;
 mod remote;
 mod requests;

@@ -10,11 +10,14 @@ use quorate_protocol::{Address, Domain, NodeId, TxId};
 mod clients;
 mod journal;
 mod operator;
+mod policy;
 mod stores;
 
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
+pub(crate) use policy::{Approver, Consent};
+pub use policy::{Consents, Mandate, PolicyRecords, Ruled};
 pub use quorate_protocol::delivery::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
@@ -67,6 +70,8 @@ pub enum Event {
         /// What is done.
         act: OperatorAct,
     },
+    /// The trustee's policy or address book has changed.
+    Mandate(Mandate),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.
@@ -347,6 +352,8 @@ pub enum Effect {
         /// run has reported them already.
         replayed: bool,
     },
+    /// Record a result of the policy.
+    Ruled(Box<Ruled>),
     /// Tell an operator.
     Alert(Alert),
 }

@@ -9,6 +9,8 @@
 pub mod api;
 mod engine;
 pub mod gossip;
+pub mod policy;
+pub mod signals;
 
 pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;

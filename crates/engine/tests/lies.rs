@@ -344,6 +344,7 @@ fn statements_signed_elsewhere_are_checked() {
     let now = world.wall();
     let hand_in = |world: &mut ByHand, signed, tx_id| {
         let submit = Submit {
+            client: String::new(),
             tx_id,
             handed: Handed::Statement(signed),
             wait: Wait::Recorded,

@@ -376,6 +376,7 @@ fn a_statement_that_has_become_too_old_must_be_signed_again() {
     let vote = world.cluster.vote(0, &id, number(1), world.wall());
     let hand_in = |world: &mut ByHand, signed| {
         let submit = Submit {
+            client: String::new(),
             tx_id: None,
             handed: Handed::Statement(signed),
             wait: Wait::Recorded,

@@ -26,7 +26,7 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 18] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 22] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -61,6 +61,10 @@ pub(crate) const ROUTES: [(&str, &str, &str); 18] = [
     ("get", "/v1/payments", "RequestService/ListPayments"),
     ("get", "/v1/payments/{tx_id}", "RequestService/GetPayment"),
     ("get", "/v1/address-book", "RequestService/GetAddressBook"),
+    ("get", "/v1/policy", "PolicyService/GetPolicy"),
+    ("post", "/v1/policy/explain", "PolicyService/ExplainPolicy"),
+    ("post", "/v1/pause", "PolicyService/Pause"),
+    ("post", "/v1/resume", "PolicyService/Resume"),
 ];
 
 pub(crate) const PROOF: &str = "/v1/ballots/{tx_id}/proof";

@@ -82,6 +82,10 @@ impl Problem {
 
 impl From<Status> for Problem {
     fn from(status: Status) -> Self {
+        if status.code() == Code::Unimplemented {
+            let message = "the node's version does not support this: upgrade the node";
+            return Self::new(StatusCode::NOT_IMPLEMENTED, "NODE_TOO_OLD", message);
+        }
         let details = status.get_error_details();
         // A node names a reason for all that it refuses.
         let Some(info) = details.error_info() else {

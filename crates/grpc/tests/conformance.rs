@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 223] = messages![
+const MESSAGES: [(&str, Again); 236] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -252,6 +252,19 @@ const MESSAGES: [(&str, Again); 223] = messages![
     ReviewResponse,
     Total,
     Warning,
+    PolicyRuling,
+    Paused,
+    LimitUse,
+    ProgramState,
+    TrusteeSignal,
+    GetPolicyRequest,
+    GetPolicyResponse,
+    ExplainPolicyRequest,
+    ExplainPolicyResponse,
+    PauseRequest,
+    PauseResponse,
+    ResumeRequest,
+    ResumeResponse,
 ];
 
 #[test]

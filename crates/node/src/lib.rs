@@ -15,6 +15,7 @@
 pub mod config;
 pub mod offline;
 pub mod peers;
+pub mod policy;
 pub mod record;
 pub mod run;
 pub mod serve;

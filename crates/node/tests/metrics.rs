@@ -171,6 +171,8 @@ const NOT_HERE: &[(&str, &str)] = &[
     ("quorate_etcd_member_up", "there is no etcd"),
     ("quorate_etcd_db_size_bytes", "there is no etcd"),
     ("quorate_etcd_db_quota_bytes", "there is no etcd"),
+    ("quorate_policy_results_total", "there is no policy"),
+    ("quorate_trustee_signal", "no trustee votes unusually"),
     ("quorate_chain_height", "there is no Ethereum"),
     ("quorate_chain_requests_total", "there is no Ethereum"),
     ("quorate_wallet_balance", "there is no Ethereum"),

@@ -139,7 +139,7 @@ impl Post {
 
 type Requests = RequestServiceClient<Channel>;
 
-fn requests(cluster: &Cluster, i: usize, name: &str) -> Requests {
+pub(crate) fn requests(cluster: &Cluster, i: usize, name: &str) -> Requests {
     Requests::new(cluster.channel(i, &cluster.person(i, name)))
 }
 
@@ -147,7 +147,7 @@ fn not_now(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
 }
 
-async fn takes_requests(nodes: &[&NodeHandle]) {
+pub(crate) async fn takes_requests(nodes: &[&NodeHandle]) {
     for node in nodes {
         let look = |engine: &quorate_engine::Engine| {
             (engine.is_in_service() && engine.state().protocol() == PROTOCOL_VERSION).then_some(())
@@ -157,7 +157,11 @@ async fn takes_requests(nodes: &[&NodeHandle]) {
 }
 
 /// Requests the number 42 under each id, and returns the name of the first request.
-async fn create(mut at: Requests, ids: &[&str], memo: &str) -> Result<wire::RequestName, Status> {
+pub(crate) async fn create(
+    mut at: Requests,
+    ids: &[&str],
+    memo: &str,
+) -> Result<wire::RequestName, Status> {
     let item = |id: &&str| wire::RequestItem {
         tx_id: (*id).into(),
         what: Some(wire::request_item::What::Value(
@@ -195,7 +199,7 @@ async fn approve(mut at: Requests, name: &wire::RequestName) -> Result<(), Statu
 }
 
 /// Waits until `/ready` has a warning, or no longer has it, and returns its text.
-async fn warned(node: &NodeHandle, name: &str, wanted: bool) -> Option<String> {
+pub(crate) async fn warned(node: &NodeHandle, name: &str, wanted: bool) -> Option<String> {
     let text = |found: &Readiness| {
         let warning = found.warnings.iter().find(|(word, _)| *word == name);
         warning.map(|(_, text)| text.clone())

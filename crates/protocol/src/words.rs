@@ -112,6 +112,32 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
+/// Says in a sentence how a node uses its policy.
+pub fn policy_mode(mode: crate::wire::PolicyMode) -> &'static str {
+    use crate::wire::PolicyMode as Mode;
+    match mode {
+        Mode::Unspecified => "This node has no policy, so it signs whatever its clients ask for.",
+        Mode::Enforce => "This node approves and votes only for what its policy allows.",
+        Mode::Report => "The policy only reports, so this node signs whatever its clients ask for.",
+        Mode::Unusable => "This node has no valid policy, so it refuses all approvals and votes.",
+    }
+}
+
+/// Reads a duration such as `30s`, `15m`, `24h` or `7d`, and returns it in milliseconds.
+pub fn read_duration(text: &str) -> Option<u64> {
+    let units = [
+        ("s", 1),
+        ("m", 60),
+        ("min", 60),
+        ("h", 3_600),
+        ("d", 86_400),
+    ];
+    units.iter().find_map(|(unit, seconds)| {
+        let number: u64 = text.strip_suffix(unit)?.trim().parse().ok()?;
+        number.checked_mul(seconds * 1_000)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -67,10 +67,11 @@ fn number(act: &Act) -> usize {
         Act::Poor { .. } => 33,
         Act::Rules { .. } => 34,
         Act::Request { .. } => 35,
+        Act::Limit { .. } => 36,
     }
 }
 
-const ACTS: usize = 36;
+const ACTS: usize = 37;
 
 fn examples() -> Vec<(&'static str, Act)> {
     let vote = |choice, handed| Act::Vote {
@@ -246,6 +247,14 @@ fn examples() -> Vec<(&'static str, Act)> {
         ("fee 2", Act::Fee { attempt: 2 }),
         ("stranger", Act::Unexpected),
         ("revert tx-3", Act::Revert { tx: Tx(3) }),
+        (
+            "limit node1 9 for 500",
+            Act::Limit {
+                node: 0,
+                most: 9,
+                window_ms: 500,
+            },
+        ),
         ("give up tx-3", Act::GiveUp { tx: Tx(3) }),
         (
             "request node1 tx-3 7 for 500",

@@ -140,7 +140,7 @@ impl PostgresAudit {
         link.run_within(link::LIMIT, async |client: &mut Client| {
             let all = client.transaction().await.map_err(away)?;
             let version = schema::migrate(&all).await?;
-            for table in ["chain_transactions", "vote_requests"] {
+            for table in ["chain_transactions", "vote_requests", "policy_results"] {
                 schema::need_unversioned(&all, table).await?;
             }
             schema::grant_again(&all).await?;
@@ -255,6 +255,14 @@ impl AuditStore for PostgresAudit {
 
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
         self.run(async |client| write::vote_requests(client, rows).await)
+            .await
+    }
+
+    async fn record_policy_results(
+        &self,
+        rows: &[crate::rows::PolicyResult],
+    ) -> Result<(), AuditError> {
+        self.run(async |client| write::policy_results(client, rows).await)
             .await
     }
 

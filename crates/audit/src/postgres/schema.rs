@@ -48,6 +48,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("lost_rows", "SELECT, INSERT"),
     ("chain_transactions", "SELECT, INSERT, UPDATE"),
     ("vote_requests", "SELECT, INSERT"),
+    ("policy_results", "SELECT, INSERT"),
 ];
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.

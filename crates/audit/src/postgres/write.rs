@@ -461,3 +461,30 @@ pub(super) async fn vote_requests(
     .map_err(away)?;
     all.commit().await.map_err(away)
 }
+
+/// Records the results of a trustee's policy.
+pub(super) async fn policy_results(
+    client: &mut Client,
+    rows: &[crate::rows::PolicyResult],
+) -> Result<(), AuditError> {
+    let all = client.transaction().await.map_err(away)?;
+    super::schema::need_unversioned(&all, "policy_results").await?;
+    let mut columns: [Vec<String>; 11] = Default::default();
+    for row in rows {
+        columns
+            .iter_mut()
+            .zip(row.texts())
+            .for_each(|(column, text)| column.push(text));
+    }
+    let times: Vec<_> = rows.iter().map(|it| it.ruled_ms.cast_signed()).collect();
+    let sql = "INSERT INTO policy_results
+               SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[],
+                   $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[],
+                   $12::bigint[])
+               ON CONFLICT DO NOTHING";
+    let mut params: Vec<&(dyn tokio_postgres::types::ToSql + Sync)> =
+        columns.iter().map(|it| it as _).collect();
+    params.push(&times);
+    all.execute(sql, &params).await.map_err(away)?;
+    all.commit().await.map_err(away)
+}

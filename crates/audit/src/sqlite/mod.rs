@@ -203,6 +203,15 @@ impl AuditStore for SqliteAudit {
             .await
     }
 
+    async fn record_policy_results(
+        &self,
+        rows: &[crate::rows::PolicyResult],
+    ) -> Result<(), AuditError> {
+        let rows = rows.to_vec();
+        self.run(move |connection| write::policy_results(connection, &rows).map_err(away))
+            .await
+    }
+
     async fn mark(&self) -> Result<Mark, AuditError> {
         self.run(|connection| query::mark(connection)).await
     }

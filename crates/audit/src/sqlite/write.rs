@@ -396,3 +396,19 @@ pub(super) fn transactions(
     }
     all.commit()
 }
+
+/// Records the results of a trustee's policy.
+pub(super) fn policy_results(
+    connection: &mut Connection,
+    rows: &[crate::rows::PolicyResult],
+) -> rusqlite::Result<()> {
+    let all = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let sql = "INSERT OR IGNORE INTO policy_results VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+    for it in rows {
+        let texts = it.texts().into_iter().map(rusqlite::types::Value::from);
+        let row = texts.chain([it.ruled_ms.cast_signed().into()]);
+        all.prepare_cached(sql)?
+            .execute(rusqlite::params_from_iter(row))?;
+    }
+    all.commit()
+}

@@ -61,6 +61,27 @@ async fn transactions_are_recorded_once(place: &dyn AuditFixture) {
     let sum = "INSERT INTO one SELECT sum(requested_ms) FROM vote_requests";
     place.sql(sum).await.unwrap();
 
+    let result = |ruled_ms| crate::rows::PolicyResult {
+        tx_id: requests[0].tx_id.clone(),
+        node_id: requests[0].node_id.clone(),
+        occasion: "vote",
+        client: "ann".into(),
+        choice: "42".into(),
+        ruling: quorate_protocol::wire::PolicyRuling {
+            rule: "it's".into(),
+            ..Default::default()
+        },
+        fingerprint: String::new(),
+        ruled_ms,
+    };
+    store
+        .record_policy_results(&[result(9), result(10)])
+        .await
+        .unwrap();
+    let sum = "INSERT INTO one SELECT sum(ruled_ms) FROM policy_results
+               WHERE rule = 'it''s' AND client = 'ann' AND mode = 'report'";
+    place.sql(sum).await.unwrap();
+
     // An older version has not made the table. Only a role that owns the others can add it.
     place.sql("DROP TABLE chain_transactions").await.unwrap();
     let store = place.open(rules).await.unwrap();

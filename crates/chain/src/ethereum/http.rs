@@ -48,7 +48,10 @@ pub struct Answer {
     pub status: StatusCode,
     /// How long not to ask again, if it says so.
     pub retry_after: Option<Duration>,
-    pub(super) body: Bytes,
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The body.
+    pub body: Bytes,
 }
 
 impl Http {
@@ -162,6 +165,7 @@ impl Http {
                     .and_then(|s| s.parse().ok())
                     .map(Duration::from_secs),
                 body: body.map_err(|error| words(&*error))?.to_bytes(),
+                headers: head.headers,
             })
         };
         let late = |_| Err(format!("no answer within {} s", self.patience.as_secs()));

@@ -9,6 +9,7 @@
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
+//! | `source`, `signature` | read the events of another chain for a watcher |
 //! | `signer` | keys in files and in Web3Signer |
 
 mod account;
@@ -29,8 +30,10 @@ mod network;
 mod outcome;
 mod refusal;
 mod rpc;
+mod signature;
 mod signer;
 mod simulation;
+mod source;
 #[cfg(test)]
 mod tests;
 mod wallet;
@@ -57,8 +60,10 @@ pub use follower::forget_final_block;
 pub use gas::GasError;
 pub use network::{network_name, unsupported};
 pub use rpc::{Endpoints, RpcError};
+pub use signature::{Parameter, Signature};
 pub use signer::{Signer, Web3Signer};
 pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
+pub use source::{Source, SourceBlock, SourceError, SourceEvent};
 
 use self::blocks::{Header, trouble};
 use self::deliverer::Deliverer;

@@ -292,6 +292,11 @@ impl Endpoints {
         answers.enumerate().map(name).collect()
     }
 
+    /// How many endpoints there are.
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
     /// The host of an endpoint, by its index.
     pub(super) fn name(&self, of: usize) -> String {
         self.all[of].endpoint.to_string()

@@ -5,8 +5,8 @@
 //! arguments is split here, because alloy accepts an address with a wrong checksum, and has no
 //! way to put a quote into a quoted text.
 
-use alloy_dyn_abi::{DynSolType, DynSolValue, Specifier as _};
-use alloy_json_abi::Function;
+use alloy_dyn_abi::{DynSolType, DynSolValue};
+use quorate_chain::ethereum::Signature;
 use quorate_protocol::evm::abi;
 
 use super::typed::payee;
@@ -19,7 +19,6 @@ use crate::failure::{Failure, Outcome};
 /// `BAD_FUNCTION` and `BAD_ARGUMENT`, with what is wrong.
 pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
     let bad = |why: String| {
-        let why = why.split_whitespace().collect::<Vec<_>>().join(" ");
         Failure::named(
             "BAD_FUNCTION",
             format!("the function {function:?} is not valid: {why}"),
@@ -29,12 +28,8 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
              'transfer(address,uint256)', or give the encoded call with --call-data",
         )
     };
-    let parsed = Function::parse(&without_field_names(function.trim()))
-        .map_err(|error| bad(error.to_string()))?;
-    let types = parsed.inputs.iter().map(|input| input.resolve());
-    let types: Vec<_> = types
-        .collect::<Result<_, _>>()
-        .map_err(|e| bad(e.to_string()))?;
+    let signature = Signature::function(function).map_err(bad)?;
+    let types: Vec<_> = signature.params.into_iter().map(|it| it.kind).collect();
     let values = Reader(args).list(|i| types.get(i), None)?;
     if values.len() != types.len() {
         let why = format!(
@@ -45,40 +40,8 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
         return Err(Failure::named("BAD_ARGUMENT", why)
             .hint("separate the arguments with commas, as in --args 0x…,25000000"));
     }
-    // The selector follows from the one canonical spelling: `uint256` for `uint`, and no spaces.
-    let signature = parsed.name + &canonical(&DynSolType::Tuple(types));
     let encoded = DynSolValue::Tuple(values).abi_encode_params();
-    Ok([&abi::selector(&signature)[..], &encoded].concat())
-}
-
-/// Removes the names of a tuple's fields, which alloy accepts only for parameters.
-fn without_field_names(function: &str) -> String {
-    let (mut depth, mut follows_tuple, mut plain) = (0_usize, false, String::new());
-    for piece in function.split_inclusive(['(', ',', ')']) {
-        let text = piece.trim_end_matches(['(', ',', ')']);
-        let mark = &piece[text.len()..];
-        let kept = match text.split_whitespace().next() {
-            Some(word) if depth > 1 && follows_tuple && !word.starts_with('[') => "",
-            Some(word) if depth > 1 => word,
-            _ => text,
-        };
-        plain.extend([kept, mark]);
-        depth = (depth + usize::from(mark == "(")).saturating_sub((mark == ")").into());
-        follows_tuple = mark == ")";
-    }
-    plain
-}
-
-fn canonical(of: &DynSolType) -> String {
-    match of {
-        DynSolType::Tuple(types) => {
-            let types: Vec<_> = types.iter().map(canonical).collect();
-            format!("({})", types.join(","))
-        }
-        DynSolType::Array(of) => format!("{}[]", canonical(of)),
-        DynSolType::FixedArray(of, len) => format!("{}[{len}]", canonical(of)),
-        simple => simple.to_string(),
-    }
+    Ok([&abi::selector(&signature.canonical)[..], &encoded].concat())
 }
 
 fn bad_argument(arg: &str, why: &str) -> Failure {

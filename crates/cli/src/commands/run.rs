@@ -167,6 +167,7 @@ fn not_started(error: &StartError) -> Failure {
         | StartError::NotAMember(_)
         | StartError::Tls(_)
         | StartError::Notify(_)
+        | StartError::Policy(_)
         | StartError::OtherIdentity { .. } => Failure::usage(error).hint(
             "check the configuration. `quorate run --print-default-config` explains every key",
         ),

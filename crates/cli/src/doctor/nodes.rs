@@ -122,17 +122,29 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     for warning in &info.warnings {
         let level = match warning.cause.as_str() {
-            "revocations_ignored" | "trustee_banned" => Level::Bad,
-            "transactions_unrecorded" | "vote_requests_unrecorded" => Level::Warn,
+            "revocations_ignored" | "trustee_banned" | "policy_invalid" | "automation_stopped" => {
+                Level::Bad
+            }
+            "transactions_unrecorded"
+            | "vote_requests_unrecorded"
+            | "paused"
+            | "webhook_failing"
+            | "address_book_invalid" => Level::Warn,
             // The checks of the chain and of the trustees report the other warnings.
             _ => continue,
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
+        let page = match warning.cause.as_str() {
+            "paused" | "policy_invalid" | "automation_stopped" => "policy",
+            "webhook_failing" => "notifications",
+            "address_book_invalid" => "approvals",
+            _ => "operations",
+        };
         findings.add(
             level,
             "ready",
             (name, found),
-            "docs/operations.md has the procedure",
+            &format!("docs/{page}.md has the procedure"),
         );
     }
     match (info.in_service, info.ready) {

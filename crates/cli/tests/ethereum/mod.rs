@@ -2,6 +2,7 @@
 //! versions can be opened. The same trustees also run on the embedded ledger and without a chain.
 
 mod answers;
+mod bridge;
 mod cluster;
 mod dev;
 mod geth;

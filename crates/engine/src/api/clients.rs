@@ -37,6 +37,8 @@ pub struct Submit {
     pub handed: Handed,
     /// How far to wait.
     pub wait: Wait,
+    /// The name in the client's TLS certificate, for the policy.
+    pub client: String,
 }
 
 /// The result of a submitted vote.
@@ -139,6 +141,17 @@ pub enum Reject {
     /// A request, or an answer to one, is refused.
     #[error(transparent)]
     Request(#[from] RequestError),
+    /// The trustee's policy or its pause forbids this.
+    #[error("{why}")]
+    Policy {
+        /// A stable, upper-case reason.
+        reason: &'static str,
+        /// A human-readable description.
+        why: String,
+    },
+    /// The client's approval is stored, but the policy needs more before the trustee approves.
+    #[error("{0}")]
+    Held(String),
     /// The log refused the vote for a reason of its own.
     #[error("the replicated log refused the vote: {0}")]
     Refused(Refusal),

@@ -1,7 +1,9 @@
 //! The records of the journal, which is a node's own durable storage.
 
-use quorate_protocol::wire::{BallotState, SignedStatement};
+use quorate_protocol::wire::{BallotState, Paused, SignedStatement};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
+
+use super::Consents;
 
 /// A journal entry. Each kind has one slot per key; a later one replaces the
 /// earlier.
@@ -48,6 +50,23 @@ pub enum Record {
         tx_id: TxId,
         /// The approval. `None` empties the slot.
         approval: Option<Approval>,
+    },
+    /// What this trustee's clients have said about requests. There is one slot per transaction.
+    Consents {
+        /// The transaction.
+        tx_id: TxId,
+        /// The record. `None` empties the slot.
+        consents: Option<Consents>,
+    },
+    /// The trustee's pause. There is one slot, which `None` empties.
+    Pause(Option<Paused>),
+    /// When this node learned of a payment under a rolling limit, if the replicated log dates that
+    /// payment much earlier. There is one slot per nonce.
+    Learned {
+        /// The payment's nonce.
+        nonce: u64,
+        /// Milliseconds since the Unix epoch. `None` empties the slot.
+        time_ms: Option<u64>,
     },
     /// The address that a member has signed. There is one slot per member.
     Address {

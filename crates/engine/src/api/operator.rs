@@ -2,7 +2,7 @@
 
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::SignedStatement;
+use quorate_protocol::wire::{Paused, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 /// The most bytes that a direct message may have.
@@ -46,8 +46,10 @@ pub enum OperatorAct {
         /// Their document.
         document: Vec<u8>,
     },
-    /// Make a request, or answer one. The engine sets the counter. Clients may do this too.
-    Request(RequestBody),
+    /// Make a request, or answer one, for the client with this name. The engine sets the counter.
+    Request(RequestBody, String),
+    /// Pause the trustee, or resume with `None`.
+    Pause(Option<Paused>),
     /// Hand a message to another trustee's node.
     Send {
         /// Whose node.

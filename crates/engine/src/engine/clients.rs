@@ -114,6 +114,7 @@ impl Engine {
             {
                 return Err(unavailable("COORDINATOR_UNAVAILABLE", &why));
             }
+            self.admit_vote(now, &tx_id, &choice, &submit.client)?;
             self.begin_vote(now, &tx_id, choice, vote)?;
         }
         self.requests.insert(request, waiting);
@@ -260,6 +261,7 @@ impl Engine {
             return Err(Reject::SecondChoice { tx_id, first });
         }
         self.may_start(now, tx_id, handed.as_ref())?;
+        choice.value().and(self.shut()).map_or(Ok(()), Err)?;
         if let Some(vote) = handed {
             self.guard(tx_id, choice, vote.signed.statement.clone());
             self.say_own_vote(now, tx_id, vote.signed);

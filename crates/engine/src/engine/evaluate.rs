@@ -85,6 +85,7 @@ impl Engine {
                 wake = earlier(wake, self.deliver(now, ballot));
             }
             wake = earlier(wake, self.resend_own(now, ballot));
+            wake = earlier(wake, self.abstain(now, ballot));
             if believes {
                 wake = earlier(wake, self.watch_chain(now, ballot));
             }

@@ -44,6 +44,8 @@ pub(super) struct Local {
     pub(super) signing_vote: bool,
     /// Whether a released request asks for a vote in this ballot.
     pub(super) is_requested: bool,
+    /// The node does not try to abstain again before this monotonic time.
+    pub(super) abstain_mono: u64,
     /// The signed vote, on its way into the log.
     pub(super) own_vote: Option<wire::SignedStatement>,
     /// When to check whether the vote can still be recorded, on the monotonic clock.

@@ -55,6 +55,9 @@ impl Engine {
                         node_id,
                         welcome: true,
                     });
+                    if self.enforces() {
+                        self.revisit_requests(now);
+                    }
                 }
             }
             Some(Happened::Accused(accused)) => {
@@ -74,6 +77,7 @@ impl Engine {
             Some(Happened::StateChanged(changed)) => {
                 if let Some(tx_id) = &tx_id {
                     self.state_changed(now, tx_id, changed);
+                    self.count_change(now, tx_id, changed);
                 }
             }
             Some(Happened::RulesChanged(_)) => {
@@ -82,7 +86,7 @@ impl Engine {
             }
             Some(Happened::RequestChanged(changed)) => {
                 if let Some(tx_id) = &tx_id {
-                    self.request_changed(now, tx_id, changed.change());
+                    self.request_changed(now, tx_id, changed);
                 }
             }
             Some(Happened::Expired(_)) => {

@@ -5,6 +5,7 @@
 //! - [`clients`] accepts votes, [`operator`] handles operators' requests, and [`views`] answers
 //!   queries.
 //! - [`requests`] signs approvals, and votes for the requests that are released.
+//! - [`gate`], [`consent`] and [`limits`] apply the trustee's policy to votes, approvals and sums.
 //! - [`peers`] runs the peer protocol, and [`intake`] processes incoming statements.
 //! - [`addresses`] spreads addresses, [`versions`] negotiates the protocol version, and [`mesh`]
 //!   relays statements in a large cluster.
@@ -21,12 +22,15 @@
 mod accusations;
 mod addresses;
 mod clients;
+mod consent;
 mod delivery;
 mod duplicates;
 mod epochs;
 mod evaluate;
+mod gate;
 mod give_up;
 mod intake;
+mod limits;
 mod load;
 mod local;
 mod log;
@@ -168,6 +172,7 @@ pub struct Engine {
     writer: writer::Writer,
     reports: reports::Reports,
     approvals: requests::Approvals,
+    gate: gate::Gate,
     phase: Phase,
     signing: Signing,
     generation: u64,
@@ -222,6 +227,7 @@ impl Engine {
             writer: writer::Writer::default(),
             reports: reports::Reports::default(),
             approvals: requests::Approvals::default(),
+            gate: gate::Gate::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
             tickets: 0,
@@ -300,6 +306,7 @@ impl Engine {
                 self.abandon_message(request);
             }
             Event::Operate { request, act } => self.operate(now, request, act),
+            Event::Mandate(mandate) => self.set_mandate(now, mandate),
             Event::StreamUp {
                 stream,
                 peer,

@@ -89,7 +89,11 @@ impl Engine {
             OperatorAct::KeepUnbans { acts } => self.keep_unbans(now, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
-            OperatorAct::Request(said) => self.say_request(now, said),
+            OperatorAct::Request(said, client) => self.client_says(now, said, client),
+            OperatorAct::Pause(paused) => {
+                self.set_paused(now, paused);
+                Ok(())
+            }
             OperatorAct::Move { store } => self.check_live().map(|()| {
                 let wish = self.state.wish(&self.config.node_id, store, now.wall_ms);
                 self.sign(

@@ -84,6 +84,9 @@ impl Engine {
         {
             return;
         }
+        if self.paused().is_some() && ballot.is_decided() && !local.is_spent(ballot) {
+            return;
+        }
         // In a fork of the log the next members may be deciding this transaction by now.
         if is_aborted(ballot.state) && self.state.changing().is_some() {
             return;

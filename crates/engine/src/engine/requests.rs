@@ -9,12 +9,12 @@ use quorate_protocol::ballot::is_final;
 use quorate_protocol::request::{Release, Request, RequestError};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{RequestAct, RequestChange, SignedStatement};
+use quorate_protocol::wire::{RequestAct, RequestChange, RequestChanged, SignedStatement};
 use quorate_protocol::{Choice, TxId};
 
 use super::local::Journal;
-use super::{Engine, Pending, Signing, Timer};
-use crate::api::{Approval, Now, Record, Reject};
+use super::{Engine, LONGEST_NAP_MS, Pending, Signing, Timer};
+use crate::api::{Approval, Consents, Now, Record, Reject};
 
 /// The most votes for requests that are under way at once. Thousands of requests can be released
 /// together, and their ballots would miss their deadlines if all started at the same time.
@@ -37,7 +37,7 @@ pub(super) struct Approvals {
     /// The counter of each answer that is on its way to the log.
     said: BTreeMap<TxId, u64>,
     /// The ids whose requests have changed since they were compared with the journal.
-    changed: BTreeSet<TxId>,
+    pub(super) changed: BTreeSet<TxId>,
     /// The released requests that this trustee approves, by the segment of the release. All nodes
     /// vote in this order.
     released: BTreeSet<(u64, TxId)>,
@@ -52,6 +52,10 @@ pub enum Holding {
     Unreachable,
     /// Fewer than t members hold the log up to the release, so it may be on a fork.
     Unheld,
+    /// The trustee is paused, or its node has no valid policy.
+    Shut,
+    /// A rolling limit has no room for the request yet.
+    Limit,
 }
 
 impl Engine {
@@ -101,7 +105,11 @@ impl Engine {
         let approvers = self.state.approvers(request);
         let reachable = approvers.filter(|it| self.is_own(it) || self.peers.contains_key(*it));
         // A ballot that has started will time out whether or not this node votes.
-        let holding = if reachable.count() < self.state.rules().threshold()
+        let holding = if self.is_shut() {
+            Some(Holding::Shut)
+        } else if !self.fits(release.segment, tx_id) {
+            Some(Holding::Limit)
+        } else if reachable.count() < self.state.rules().threshold()
             && !ballot.is_some_and(|it| it.is_started())
         {
             Some(Holding::Unreachable)
@@ -111,7 +119,13 @@ impl Engine {
         Some((release, holding))
     }
 
-    pub(super) fn say_request(&mut self, now: Now, mut said: RequestBody) -> Result<(), Reject> {
+    /// Signs a statement that the policy allows, and stores what the clients have said with it.
+    pub(super) fn say_request(
+        &mut self,
+        now: Now,
+        mut said: RequestBody,
+        mut consents: Consents,
+    ) -> Result<(), Reject> {
         self.check_live()?;
         let (own, tx_id) = (&self.config.node_id, said.tx_id.clone());
         let kept = self.approvals.approved.get(&tx_id).copied();
@@ -148,7 +162,9 @@ impl Engine {
                 self.keep_approval(&tx_id, None);
             }
             self.approvals.said.insert(tx_id.clone(), said.counter);
+            consents.counter = said.counter;
         }
+        self.keep_consents(&tx_id, Some(consents));
         let (rules, pending) = (self.state.rules().clone(), Pending::SignRequest(tx_id));
         self.sign(now, |_| pending, &rules, &said);
         Ok(())
@@ -186,13 +202,22 @@ impl Engine {
         }
     }
 
-    pub(super) fn request_changed(&mut self, now: Now, tx_id: &TxId, change: RequestChange) {
-        match change {
+    pub(super) fn request_changed(&mut self, now: Now, tx_id: &TxId, changed: &RequestChanged) {
+        match changed.change() {
+            RequestChange::Requested if self.has_replayed() => {
+                let digest = changed.request.as_ref().map_or(&[][..], |it| &it.digest);
+                self.rule_on(now, "request", tx_id, digest);
+            }
             RequestChange::Released => self.tell_head_soon(),
             // The log may no longer want the answer that is on its way.
             RequestChange::Closed => drop(self.approvals.said.remove(tx_id)),
             _ => {}
         }
+        self.revisit(now, tx_id);
+    }
+
+    /// Looks at the requests for an id again soon.
+    pub(super) fn revisit(&mut self, now: Now, tx_id: &TxId) {
         if self.is_in_service() {
             self.approvals.changed.insert(tx_id.clone());
             self.wake_by(Timer::Requests, now.mono_ms);
@@ -201,12 +226,19 @@ impl Engine {
 
     /// Compares all requests with the journal, after a start or a change of rules.
     pub(super) fn review_requests(&mut self, now: Now) {
+        self.approvals.said.clear();
+        self.revisit_requests(now);
+    }
+
+    /// Looks at all requests again soon.
+    pub(super) fn revisit_requests(&mut self, now: Now) {
         let requests = &mut self.approvals;
-        requests.said.clear();
         let open = self.state.requests().map(|(tx_id, _)| tx_id);
-        let all = open.chain(requests.approved.keys());
+        let all = open
+            .chain(requests.approved.keys())
+            .chain(self.gate.kept.consents.keys());
         requests.changed.extend(all.cloned());
-        if !requests.changed.is_empty() {
+        if !requests.changed.is_empty() || !self.limits().is_empty() {
             self.wake_by(Timer::Requests, now.mono_ms);
         }
     }
@@ -216,7 +248,17 @@ impl Engine {
         for tx_id in self.approvals.approved.keys().cloned().collect::<Vec<_>>() {
             self.keep_approval(&tx_id, None);
         }
+        self.drop_approvers(true);
         self.review_requests(now);
+    }
+
+    /// Drops the approvals that can still be taken back.
+    pub(super) fn drop_undecided_approvals(&mut self) {
+        let approved = self.approvals.approved.keys();
+        let undecided = approved.filter(|tx_id| !self.state.is_used(tx_id));
+        for tx_id in undecided.cloned().collect::<Vec<_>>() {
+            self.keep_approval(&tx_id, None);
+        }
     }
 
     /// Does what is due for requests, and sets the timer again.
@@ -224,16 +266,28 @@ impl Engine {
         if !self.is_in_service() || matches!(self.signing, Signing::Stopped(_)) {
             return;
         }
+        self.count_history(now);
+        let due = self
+            .gate
+            .delays
+            .extract_if(.., |(at_ms, _)| *at_ms <= now.wall_ms);
+        self.approvals.changed.extend(due.map(|(_, tx_id)| tx_id));
         while let Some(tx_id) = self.approvals.changed.pop_first() {
+            self.count_pending(&tx_id);
             self.compare_with_journal(now, &tx_id);
         }
+        if let Some((at_ms, _)) = self.gate.delays.first() {
+            let wait_ms = at_ms.saturating_sub(now.wall_ms).min(LONGEST_NAP_MS);
+            self.wake_by(Timer::Requests, now.mono_ms + wait_ms);
+        }
+        let is_counting = self.settle_limits(now);
         let mut released = std::mem::take(&mut self.approvals.released);
         let mut under_way = 0;
         self.approvals.awaits_heads = false;
         released.retain(|(segment, tx_id)| {
             under_way >= MOST_UNDER_WAY || self.pursue_release(now, *segment, tx_id, &mut under_way)
         });
-        if !released.is_empty() {
+        if !released.is_empty() || is_counting {
             let is_busy = under_way >= MOST_UNDER_WAY;
             let wait_ms = if is_busy { BUSY_MS } else { AGAIN_MS };
             self.wake_by(Timer::Requests, now.mono_ms + wait_ms);
@@ -254,6 +308,8 @@ impl Engine {
         if !self.is_answering(tx_id) {
             self.approvals.said.remove(tx_id);
         }
+        self.tidy_consents(tx_id, &requested);
+        self.answer_by_policy(now, tx_id, &requested);
         let Some(request) = requested.approved_by(&self.config.node_id) else {
             return;
         };
@@ -282,7 +338,7 @@ impl Engine {
             )
         };
         // A refusal means that the node signs nothing now, or that the request has ended.
-        let _ = self.say_request(now, said);
+        let _ = self.say_request(now, said, self.consents(tx_id));
     }
 
     /// Begins the vote for one release if it is due. Returns whether the release must be kept.
@@ -348,7 +404,7 @@ impl Engine {
             {
                 self.answer_by_itself(now, &tx_id, request, RequestAct::Approve);
             }
-        } else if !is_voting {
+        } else if !is_voting && self.still_grants(now, &tx_id) {
             // If the node cannot vote now, the timer brings it here again.
             let _ = self.begin_vote(now, ballot, choice, None);
         }

@@ -114,6 +114,7 @@ impl Engine {
         self.phase = Phase::Booting;
         self.put_boot(now);
         self.welcome_members();
+        self.learn_habits();
         self.wake_by(Timer::Members, now.mono_ms);
         let (finished, unfinished): (Vec<&Ballot>, Vec<&Ballot>) = self
             .state
@@ -226,8 +227,7 @@ impl Engine {
             generation: self.generation,
             acknowledged: self.durable.acknowledged,
         });
-        let waiting: Vec<_> = self.locals.keys().cloned().collect();
-        self.touched.extend(waiting);
+        self.reconsider(now);
     }
 
     /// Stops signing, because this node's history conflicts with the log that it reads now.

@@ -1,4 +1,4 @@
-//! The actions in the pages: voting, banning, lifting a ban, and giving a payment up.
+//! The actions in the pages: voting, banning, lifting a ban, giving a payment up, and pausing.
 //!
 //! `GET /act` only explains the consequence. Its button repeats the same query as a `POST`, which
 //! carries the action out.
@@ -14,8 +14,9 @@ use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
     self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
-    GiveUpResponse, RequestItem, SimulateRequest, SimulateResponse, SubmitRequest, SubmitResponse,
-    UnbanRequest, UnbanResponse, Warning,
+    GiveUpResponse, PauseRequest, PauseResponse, RequestItem, ResumeRequest, ResumeResponse,
+    SimulateRequest, SimulateResponse, SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse,
+    Warning,
 };
 use quorate_protocol::{Choice, NodeId, Value};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,8 @@ pub(super) enum Act {
     Unban {
         node_id: String,
     },
+    Pause,
+    Resume,
     GiveUp {
         tx_id: String,
     },
@@ -145,7 +148,7 @@ async fn doubts(view: &View, tx_id: &str, vote: &Choice) -> Result<Vec<Warning>,
     };
     let mut reviewed = review::ask(&view.node, &[item]).await?;
     if let Some(payment) = reviewed.reviews.pop().and_then(|it| it.payment) {
-        return Ok([payment.warnings, reviewed.warnings].concat());
+        return Ok([payment.warnings, payment.signals, reviewed.warnings].concat());
     }
     if !view.pays() {
         return Ok(Vec::new());
@@ -197,6 +200,26 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
                 }
             };
             (format!("Vote on {tx_id}"), text, back)
+        }
+        Act::Pause => {
+            let text = html! {
+                p { (own) " withdraws its approvals, and signs no approval, vote or payment until an operator resumes it." }
+                p .notice.warn {
+                    "The cluster can still pay until " (rules.total_nodes + 1 - t) " of its trustees have paused, so tell the others. "
+                    "A payment that already has " (t) " signatures cannot be stopped by a pause."
+                }
+            };
+            (format!("Pause {own}"), text, "./policy".to_owned())
+        }
+        Act::Resume => {
+            let text = html! {
+                p { (own) " approves and votes again. People must approve the open requests anew." }
+                p .notice.warn {
+                    "The node at once signs every payment that is SUBMITTED, whatever its policy says. First "
+                    a href="./ballots" { "look at the ballots" } ", and give up what must not be paid."
+                }
+            };
+            (format!("Resume {own}"), text, "./policy".to_owned())
         }
         Act::Ban { node_id } => {
             let text = html! {
@@ -295,6 +318,16 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
             node.ask::<SubmitResponse>("VoteService/Submit", request)
                 .await?;
             ballot_url(&tx_id)
+        }
+        Act::Pause => {
+            node.ask::<PauseResponse>("PolicyService/Pause", PauseRequest::default())
+                .await?;
+            "./policy".to_owned()
+        }
+        Act::Resume => {
+            node.ask::<ResumeResponse>("PolicyService/Resume", ResumeRequest {})
+                .await?;
+            "./policy".to_owned()
         }
         Act::Ban { node_id } => {
             node.ask::<BanResponse>("OperatorService/Ban", BanRequest { node_id })

@@ -12,6 +12,7 @@ mod health;
 mod list;
 mod payment;
 mod payments;
+mod policy;
 mod request;
 mod review;
 mod rules;
@@ -30,8 +31,8 @@ use axum::routing::{get, post};
 use maud::{DOCTYPE, Markup, html};
 use prost::Message;
 use quorate_protocol::wire::{
-    Ballot, GetRulesRequest, GetRulesResponse, InfoRequest, InfoResponse, PayloadEncoding, Payment,
-    RulesSummary, StatusRequest, StatusResponse,
+    Ballot, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse, InfoRequest,
+    InfoResponse, PayloadEncoding, Payment, RulesSummary, StatusRequest, StatusResponse,
 };
 
 use crate::access::Site;
@@ -40,12 +41,13 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// The link and the name of each entry in the navigation.
-const SECTIONS: [(&str, &str); 9] = [
+const SECTIONS: [(&str, &str); 10] = [
     ("./", "Inbox"),
     ("./requests", "Requests"),
     ("./history", "History"),
     ("./new", "New request"),
     ("./balances", "Balances"),
+    ("./policy", "Policy"),
     ("./ballots", "Ballots"),
     ("./trustees", "Trustees"),
     ("./health", "Health"),
@@ -68,6 +70,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/review", post(review::ticked))
         .route("/confirm", post(review::confirm))
         .route("/balances", get(balances::page))
+        .route("/policy", get(policy::page))
         .route("/ballots", get(list::page))
         // The tx_id is in the query, because a browser would resolve the tx_id ".." in a path.
         .route("/ballot", get(ballot::page))
@@ -109,6 +112,7 @@ struct View {
     /// False for pages that confirm an action or answer a form, because they must not change.
     is_live: bool,
     rules: GetRulesResponse,
+    policy: GetPolicyResponse,
     /// Present only for operators.
     info: Option<InfoResponse>,
 }
@@ -131,8 +135,17 @@ impl<S: Sync> FromRequestParts<S> for View {
             path: format!(".{}", parts.uri.path()),
             is_live: parts.method.is_safe() && parts.uri.path() != "/act",
             rules,
+            policy: GetPolicyResponse::default(),
             info: None,
         };
+        match view
+            .look("PolicyService/GetPolicy", GetPolicyRequest {})
+            .await
+        {
+            // An older node has no policy.
+            Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => {}
+            policy => view.policy = policy?,
+        }
         if view.node.is_operator {
             view.info = Some(view.look("OperatorService/Info", InfoRequest {}).await?);
         }
@@ -196,6 +209,7 @@ impl View {
                 }
             }
         };
+        let main = &html! { (policy::banner(&self.policy)) (main) };
         Ok(document(title, &bar, main, self.is_live, "./"))
     }
 }

@@ -11,7 +11,7 @@ use super::review::{self, exact, open_request, pick};
 use super::words::{
     amount, badge, ballot_url, copyable, count, memo, moment, payee, state, status, table, warnings,
 };
-use super::{Page, View, rules};
+use super::{Page, View, policy, rules};
 use crate::error::Problem;
 
 pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -> Page {
@@ -70,7 +70,7 @@ fn findings(reviewed: &Result<ReviewResponse, Problem>) -> Markup {
         }
     };
     let payments = reviewed.reviews.iter().flat_map(|it| &it.payment);
-    let own = payments.flat_map(|it| &it.warnings);
+    let own = payments.flat_map(|it| it.warnings.iter().chain(&it.signals));
     let all: Vec<_> = own.chain(&reviewed.warnings).cloned().collect();
     html! { @if all.is_empty() { p { "There are no warnings." } } @else { (warnings(&all)) } }
 }
@@ -91,6 +91,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
         @if let Some(due) = &payment.due_vote {
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
         }
+        (policy::ruling(payment))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl {
             @if payment.payee.is_empty() {

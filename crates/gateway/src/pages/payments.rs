@@ -318,6 +318,9 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                 @else if payment.status == "OPEN" && payment.own_answer() == RequestAct::Approve { (badge("good", "you approved")) }
                 @else if payment.status == "OPEN" && payment.own_answer() == RequestAct::Decline { (badge("warn", "you declined")) }
                 @else if scope != PaymentScope::Inbox { (status(&payment.status)) }
+                @if let Some(ruling) = payment.policy.as_ref().filter(|it| it.enforced && it.result == "hold" && scope == PaymentScope::Inbox) {
+                    span .badge title=(ruling.message) { "held" }
+                }
                 @if let Some(first) = payment.warnings.first() {
                     @let all: Vec<_> = payment.warnings.iter().map(|it| it.message.as_str()).collect();
                     " " span .badge.warn title=(all.join("\n")) {

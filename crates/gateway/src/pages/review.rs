@@ -303,7 +303,9 @@ fn entry(view: &View, payment: &Payment, item: &RequestItem, is_new: bool) -> Ma
                     span { "Declined by " (decline.node_id) " " (memo(&decline.reason)) }
                 }
             }
+            (super::policy::ruling(payment))
             (warnings(&payment.warnings))
+            (warnings(&payment.signals))
         }
     }
 }
@@ -311,7 +313,7 @@ fn entry(view: &View, payment: &Payment, item: &RequestItem, is_new: bool) -> Ma
 /// Carries out what the review page has shown.
 pub(super) async fn confirm(view: View, Form(form): Form<Pairs>) -> Result<Response, Problem> {
     let intent = Intent::read(field(&form, "act"), field(&form, "days"))?;
-    let (mut done, mut refused) = (Vec::new(), Vec::new());
+    let (mut done, mut refused, mut held) = (Vec::new(), Vec::new(), Vec::new());
     let partly = |done: usize, mut problem: Problem| {
         if done > 0 {
             let done = intent.title(intent.past, done);
@@ -342,25 +344,40 @@ pub(super) async fn confirm(view: View, Form(form): Form<Pairs>) -> Result<Respo
             for (name, result) in names.iter().zip(answer.results) {
                 match result.error {
                     Some(error) => refused.push((name.tx_id.clone(), error.message)),
+                    None if !result.held.is_empty() => held.push((name.tx_id.clone(), result.held)),
                     None => done.push(name.tx_id.clone()),
                 }
             }
         }
     }
-    if let ([tx_id], []) = (&*done, &*refused) {
+    if let ([tx_id], [], []) | ([], [(tx_id, _)], []) = (&*done, &*held, &*refused) {
         return Ok(Redirect::to(&payment_url(tx_id)).into_response());
     }
+    let reasons = |all: &[(String, String)]| {
+        let row = |(tx_id, why): &(String, String)| {
+            (
+                "",
+                [
+                    html! { a href=(payment_url(tx_id)) { (tx_id) } },
+                    html! { (why) },
+                ],
+            )
+        };
+        table(["Id", "Reason"], all.iter().map(row))
+    };
     let main = html! {
-        @if refused.is_empty() {
+        @if !held.is_empty() {
+            p .notice.warn { "Your node has stored your approval, but its policy holds " (count(held.len(), "request")) "." }
+            (reasons(&held))
+        }
+        @if refused.is_empty() && held.is_empty() {
             p .notice.good {
                 @if intent.act == RequestAct::Request { "The requests are in the replicated log. Each trustee now finds them in its inbox, and so do you." }
                 @else { "Your answers are in the replicated log." }
             }
-        } @else {
+        } @else if !refused.is_empty() {
             p .notice.bad { "Your answer had no effect on " (count(refused.len(), "request")) "." }
-            (table(["Id", "Reason"], refused.iter().map(|(tx_id, why)| {
-                ("", [html! { a href=(payment_url(tx_id)) { (tx_id) } }, html! { (why) }])
-            })))
+            (reasons(&refused))
         }
         p .actions { a .button href="./" { "Back to the inbox" } a .button href="./requests" { "Open requests" } }
     };

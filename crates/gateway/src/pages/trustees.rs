@@ -40,6 +40,9 @@ pub(super) async fn page(mut view: View) -> Page {
         div #trustees data-live {
             @for proposal in &view.rules.proposals { (rules::proposal(&view, proposal)) }
             (table(["Trustee", "Standing", "Reputation", "Votes", "Violations", "Last heard", "Version", "TLS certificate", "Action"], rows))
+            h2 { "Unusual voting" }
+            @if view.policy.signals.is_empty() { p { "None." } }
+            @for signal in &view.policy.signals { p .notice.warn { (signal.message) ". This is a hint, and not a violation." } }
             h2 { "Latest violations" }
             @match &latest {
                 Ok(latest) if latest.violations.is_empty() => p { "None." },

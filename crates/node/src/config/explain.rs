@@ -170,6 +170,7 @@ fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
         ("node", "health_addr") => config.node.health_addr?.to_string(),
         ("node", "data_dir") => config.node.data_dir.display().to_string(),
         ("node", "address_book") => config.node.address_book.display().to_string(),
+        ("node", "policy") => config.node.policy.path.display().to_string(),
         ("notify", "format") => "json".to_owned(),
         ("mtls", "tls_version") => "1.3".to_owned(),
         ("network", "rate_limit_votes_per_sec") => network.rate_limit_votes_per_sec.to_string(),

@@ -12,7 +12,7 @@ pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// Splits a list of Ethereum endpoints. A URL may contain commas and may be followed by a header,
 /// so within a line an item ends only where the next URL begins. `#` starts a comment.
-pub(super) fn endpoints(text: &str) -> Vec<&str> {
+pub(crate) fn endpoints(text: &str) -> Vec<&str> {
     let is_edge = |c| is_separator(c) || c == '"' || c == '\'';
     let mut items = Vec::new();
     for line in text.split(['\r', '\n']) {

@@ -8,7 +8,7 @@ mod chain;
 mod error;
 mod etcd;
 mod explain;
-mod lists;
+pub(crate) mod lists;
 mod notify;
 mod paths;
 pub(crate) mod peer_address;
@@ -61,6 +61,17 @@ pub struct NodeSection {
     pub data_dir: PathBuf,
     /// The file with this trustee's names for payees and tokens. It need not exist.
     pub address_book: PathBuf,
+    /// The file with this trustee's policy.
+    pub policy: PolicyFile,
+}
+
+/// Where a trustee's policy is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PolicyFile {
+    /// The path.
+    pub path: PathBuf,
+    /// Whether the configuration names the file, so that the node signs nothing without it.
+    pub is_required: bool,
 }
 
 /// `[keys]`: the files of the signing keys.

@@ -20,7 +20,8 @@ fn relative<'a>(key: &str, (raw, place): &'a (Raw, SettingLocation)) -> Option<&
     let (Raw::Text(text), SettingLocation::File { .. }) = (raw, place) else {
         return None;
     };
-    let names_a_path = key.ends_with("_path") || key.ends_with("_dir") || key == "address_book";
+    let names_a_path =
+        key.ends_with("_path") || key.ends_with("_dir") || matches!(key, "address_book" | "policy");
     let is_path = names_a_path && !text.is_empty();
     Some(Path::new(text)).filter(|path| is_path && path.is_relative())
 }

@@ -213,6 +213,16 @@ impl Reader {
                 address_book: self
                     .text("node", "address_book")?
                     .unwrap_or_else(|| data_dir.join("address-book.toml")),
+                policy: match self.text("node", "policy")? {
+                    Some(path) => super::PolicyFile {
+                        path,
+                        is_required: true,
+                    },
+                    None => super::PolicyFile {
+                        path: data_dir.join("policy.toml"),
+                        is_required: false,
+                    },
+                },
             },
             keys: self.keys()?,
             mtls: MtlsSection {

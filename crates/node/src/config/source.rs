@@ -32,6 +32,7 @@ pub(super) const KEYS: &[Key] = &[
     ("node", "health_addr", Kind::Text, None),
     ("node", "data_dir", Kind::Text, None),
     ("node", "address_book", Kind::Text, None),
+    ("node", "policy", Kind::Text, None),
     ("keys", "vote_key_path", Kind::Text, None),
     ("keys", "node_key_path", Kind::Text, None),
     ("keys", "chain_key_path", Kind::Text, None),

@@ -1,19 +1,20 @@
-//! Records which client certificate asked this node for each vote, request and approval.
+//! Records which client certificate asked this node for each vote, request and approval, and what
+//! the trustee's policy said.
 //!
 //! The replicated log knows only trustees, so this is the one place where a vote is tied to a
 //! person or a program. A request is logged before the engine sees it, because its caller may be
-//! gone by the time of the answer. The audit table `vote_requests` follows within a second.
+//! gone by the time of the answer. The audit tables follow within a second.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_audit::AuditStore;
-use quorate_audit::rows::VoteRequest;
-use quorate_engine::Handed;
+use quorate_audit::rows::{PolicyResult, VoteRequest};
+use quorate_audit::{AuditError, AuditStore};
+use quorate_engine::{Handed, Ruled};
 use quorate_protocol::statement::{VoteBody, parse};
 use quorate_protocol::wire::RequestAct;
-use quorate_protocol::{Choice, TxId, Value};
+use quorate_protocol::{Choice, NodeId, TxId, Value};
 use quorate_tls::PeerInfo;
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -22,22 +23,57 @@ const EVERY: Duration = Duration::from_secs(1);
 /// the log output.
 const KEPT: usize = 40_000;
 
-/// The requests that are not in the audit store yet.
+/// The rows that are not in the audit store yet.
 #[derive(Default)]
-pub(crate) struct VoteRequests(Mutex<Waiting>);
-
-#[derive(Default)]
-struct Waiting {
-    rows: VecDeque<VoteRequest>,
-    /// Why the last write failed.
-    failure: Option<String>,
+pub(crate) struct VoteRequests {
+    requests: Queue<VoteRequest>,
+    results: Queue<PolicyResult>,
 }
 
-impl VoteRequests {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+/// The waiting rows of one table, and why the last write failed.
+struct Queue<T>(Mutex<(VecDeque<T>, Option<String>)>);
+
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> Queue<T> {
+    fn lock(&self) -> MutexGuard<'_, (VecDeque<T>, Option<String>)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn push(&self, row: T) {
+        let (rows, _) = &mut *self.lock();
+        if rows.len() >= KEPT {
+            rows.pop_front();
+        }
+        rows.push_back(row);
+    }
+
+    /// Adds the waiting rows to those that could not be written. Returns whether there are any.
+    fn fill(&self, rows: &mut Vec<T>) -> bool {
+        rows.extend(self.lock().0.drain(..));
+        rows.drain(..rows.len().saturating_sub(KEPT));
+        !rows.is_empty()
+    }
+
+    fn written(&self, what: &str, result: Result<(), AuditError>, rows: &mut Vec<T>) {
+        let failure = result
+            .err()
+            .map(|error| format!("{what} are not written to the audit record: {error}"));
+        let (_, before) = &mut *self.lock();
+        match (&failure, &before) {
+            (None, _) => rows.clear(),
+            (Some(why), None) => tracing::warn!(why, "audit.vote_requests_unrecorded"),
+            (Some(_), Some(_)) => {}
+        }
+        *before = failure;
+    }
+}
+
+impl VoteRequests {
     /// Logs a request, and queues it for the audit store.
     pub(crate) fn note(&self, client: &PeerInfo, tx_id: TxId, handed: &Handed, now_ms: u64) {
         let choice = match handed {
@@ -75,41 +111,61 @@ impl VoteRequests {
             choice,
             requested_ms: now_ms,
         };
-        let mut waiting = self.waiting();
-        if waiting.rows.len() >= KEPT {
-            waiting.rows.pop_front();
-        }
-        waiting.rows.push_back(row);
+        self.requests.push(row);
     }
 
-    /// The warning for `/ready` while requests cannot be written.
+    /// Queues a result of the policy for the audit store.
+    pub(crate) fn note_ruling(
+        &self,
+        own: &NodeId,
+        ruled: Ruled,
+        fingerprint: String,
+        ruled_ms: u64,
+    ) {
+        let Ruled {
+            tx_id,
+            value,
+            occasion,
+            client,
+            ruling,
+        } = ruled;
+        let (node_id, choice) = (own.clone(), words(&value.into()));
+        self.results.push(PolicyResult {
+            tx_id,
+            node_id,
+            occasion,
+            client,
+            choice,
+            ruling,
+            fingerprint,
+            ruled_ms,
+        });
+    }
+
+    /// The warning for `/ready` while rows cannot be written.
     pub(crate) fn warning(&self) -> Option<(&'static str, String)> {
-        Some(("vote_requests_unrecorded", self.waiting().failure.clone()?))
+        let failure = self.requests.lock().1.clone();
+        Some((
+            "vote_requests_unrecorded",
+            failure.or_else(|| self.results.lock().1.clone())?,
+        ))
     }
 
-    /// Writes the waiting requests once a second, for as long as the node runs.
+    /// Writes the waiting rows once a second, for as long as the node runs.
     pub(crate) async fn record(&self, audit: &dyn AuditStore) {
-        let mut rows = Vec::new();
+        let (mut requests, mut results) = (Vec::new(), Vec::new());
         loop {
             tokio::time::sleep(EVERY).await;
-            rows.extend(self.waiting().rows.drain(..));
-            rows.drain(..rows.len().saturating_sub(KEPT));
-            if rows.is_empty() {
-                continue;
+            if self.requests.fill(&mut requests) {
+                let result = audit.record_vote_requests(&requests).await;
+                self.requests
+                    .written("the clients that ask for votes", result, &mut requests);
             }
-            let failure = audit.record_vote_requests(&rows).await.err().map(|error| {
-                format!(
-                    "the clients that ask for votes are not written to the audit record: {error}"
-                )
-            });
-            match &failure {
-                None => rows.clear(),
-                Some(why) if self.waiting().failure.is_none() => {
-                    tracing::warn!(why, "audit.vote_requests_unrecorded");
-                }
-                Some(_) => {}
+            if self.results.fill(&mut results) {
+                let result = audit.record_policy_results(&results).await;
+                self.results
+                    .written("the policy's results", result, &mut results);
             }
-            self.waiting().failure = failure;
         }
     }
 }

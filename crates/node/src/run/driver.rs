@@ -26,6 +26,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::Span;
 
 use crate::peers::exchange::{Admission, Roster};
+use crate::policy::oversight::Oversight;
 use crate::record::custody::Switch;
 use crate::record::feed::Feed;
 use crate::record::journal::SharedJournal;
@@ -74,6 +75,7 @@ pub(crate) struct Ports {
     pub(crate) meter: Arc<Meter>,
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) quota: Arc<Quota>,
+    pub(crate) oversight: Arc<Oversight>,
     pub(crate) faults: Faults,
     /// Whether log output shows the values that were voted for.
     pub(crate) shows_values: bool,

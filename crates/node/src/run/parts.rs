@@ -94,6 +94,10 @@ pub enum StartError {
     /// A file that the `[notify]` section names.
     #[error("{0}")]
     Notify(String),
+    /// The policy has a mistake. Only a rehearsal fails with this, because a node starts anyway and
+    /// refuses everything.
+    #[error(transparent)]
+    Policy(#[from] crate::policy::PolicyError),
     /// The address is in use or does not belong to this machine.
     #[error("cannot listen on {addr}: {reason}")]
     Listen {
@@ -140,6 +144,8 @@ pub struct Parts {
     pub data_dir: PathBuf,
     /// The file with the trustee's names for payees and tokens.
     pub address_book: PathBuf,
+    /// The file with the trustee's policy.
+    pub policy: crate::config::PolicyFile,
     /// Rules that name its keys; the log may bring later ones.
     pub rules: Arc<Rules>,
     /// Signs votes; none if they are signed elsewhere.
@@ -240,6 +246,7 @@ impl Parts {
             node_id: config.node.node_id.clone(),
             data_dir: config.node.data_dir.clone(),
             address_book: config.node.address_book.clone(),
+            policy: config.node.policy.clone(),
             audits_first: config.chain.audits_first(&rules),
             rules,
             vote_key: vote_key.transpose()?,
@@ -312,7 +319,10 @@ impl Parts {
 
 /// Reads the files of the webhook, if one is configured.
 pub(crate) fn open_webhook(config: &Config) -> Result<Option<Webhook>, StartError> {
-    let webhook = config.notify.as_ref().map(Webhook::open);
+    let webhook = config
+        .notify
+        .as_ref()
+        .map(|it| Webhook::open(it, ["notify.secret_path", "notify.ca_path"]));
     webhook.transpose().map_err(StartError::Notify)
 }
 

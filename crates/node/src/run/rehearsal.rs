@@ -28,6 +28,11 @@ pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Optio
     if config.notify.is_some() {
         parts.push(("the webhook's settings", open_webhook(config).err()));
     }
+    let policy = &config.node.policy;
+    if policy.is_required || policy.path.exists() {
+        let loaded = crate::policy::load(&policy.path, &config.node.address_book);
+        parts.push(("the policy's rules", loaded.err().map(StartError::from)));
+    }
     parts
 }
 

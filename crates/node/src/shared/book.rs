@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use quorate_protocol::evm::ChainAddress;
 use serde::Deserialize;
 
-pub(crate) use describe::{Transfer, item_error, warning};
+pub(crate) use describe::{Transfer, does_the_same, item_error, warning};
 
 /// The largest address book, in bytes.
 const MOST_BYTES: u64 = 8 << 20;
@@ -113,13 +113,18 @@ impl Book {
         all
     }
 
+    /// The payees' addresses.
+    pub(crate) fn addresses(&self) -> Vec<ChainAddress> {
+        self.names.keys().copied().collect()
+    }
+
     /// Ether, and then the tokens.
     pub(crate) fn assets(&self) -> impl Iterator<Item = Asset> {
         std::iter::once(self.asset_of(None)).chain(self.tokens.iter().cloned())
     }
 
     /// The asset with this symbol or address.
-    fn asset(&self, text: &str) -> Option<Asset> {
+    pub(crate) fn asset(&self, text: &str) -> Option<Asset> {
         let text = if text.eq_ignore_ascii_case("ether") {
             "ETH"
         } else {
@@ -174,8 +179,9 @@ impl AddressBook {
         let bytes = bytes.map_err(|error| named(error.to_string()))?;
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.0 != bytes {
-            let text = str::from_utf8(&bytes).map_err(|_| named("save it as UTF-8".into()))?;
-            let book = Book::read(text.trim_start_matches('\u{feff}')).map_err(named)?;
+            let text = quorate_crypto::file::text(&bytes)
+                .ok_or_else(|| named("save it as UTF-8".into()))?;
+            let book = Book::read(&text).map_err(named)?;
             *last = (bytes, Arc::new(book));
         }
         Ok(last.1.clone())

@@ -1,6 +1,7 @@
 //! Defines the driver's mailbox and its messages. Other tasks reach the engine only through
 //! this queue.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_engine::{
@@ -152,6 +153,25 @@ impl Mailbox {
                 return Err(Gone);
             }
         }
+    }
+
+    /// Passes acts to the engine together, and returns its answer to each.
+    pub(crate) async fn operate(
+        &self,
+        next_request: &AtomicU64,
+        acts: Vec<OperatorAct>,
+    ) -> Result<Vec<Result<(), Reject>>, Gone> {
+        let mut results = Vec::with_capacity(acts.len());
+        for act in acts {
+            let request = RequestId(next_request.fetch_add(1, Ordering::Relaxed));
+            let (answer, result) = oneshot::channel();
+            self.send(Message::Operate(request, Box::new(act), answer))
+                .await?;
+            results.push(result);
+        }
+        futures_util::future::try_join_all(results)
+            .await
+            .map_err(|_| Gone)
     }
 
     /// Asks something that is answered through a channel.

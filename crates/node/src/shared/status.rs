@@ -298,6 +298,8 @@ fn rejected(reject: Reject) -> Status {
         Reject::Request(error) => {
             Row::new(Code::FailedPrecondition, error.reason()).status(message)
         }
+        Reject::Policy { reason, .. } => Row::new(Code::FailedPrecondition, reason).status(message),
+        Reject::Held(_) => Row::new(Code::FailedPrecondition, "POLICY_HOLD").status(message),
         Reject::Refused(refusal) => refused(&refusal, message),
     }
 }

@@ -48,7 +48,7 @@ impl Callers {
 
     /// That of somebody who may call this method.
     pub fn who_may(&self, method: &str) -> &Channel {
-        match method.starts_with("/quorate.v1.OperatorService/") {
+        match method.starts_with("/quorate.v1.OperatorService/") || method.ends_with("/Resume") {
             true => &self.operator,
             false if method.ends_with("/ReadLog") || method.ends_with("/RelayUnban") => &self.node,
             false => &self.client,

@@ -267,6 +267,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
     match &mut act {
         Act::Vote { node, .. }
         | Act::Request { node, .. }
+        | Act::Limit { node, .. }
         | Act::Crash { node, .. }
         | Act::Backup { node }
         | Act::Pause { node, .. }

@@ -141,6 +141,7 @@ fn restarts(act: &Act, plan: &Plan) -> u64 {
 fn kind(act: &Act) -> &'static str {
     match act {
         Act::Vote { .. } => "vote asked for",
+        Act::Limit { .. } => "rolling limit",
         Act::Request { .. } => "request or answer",
         Act::Crash { disk, .. } => match disk {
             Disk::Kept => "crash",

@@ -56,7 +56,7 @@ impl Invariant for Approved {
                 event:
                     Event::Operate {
                         request,
-                        act: OperatorAct::Request(said),
+                        act: OperatorAct::Request(said, _),
                     },
             } => {
                 let approval = (*place, said.tx_id.clone(), said.value.clone());

@@ -10,6 +10,7 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::wire::{BallotState, DissentPolicy};
 use quorate_protocol::{Choice, NodeId, Value};
 
+use super::limited::limited_amount;
 use super::{banned_by, honest_store};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -67,7 +68,7 @@ impl Invariant for Burned {
     }
 }
 
-/// All honest clients that asked, asked for one value.
+/// All honest clients that asked, asked for one value, and no policy refuses a direct vote for it.
 fn agree(world: &World, ballot: &Ballot) -> bool {
     let clients = world.clients().iter();
     let clients = clients.filter(|client| !world.is_liar_member(client.node));
@@ -81,5 +82,5 @@ fn agree(world: &World, ballot: &Ballot) -> bool {
             return false;
         }
     }
-    first.is_some()
+    first.is_some_and(|value| limited_amount(value).is_none())
 }

@@ -130,6 +130,7 @@ invariants! {
     approved Approved,
     unhurried Unhurried,
     single Single,
+    limited Limited,
     drained Drained,
     lawful Lawful,
     welcome Welcome,

@@ -12,6 +12,7 @@ use crate::liars::LiarKind;
 use crate::tx::Tx;
 
 mod faults;
+mod limits;
 mod requests;
 mod rules;
 mod safe;
@@ -144,6 +145,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     let mut plan = Draw { rng, family }.plan(seed);
     safe::choose(&mut plan, family);
     requests::choose(&mut plan);
+    limits::choose(&mut plan);
     plan
 }
 

@@ -39,6 +39,9 @@ pub struct Plan {
     pub once_more: bool,
 }
 
+/// The amounts that fall under a rolling limit. A schedule's other ballots are not affected by it.
+pub const LIMITED: std::ops::Range<u64> = 7_000_000..8_000_000;
+
 impl Plan {
     /// The store itself is to lie.
     pub fn has_lying_store(&self) -> bool {
@@ -224,6 +227,15 @@ pub enum Act {
         of: u64,
         /// How long a new request lasts. It is 0 for an answer.
         lasts_ms: u64,
+    },
+    /// The trustee of member `node` sets a rolling limit on the [`LIMITED`] amounts.
+    Limit {
+        /// Whose trustee.
+        node: usize,
+        /// The largest sum in any window.
+        most: u64,
+        /// The length of the window.
+        window_ms: u64,
     },
     /// The process of a node dies before it has carried out the `effects`-th effect
     /// from now on (0: at once), and is started again `down_ms` later.
@@ -460,6 +472,7 @@ impl Act {
             self,
             Self::Vote { .. }
                 | Self::Request { .. }
+                | Self::Limit { .. }
                 | Self::Rules { .. }
                 | Self::Backup { .. }
                 | Self::Collect { .. }

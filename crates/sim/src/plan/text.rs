@@ -30,6 +30,7 @@
 //! at 1300 vote node4 tx-3 abstain
 //! at 1400 request node1 tx-4 42 for 60000    # it expires after that time
 //! at 1500 approve node2 tx-4 42              # or decline, or withdraw
+//! at 0 limit node1 15000000 for 4000         # a rolling limit on amounts from 7 to 8 million
 //! at 9200 vote node1 tx-9 42/tx-3    # with a Safe: repeat the payment of tx-3
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
 //! at 1500 partition node1,node2 for 1000
@@ -442,6 +443,11 @@ impl fmt::Display for ActText<'_> {
                     _ => Ok(()),
                 }
             }
+            Act::Limit {
+                node,
+                most,
+                window_ms,
+            } => write!(f, "limit {} {most} for {window_ms}", id(*node)),
             Act::GiveUp { tx } => write!(f, "give up {tx}"),
             Act::Impostor { liar, name, to } => {
                 let (liar, name, to) = (id(*liar), id(*name), id(*to));

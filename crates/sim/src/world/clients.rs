@@ -175,6 +175,7 @@ impl World {
         };
 
         let submit = Submit {
+            client: String::new(),
             tx_id: Some(tx_id),
             handed,
             wait: Wait::Recorded,

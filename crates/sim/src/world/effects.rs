@@ -63,6 +63,7 @@ impl World {
             Effect::Operated { .. }
             | Effect::Message { .. }
             | Effect::Believed { .. }
+            | Effect::Ruled(_)
             | Effect::Reach { .. } => {}
             Effect::Alert(alert) => self.places[place].alerts.push(alert),
         }

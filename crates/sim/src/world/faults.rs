@@ -151,6 +151,11 @@ impl World {
                 of,
                 lasts_ms,
             } => self.intend(*node, *act, *tx, *of, *lasts_ms),
+            Act::Limit {
+                node,
+                most,
+                window_ms,
+            } => self.set_limit(*node, *most, *window_ms),
             Act::Rules { .. } => self.want_rules(act),
             Act::Backup { node } => {
                 let place = &mut self.places[*node];

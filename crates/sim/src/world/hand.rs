@@ -197,6 +197,7 @@ impl ByHand {
     /// A client asks a node to vote. Gives the number of its request.
     pub fn submit(&mut self, i: usize, tx_id: &TxId, choice: impl Into<Choice>, wait: Wait) -> u64 {
         let submit = Submit {
+            client: String::new(),
             tx_id: Some(tx_id.clone()),
             handed: Handed::Choice(choice.into()),
             wait,
@@ -208,6 +209,11 @@ impl ByHand {
     pub fn hand_in(&mut self, i: usize, submit: Submit) -> u64 {
         self.world
             .request(i, |request| Event::Submit { request, submit })
+    }
+
+    /// Gives a node a policy, which it keeps across restarts.
+    pub fn set_policy(&mut self, i: usize, policy: quorate_engine::policy::Policy) {
+        self.world.set_policy(i, policy);
     }
 
     /// An operator asks a node.

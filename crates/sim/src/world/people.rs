@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::{Event, OperatorAct};
+use quorate_engine::policy::{Limit, Policy, Rule, Scope, Verdict};
+use quorate_engine::{Event, Mandate, OperatorAct};
 use quorate_protocol::state::WITH_REQUESTS;
 use quorate_protocol::statement::{RequestBody, parse};
 use quorate_protocol::wire::board_op::Op;
@@ -16,6 +17,7 @@ use quorate_protocol::{NodeId, TxId, Value};
 
 use super::{Due, World};
 use crate::calls;
+use crate::plan::LIMITED;
 use crate::tx::Tx;
 
 /// How often people look whether their acts have arrived.
@@ -24,8 +26,13 @@ const LOOK_MS: u64 = 300;
 /// How long after the faults people still repeat an act.
 const PATIENCE_MS: u64 = 5_000;
 
+/// How long people repeat one act at most. In a schedule that spans a day, a liar would otherwise
+/// fill the log with a refused request.
+const REPEATS_MS: u64 = 120_000;
+
 struct Intention {
     member: usize,
+    since_ms: u64,
     /// The expiry of an answer is filled in when its request is known.
     said: RequestBody,
 }
@@ -60,11 +67,49 @@ impl World {
             !(are_answers && it.member == member && it.said.tx_id == tx_id)
         });
         let said = RequestBody::new(act, tx_id, value, self.true_wall() + lasts_ms);
-        let intention = Intention { member, said };
+        let intention = Intention {
+            member,
+            since_ms: self.now,
+            said,
+        };
         if !self.pursue(&intention) {
             self.people.intentions.push(intention);
         }
         self.look_again();
+    }
+
+    /// Gives a member's node a policy, which it keeps across crashes and lost disks.
+    pub(super) fn set_policy(&mut self, member: usize, policy: Policy) {
+        let mandate = Mandate {
+            policy: Ok(Some(policy.into())),
+            ..Mandate::default()
+        };
+        self.places[member].mandate = mandate.clone();
+        self.feed(member, Event::Mandate(mandate));
+    }
+
+    /// Sets a policy that allows everything, within a rolling limit on the [`LIMITED`] amounts.
+    pub(super) fn set_limit(&mut self, member: usize, most: u64, window_ms: u64) {
+        let scope = Scope {
+            above: Some((LIMITED.start - 1).into()),
+            up_to: Some((LIMITED.end - 1).into()),
+            ..Scope::default()
+        };
+        let policy = Policy {
+            only_reports: false,
+            rules: vec![Rule {
+                name: "all".into(),
+                verdict: Verdict::Allow,
+                ..Rule::default()
+            }],
+            limits: vec![Limit {
+                name: "limit".into(),
+                scope,
+                most: most.into(),
+                window_ms,
+            }],
+        };
+        self.set_policy(member, policy);
     }
 
     fn look_again(&mut self) {
@@ -79,7 +124,7 @@ impl World {
         self.announce_for_liars();
         let mut intentions = std::mem::take(&mut self.people.intentions);
         if self.now < self.plan.calm_ms + PATIENCE_MS {
-            intentions.retain(|it| !self.pursue(it));
+            intentions.retain(|it| self.now < it.since_ms + REPEATS_MS && !self.pursue(it));
             self.people.intentions = intentions;
         }
         let liar = self
@@ -115,7 +160,7 @@ impl World {
     }
 
     /// Acts once more, unless the act has arrived. Returns whether nothing more has to be done.
-    fn pursue(&mut self, Intention { member, said }: &Intention) -> bool {
+    fn pursue(&mut self, Intention { member, said, .. }: &Intention) -> bool {
         let (place, is_liar) = (&self.places[*member], self.is_liar_member(*member));
         let state = match place.engine() {
             _ if !self.is_member(*member) => return true,
@@ -149,7 +194,7 @@ impl World {
             }
             self.write_request(*member, self.cluster.say(*member, &said));
         } else {
-            let act = OperatorAct::Request(said);
+            let act = OperatorAct::Request(said, String::new());
             self.request(*member, |request| Event::Operate { request, act });
         }
         false

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::{Alert, Approval, Durable, Engine, JournalEntry, Record};
+use quorate_engine::{
+    Alert, Approval, Durable, Engine, JournalEntry, Mandate, PolicyRecords, Record,
+};
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::{Address, Domain, NodeId, TxId};
 
@@ -21,6 +23,8 @@ pub struct Journal {
     pub segments: Vec<Vec<u8>>,
     /// The requests that its trustee approves.
     pub approvals: BTreeMap<TxId, Approval>,
+    /// What it keeps for its trustee's policy.
+    pub policy: PolicyRecords,
     /// Where members are reached.
     pub addresses: BTreeMap<NodeId, SignedStatement>,
 }
@@ -73,6 +77,15 @@ impl Journal {
                 self.approvals.remove(&tx_id);
                 self.approvals.extend(approval.map(|it| (tx_id, it)));
             }
+            Record::Consents { tx_id, consents } => {
+                self.policy.consents.remove(&tx_id);
+                self.policy.consents.extend(consents.map(|it| (tx_id, it)));
+            }
+            Record::Pause(paused) => self.policy.paused = paused,
+            Record::Learned { nonce, time_ms } => {
+                self.policy.learned.remove(&nonce);
+                self.policy.learned.extend(time_ms.map(|it| (nonce, it)));
+            }
             Record::Address { node_id, signed } => {
                 self.addresses.insert(node_id, signed);
             }
@@ -121,6 +134,7 @@ pub struct Machine {
     /// Counts the starts of its process: what was meant for an earlier one is lost.
     pub(super) life: u64,
     pub(super) journal: Journal,
+    pub(super) mandate: Mandate,
     pub(super) unsynced: Vec<Record>,
     pub(super) backup: Journal,
     pub(super) doom: Option<Doom>,

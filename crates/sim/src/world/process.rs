@@ -28,6 +28,7 @@ impl World {
             liar: kind.filter(|_| !second).map(|kind| kind.make()),
             life: 0,
             journal: Journal::default(),
+            mandate: Default::default(),
             unsynced: Vec::new(),
             backup: Journal::default(),
             doom: None,
@@ -71,6 +72,7 @@ impl World {
         let durable = place.journal.durable;
         let mut engine = Engine::restore(config, durable, Arc::new(FakeVerifier))
             .approving(place.journal.approvals.clone())
+            .governed(place.mandate.clone(), place.journal.policy.clone())
             .remembering(place.journal.addresses.values().cloned());
         if let Some(address) = place.advertises.clone() {
             engine = engine.advertising(address);

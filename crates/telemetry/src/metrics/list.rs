@@ -218,6 +218,17 @@ list! {
     sign_guard_refusals: Counter = ()
         "Votes that were refused because this trustee had already made a different choice";
 
+    // The trustee's policy and the anomaly signals.
+    policy_results: Many<Counter, 2> = ("occasion", "result")
+        "Results of this trustee's policy and of its callbacks";
+    policy_trouble: Many<Gauge, 1> = ("trouble")
+        "1 while this condition lasts, otherwise 0; the conditions are `paused`, `policy_invalid` \
+         and `automation_stopped`";
+    payment_signals: Many<Counter, 1> = ("signal")
+        "New requests and direct ballots that showed this anomaly signal";
+    trustee_signal: Many<Gauge, 2> = ("node_id", "signal")
+        "1 while a trustee's voting shows this anomaly signal; otherwise the series is absent";
+
     // Clients of this node.
     client_votes: Many<Counter, 1> = ("result")
         "Votes that clients submitted to this node, by result: accepted, repeated, refused, or \

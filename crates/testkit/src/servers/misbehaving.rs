@@ -45,6 +45,8 @@ pub struct Misbehaviour {
     pub last_final: Option<u64>,
     /// It finds no logs.
     pub hides_logs: bool,
+    /// It shows this receipt and its first log, although there is no such transaction.
+    pub invents: Option<Value>,
     /// It says that it is of this chain.
     pub chain_id: Option<u64>,
     /// What it does with transactions that [`Misbehaving::next_sending`] says nothing of.
@@ -324,6 +326,20 @@ impl Shared {
             result = Value::Null;
         }
         behaviour.rewrite(method, &params, &mut result);
+        if let Some(receipt) = &behaviour.invents {
+            let [from, to] = ["fromBlock", "toBlock"].map(|end| read_height(&params[0][end]));
+            match (method, result.as_array_mut()) {
+                ("eth_getLogs", Some(logs))
+                    if (from..=to).contains(&read_height(&receipt["blockNumber"])) =>
+                {
+                    logs.push(receipt["logs"][0].clone())
+                }
+                ("eth_getTransactionReceipt", _) if params[0] == receipt["transactionHash"] => {
+                    result = receipt.clone()
+                }
+                _ => {}
+            }
+        }
         Ok(result)
     }
 

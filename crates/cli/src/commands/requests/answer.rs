@@ -158,6 +158,8 @@ struct Report {
     paid: usize,
     /// The ones that were not answered, as JSON.
     skipped: Vec<Value>,
+    /// The ones that the trustee's policy holds, as JSON.
+    held: Vec<Value>,
 }
 
 impl Report {
@@ -198,6 +200,12 @@ impl Report {
             for (asked, result) in chunk.iter().zip(answer.results) {
                 let is_paid = result.payment.as_ref().is_some_and(is_paid);
                 match result.error {
+                    None if !result.held.is_empty() => {
+                        let line = format!("held: {}: {}", asked.tx_id, result.held);
+                        bar.suspend(|| out.line(out.paint(Tone::Warn, line)));
+                        self.held
+                            .push(json!({ "tx_id": asked.tx_id, "message": result.held }));
+                    }
                     None => self.answered.extend(result.payment),
                     // The others were faster, and the outcome is the one that this trustee wants.
                     Some(_) if act == RequestAct::Approve && is_paid => self.paid += 1,
@@ -225,7 +233,11 @@ impl Report {
             0 => String::new(),
             paid => format!(", {paid} already paid"),
         };
-        out.line(format!("{} {done}{paid}", self.answered.len()));
+        let held = match self.held.len() {
+            0 => String::new(),
+            held => format!(", {held} held by your policy"),
+        };
+        out.line(format!("{} {done}{held}{paid}", self.answered.len()));
         if let [only] = &self.answered[..]
             && !only.waits_for.is_empty()
         {
@@ -314,6 +326,7 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
     let act = (RequestAct::Approve, "");
     report.answer(&client, act, &open, out).await?;
     let mut json = review::with_totals(report.json(out), &review);
+    json["held"] = report.held.clone().into();
     json["already_paid"] = report.paid.into();
     out.json_pretty(&json);
     report.finish(out, "approved")

@@ -49,6 +49,6 @@ fn is_paid(payment: &Payment) -> bool {
 }
 
 /// A number with its noun, such as "1 row" or "2 rows".
-fn count(number: usize, noun: &str) -> String {
+pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

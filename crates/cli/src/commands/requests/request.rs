@@ -46,24 +46,11 @@ pub(crate) struct RequestArgs {
     #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present = "file")]
     id: Option<TxId>,
 
-    /// Pay this name from the address book, or this address
-    #[arg(long, value_name = "PAYEE", requires = "amount")]
-    pay: Option<String>,
-
-    /// The amount and its asset, such as "1250.50 USDC" or "0.1 ETH"
-    #[arg(long, value_parser = amount, conflicts_with_all = ["value", "data", "file"])]
-    amount: Option<(String, String)>,
-
-    /// Request a number, 0 to 18446744073709551615
-    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = vote::number)]
-    value: Option<u64>,
-
-    /// Request up to 1024 bytes, given in hexadecimal or as @FILE for a file's content
-    #[arg(long, value_name = "HEX|@FILE")]
-    data: Option<String>,
+    #[command(flatten)]
+    value: ValueArgs,
 
     /// Request every row of this CSV or xlsx file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount"])]
     file: Option<PathBuf>,
 
     /// A description for the other trustees: one line of at most 256 bytes
@@ -82,6 +69,26 @@ pub(crate) struct RequestArgs {
     remote: RemoteArgs,
 }
 
+/// The flags that describe one value.
+#[derive(Debug, Args)]
+pub(crate) struct ValueArgs {
+    /// The payee: a name from the address book, or an address
+    #[arg(long, value_name = "PAYEE", requires = "amount")]
+    pay: Option<String>,
+
+    /// The amount and its asset, such as "1250.50 USDC" or "0.1 ETH"
+    #[arg(long, value_parser = amount, requires = "pay", conflicts_with_all = ["value", "data"])]
+    amount: Option<(String, String)>,
+
+    /// A plain number, 0 to 18446744073709551615
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = vote::number)]
+    value: Option<u64>,
+
+    /// Up to 1024 bytes, given in hexadecimal or as @FILE for a file's content
+    #[arg(long, value_name = "HEX|@FILE")]
+    data: Option<String>,
+}
+
 /// Splits an amount from its asset. The node parses both.
 fn amount(text: &str) -> Result<(String, String), String> {
     let text = text.trim();
@@ -97,35 +104,36 @@ fn amount(text: &str) -> Result<(String, String), String> {
 }
 
 fn lifetime_ms(text: &str) -> Result<u64, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)];
-    let ms = units.iter().find_map(|(unit, seconds)| {
-        let number: u64 = text.strip_suffix(unit)?.trim().parse().ok()?;
-        number.checked_mul(seconds * 1000)
-    });
-    ms.filter(|ms| (1..=MAX_LIFETIME_MS).contains(ms))
+    quorate_protocol::words::read_duration(text)
+        .filter(|ms| (1..=MAX_LIFETIME_MS).contains(ms))
         .ok_or_else(|| "give a duration from 1s to 90d, such as 30m, 12h or 7d".into())
+}
+
+impl ValueArgs {
+    /// The value, if one is given.
+    pub(crate) fn what(&self) -> Outcome<Option<What>> {
+        let value = |kind| Some(What::Value(Choice { kind: Some(kind) }));
+        let order = |(payee, (amount, asset))| {
+            What::Order(PaymentOrder {
+                payee,
+                amount,
+                asset,
+            })
+        };
+        Ok(match (&self.data, self.value) {
+            (Some(data), _) => value(Kind::Data(vote::data(data)?)),
+            (_, Some(number)) => value(Kind::Number(number)),
+            (None, None) => self.pay.clone().zip(self.amount.clone()).map(order),
+        })
+    }
 }
 
 impl RequestArgs {
     /// The item that the flags describe.
     fn item(&self) -> Outcome<RequestItem> {
-        let value = |kind| What::Value(Choice { kind: Some(kind) });
-        let what = match (&self.data, self.value) {
-            (Some(data), _) => value(Kind::Data(vote::data(data)?)),
-            (_, Some(number)) => value(Kind::Number(number)),
-            // Clap requires --pay and --amount here.
-            (None, None) => {
-                let (amount, asset) = self.amount.clone().unwrap_or_default();
-                What::Order(PaymentOrder {
-                    payee: self.pay.clone().unwrap_or_default(),
-                    amount,
-                    asset,
-                })
-            }
-        };
         Ok(RequestItem {
             tx_id: self.id.as_ref().map(TxId::to_string).unwrap_or_default(),
-            what: Some(what),
+            what: self.value.what()?,
             memo: self.memo.clone().unwrap_or_default(),
         })
     }

@@ -100,10 +100,27 @@ pub(super) fn print_warnings(out: Out, payments: &[Payment]) {
             let line = format!("warning: {}: {}", payment.tx_id, warning.message);
             kinds.entry(&warning.reason).or_default().push(line);
         }
+        for signal in &payment.signals {
+            let line = format!("signal: {}: {}", payment.tx_id, signal.message);
+            kinds.entry(&signal.reason).or_default().push(line);
+        }
+        if let Some(ruling) = payment.policy.as_ref().filter(|it| it.result != "allow") {
+            let label = if ruling.enforced {
+                "policy"
+            } else {
+                "policy (only reported)"
+            };
+            kinds
+                .entry(&ruling.result)
+                .or_default()
+                .push(format!("{label}: {}: {}", payment.tx_id, ruling.message));
+        }
     }
     for (reason, mut lines) in kinds {
-        if lines.len() > SHOWN {
-            let more = lines.split_off(SHOWN).len();
+        // A first spreadsheet has this signal in every row, which would bury the other warnings.
+        let shown = if reason == "FIRST_PAYMENT" { 5 } else { SHOWN };
+        if lines.len() > shown {
+            let more = lines.split_off(shown).len();
             lines.push(format!("warning: {reason} also applies to {more} more"));
         }
         out.line(out.paint(Tone::Warn, lines.join("\n")));

@@ -6,6 +6,7 @@
 //! or to delete either. This way, a bug in higher layers cannot make the trustee sign two
 //! contradictory statements.
 
+mod policy;
 mod segments;
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, param
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 7;
+const SCHEMA: i64 = 8;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -230,7 +231,15 @@ impl Journal {
                 params![node_id.as_str(), cluster_id.as_bytes()],
             )?;
         }
-        for (since, tables) in [(2, V2), (3, V3), (4, V4), (5, V5), (6, V6), (7, V7)] {
+        for (since, tables) in [
+            (2, V2),
+            (3, V3),
+            (4, V4),
+            (5, V5),
+            (6, V6),
+            (7, V7),
+            (8, policy::V8),
+        ] {
             if version < since {
                 transaction.execute_batch(tables)?;
             }
@@ -530,6 +539,24 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
                 ],
             ),
         },
+        Record::Consents { tx_id, consents } => policy::set(
+            transaction,
+            "consent",
+            tx_id.as_str(),
+            consents.as_ref().map(|it| it.encode_to_vec()),
+        ),
+        Record::Pause(paused) => policy::set(
+            transaction,
+            "pause",
+            1,
+            paused.as_ref().map(|it| it.encode_to_vec()),
+        ),
+        Record::Learned { nonce, time_ms } => policy::set(
+            transaction,
+            "learned",
+            nonce.cast_signed(),
+            time_ms.map(column),
+        ),
         Record::Address { node_id, signed } => run(
             "INSERT INTO address VALUES (?1, ?2, ?3) ON CONFLICT (node_id) DO UPDATE
              SET statement = excluded.statement, signature = excluded.signature",

@@ -189,6 +189,8 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
         .connection
         .execute_batch(
             "DROP TABLE audit_seen; DROP TABLE address; DROP TABLE segment; DROP TABLE floor;
+             DROP TABLE approval; DROP TABLE consent; DROP TABLE learned; DROP TABLE pause;
+             DROP TABLE had_policy;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",
         )

@@ -155,6 +155,7 @@ impl Driver {
                     .believed(&entries, self.engine.state().rules());
                 self.ports.alerts.believed(&entries);
                 self.ports.quota.believed(&self.engine, &entries);
+                self.ports.oversight.applied(&self.engine, &entries);
                 let (rules, values) = (self.engine.state().rules(), self.ports.shows_values);
                 if !replayed {
                     entries.iter().for_each(|entry| tell(rules, values, entry));
@@ -164,6 +165,7 @@ impl Driver {
                 self.traces.believed(&entries, state, now, in_service);
                 self.ports.feed.push(entries);
             }
+            Effect::Ruled(ruled) => self.ports.oversight.ruled(*ruled),
             Effect::Alert(alert) => {
                 if matches!(alert, Alert::NewerSelf { .. }) {
                     self.ports.switch.retire();

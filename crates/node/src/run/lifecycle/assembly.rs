@@ -17,6 +17,8 @@ use super::threads::Life;
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::exchange::{Admission, Dialler, Roster};
 use crate::peers::pbft::{Streams, Surroundings};
+use crate::policy::keeper::Keeper;
+use crate::policy::oversight::Oversight;
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal};
 use crate::record::notifier::Notifier;
@@ -125,6 +127,14 @@ pub(super) async fn assemble(
         parts.explorer_url,
     ));
     let shares_files = parts.storage.embedded_dir != parts.data_dir;
+    let oversight = Arc::new(Oversight {
+        own: parts.node_id.clone(),
+        path: parts.policy.path.clone(),
+        meter: meter.clone(),
+        alerts: alerts.clone(),
+        record: Arc::default(),
+        state: Default::default(),
+    });
     let common = Common {
         node_id: parts.node_id,
         feed: Arc::new(Feed::new(rules.cluster_id(), kept.clone())),
@@ -149,7 +159,8 @@ pub(super) async fn assemble(
         store: parts.store,
         audit,
         payments,
-        requests: Arc::default(),
+        requests: oversight.record.clone(),
+        oversight,
         chain: parts.chain,
         doors: listener.counters(),
         messages: broadcast::Sender::new(MESSAGES),
@@ -183,6 +194,9 @@ pub(super) async fn assemble(
         };
         tokio::spawn(notifier.run());
     }
+    let records = journal.run(|journal| journal.policy_records()).await?;
+    let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
+    let engine = engine.governed(mandate, records);
     let keys = (parts.vote_key, parts.node_key);
     let driver = common.driver(engine, journal.clone(), inbox, keys, traces, beat);
     let drained = CancellationToken::new();

@@ -20,6 +20,8 @@ use crate::peers::certificates::{self, Certificates};
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::exchange::{Admission, Roster, Sessions};
 use crate::peers::pbft::Streams;
+use crate::policy::oversight::Oversight;
+use crate::policy::program::Desk;
 use crate::record::collector::Collector;
 use crate::record::compaction::compact;
 use crate::record::compaction::serve::History;
@@ -63,6 +65,7 @@ pub(super) struct Common {
     pub(super) lacks: watch::Sender<Option<String>>,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
     pub(super) book: Arc<AddressBook>,
+    pub(super) oversight: Arc<Oversight>,
     pub(super) rules: InForce,
     pub(super) clock: Clock,
     pub(super) clocks: Arc<PeerClocks>,
@@ -135,9 +138,24 @@ impl Common {
             quota: self.quota.clone(),
             faults: self.faults.clone(),
             shows_values: self.shows_values,
+            oversight: self.oversight.clone(),
         };
         let channel = (self.mailbox.clone(), inbox);
         Driver::new(engine, journal, self.clock, ports, traces, channel, beat)
+    }
+
+    /// What the policy's watchers and callbacks work with.
+    pub(super) fn desk(&self) -> Desk {
+        Desk {
+            mailbox: self.mailbox.clone(),
+            next_request: self.next_request.clone(),
+            pulse: self.pulse.clone(),
+            clock: self.clock,
+            rules: self.rules.clone(),
+            book: self.book.clone(),
+            data_dir: self.data_dir.clone(),
+            oversight: self.oversight.clone(),
+        }
     }
 
     /// Starts the health monitor and the other watchers, and returns the node's readiness.
@@ -148,6 +166,7 @@ impl Common {
             lacks: self.lacks.subscribe(),
             notify_trouble: self.notify_trouble.subscribe(),
             book: self.book.clone(),
+            oversight: self.oversight.clone(),
             beats: self.beats.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
@@ -184,6 +203,7 @@ impl Common {
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
+        tokio::spawn(self.oversight.clone().run(self.mailbox.clone()));
         tokio::spawn(ask_the_driver(
             self.beats.clone(),
             self.mailbox.clone(),
@@ -280,6 +300,7 @@ impl Common {
             streams: Arc::default(),
             kept: self.kept.clone(),
             book: self.book.clone(),
+            oversight: self.oversight.clone(),
             rules: self.rules.clone(),
             own: self.node_id.clone(),
             mailbox: self.mailbox.clone(),

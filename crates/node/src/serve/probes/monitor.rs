@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::peers::clocks::PeerClocks;
+use crate::policy::oversight::Oversight;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::book::AddressBook;
@@ -39,6 +40,7 @@ pub(crate) struct Monitor {
     /// Why notifications are delayed.
     pub(crate) notify_trouble: watch::Receiver<Option<String>>,
     pub(crate) book: Arc<AddressBook>,
+    pub(crate) oversight: Arc<Oversight>,
     pub(crate) beats: Arc<Beats>,
     pub(crate) mailbox: Mailbox,
     pub(crate) pulse: watch::Receiver<Pulse>,
@@ -181,6 +183,7 @@ impl Monitor {
         let ignored = self.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
         warnings.extend(bans);
+        warnings.extend(self.oversight.warnings());
         let delayed = self.notify_trouble.borrow().clone();
         warnings.extend(delayed.map(|why| ("webhook_failing", why)));
         let mistake = self.book.current().err();

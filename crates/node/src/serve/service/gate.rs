@@ -94,6 +94,11 @@ fn allowed(path: &str) -> Allowed {
             "AnswerRequests" => Rights::Approve,
             _ => Rights::Vote,
         },
+        Some(("PolicyService", method)) => match method {
+            "GetPolicy" | "ExplainPolicy" => Rights::Read,
+            "Pause" => Rights::Approve,
+            _ => Rights::Operate,
+        },
         _ => return Allowed::Anybody,
     })
 }
@@ -304,7 +309,7 @@ where
 }
 
 /// The methods that have their own metric label. All other paths share the label `other`.
-const METHODS: [&str; 31] = [
+const METHODS: [&str; 35] = [
     "Replicate",
     "MoveLog",
     "Exchange",
@@ -324,6 +329,10 @@ const METHODS: [&str; 31] = [
     "ListPayments",
     "GetPayment",
     "GetAddressBook",
+    "GetPolicy",
+    "ExplainPolicy",
+    "Pause",
+    "Resume",
     "Check",
     "Info",
     "Peers",

@@ -36,6 +36,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::peers::clocks::PeerClocks;
+use crate::policy::oversight::Oversight;
 use crate::record::compaction::serve;
 use crate::record::feed::Feed;
 use crate::record::replica::Replica;
@@ -73,6 +74,7 @@ pub(crate) struct Api {
     pub(crate) feed: Arc<Feed>,
     pub(crate) kept: Arc<Replica>,
     pub(crate) book: Arc<AddressBook>,
+    pub(crate) oversight: Arc<Oversight>,
     pub(crate) history: Arc<serve::History>,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) meter: Arc<Meter>,
@@ -138,9 +140,10 @@ impl Api {
         link: Option<TraceContext>,
     ) -> Result<SubmitResponse, ApiError> {
         let arrived = Instant::now();
-        let submit = read_submit(request).inspect_err(|_| {
+        let mut submit = read_submit(request).inspect_err(|_| {
             self.meter.client_votes.of(["refused"]).inc();
         })?;
+        submit.client = name_of(client);
         if let Some((client, tx_id)) = client.zip(named(&submit)) {
             self.requests
                 .note(client, tx_id, &submit.handed, self.clock.wall_ms());
@@ -254,6 +257,13 @@ pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> Result<T, Api
     waited.map_err(|_| ApiError::DeadlineExceeded)
 }
 
+/// The name by which the policy knows a client.
+fn name_of(client: Option<&PeerInfo>) -> String {
+    client
+        .and_then(|it| it.identity.name.clone())
+        .unwrap_or_default()
+}
+
 /// The transaction that a vote is for, if it names one.
 fn named(submit: &Submit) -> Option<TxId> {
     match (&submit.tx_id, &submit.handed) {
@@ -308,6 +318,7 @@ fn read_submit(request: SubmitRequest) -> Result<Submit, ApiError> {
         tx_id,
         handed,
         wait,
+        client: String::new(),
     })
 }
 

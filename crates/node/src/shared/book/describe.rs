@@ -1,13 +1,14 @@
 //! Translates between payments as people write them and the bytes that trustees sign. A description
 //! is always decoded from those bytes, and never taken from the requester.
 
+use quorate_engine::policy::{Action, Kind};
 use quorate_protocol::evm::abi::{self, Arg};
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{ItemError, Payment, PaymentOrder, Warning};
 use quorate_protocol::{Rules, TxId, Value};
 
-use super::{Book, amount};
+use super::{Asset, Book, amount};
 
 const TRANSFER: &str = "transfer(address,uint256)";
 
@@ -24,23 +25,19 @@ pub(crate) struct Transfer {
 impl Transfer {
     /// Returns `None` for any other call, including a `transfer` that is not encoded exactly.
     pub(crate) fn of(call: &Call) -> Option<Self> {
-        if call.data.is_empty() {
-            let (payee, token, units) = (call.to, None, call.amount.0);
-            return Some(Self {
-                payee,
-                token,
-                units,
-            });
-        }
-        let transfer = Self {
-            payee: call.data.get(16..36)?.try_into().ok()?,
-            token: Some(call.to),
-            units: u128::from_be_bytes(*call.data.last_chunk()?),
-        };
-        (call.amount.0 == 0 && transfer.call().data == call.data).then_some(transfer)
+        let Action {
+            kind, payee, units, ..
+        } = Action::of_call(call.clone());
+        let token = (!call.data.is_empty()).then_some(call.to);
+        let is_exact = kind == Kind::Payment && (token.is_none() || units < u128::MAX);
+        is_exact.then_some(Self {
+            payee: payee?,
+            token,
+            units,
+        })
     }
 
-    fn call(&self) -> Call {
+    pub(crate) fn call(&self) -> Call {
         let args = [abi::address(&self.payee), abi::number(self.units)].map(Arg::Word);
         let (to, amount, data) = match self.token {
             None => (self.payee, Amount(self.units), Vec::new()),
@@ -69,16 +66,19 @@ pub(crate) fn item_error(field: &str, reason: &str, message: impl ToString) -> I
     }
 }
 
+/// Whether a decided value is the wanted one, or the value of a later try for it.
+pub(crate) fn does_the_same(tx_id: &TxId, decided: &Value, wanted: &Value) -> bool {
+    let retried = Call::read(wanted).map(|mut call| {
+        call.again.get_or_insert_with(|| tx_id.clone());
+        call
+    });
+    decided == wanted || retried.is_ok() && Call::read(decided) == retried
+}
+
 impl Book {
-    /// The value for a payment.
-    pub(crate) fn encode(&self, rules: &Rules, order: &PaymentOrder) -> Result<Value, ItemError> {
-        if !rules.settlement().shares_markers() {
-            let message = "this cluster does not vote on Ethereum payments: give a value instead \
-                           of a payee and an amount";
-            return Err(item_error("payee", "NO_CALLS_HERE", message));
-        }
-        let (payee, symbol) = (order.payee.trim(), order.asset.trim());
-        let payee = match self.payees.get(&payee.to_lowercase()) {
+    /// Reads a payee's name, or an address.
+    pub(crate) fn payee(&self, payee: &str) -> Result<ChainAddress, ItemError> {
+        Ok(match self.payees.get(&payee.to_lowercase()) {
             Some(address) => *address,
             None if payee.to_lowercase().starts_with("0x") => {
                 let address = payee.parse();
@@ -89,15 +89,32 @@ impl Book {
                 let message = format!("this trustee's address book has no payee {payee:?}");
                 return Err(item_error("payee", "UNKNOWN_PAYEE", message));
             }
-        };
-        let asset = self.asset(symbol).ok_or_else(|| {
+        })
+    }
+
+    /// Reads the symbol or address of an asset in this book.
+    pub(crate) fn known_asset(&self, symbol: &str) -> Result<Asset, ItemError> {
+        self.asset(symbol).ok_or_else(|| {
             let symbol: String = symbol.chars().take(60).collect();
             let known: Vec<_> = self.assets().take(10).map(|asset| asset.symbol).collect();
             let known = known.join(", ");
             let message =
                 format!("this trustee's address book has no asset {symbol:?}, only {known}");
             item_error("asset", "UNKNOWN_ASSET", message)
-        })?;
+        })
+    }
+
+    /// The value for a payment.
+    pub(crate) fn encode(&self, rules: &Rules, order: &PaymentOrder) -> Result<Value, ItemError> {
+        if !rules.settlement().shares_markers() {
+            let message = "this cluster does not vote on Ethereum payments: give a value instead \
+                           of a payee and an amount";
+            return Err(item_error("payee", "NO_CALLS_HERE", message));
+        }
+        let (payee, asset) = (
+            self.payee(order.payee.trim())?,
+            self.known_asset(order.asset.trim())?,
+        );
         let units = amount::read(&order.amount, asset.decimals);
         let units = units.map_err(|why| item_error("amount", "BAD_AMOUNT", why))?;
         if units == 0 {

@@ -133,6 +133,20 @@ names! {
     WalletShared, "wallet_shared", "QuorateWalletShared", Warning;
     /// A ballot waits for this trustee's vote.
     VoteWanted, "vote_wanted", "QuorateVoteWanted", Info;
+    /// The trustee is paused.
+    Paused, "paused", "QuoratePaused", Warning;
+    /// The policy file is missing or has a mistake.
+    PolicyInvalid, "policy_invalid", "QuoratePolicyInvalid", Critical;
+    /// The policy has refused a value.
+    PolicyRefused, "policy_refused", "QuoratePolicyRefused", Warning;
+    /// A watcher or a callback does not work.
+    AutomationStopped, "automation_stopped", "QuorateAutomationStopped", Critical;
+    /// A watcher has found an event that cannot be paid.
+    EventUnpaid, "event_unpaid", "QuorateEventUnpaid", Warning;
+    /// A payment has a look-alike payee or an unusual amount.
+    PaymentAnomaly, "payment_anomaly", "QuoratePaymentAnomaly", Warning;
+    /// A trustee votes differently than it used to.
+    TrusteeAnomaly, "trustee_anomaly", "QuorateTrusteeAnomaly", Info;
 }
 
 /// The labels of an alert, apart from the cluster. Alerts with equal labels are the same

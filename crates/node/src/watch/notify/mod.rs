@@ -11,7 +11,7 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue};
-use quorate_chain::ethereum::{Endpoint, Http};
+use quorate_chain::ethereum::{Endpoint, Http, HttpAnswer};
 use quorate_crypto::file;
 
 pub(crate) use message::{Batch, Kind, Message};
@@ -73,8 +73,11 @@ pub(crate) struct Undelivered {
 }
 
 impl Webhook {
-    /// Reads the signing secret and the CA certificates. An error names the setting at fault.
-    pub(crate) fn open(section: &NotifySection) -> Result<Self, String> {
+    /// Reads the signing secret and the CA certificates. An error uses the names of their settings.
+    pub(crate) fn open(
+        section: &NotifySection,
+        [secret, ca]: [&'static str; 2],
+    ) -> Result<Self, String> {
         let key = section.secret_path.as_deref().map(|path| {
             let text = file::read_secret_text(path).map_err(|error| error.to_string())?;
             key_of(&text).ok_or_else(|| {
@@ -86,17 +89,55 @@ impl Webhook {
             })
         });
         let key = key.transpose();
-        let http = Http::trusting(section.ca_path.as_deref(), "notify.ca_path", ANSWER);
+        let http = Http::trusting(section.ca_path.as_deref(), ca, ANSWER);
         Ok(Self {
             url: section.url.clone(),
-            key: key.map_err(|why| format!("notify.secret_path: {why}"))?,
+            key: key.map_err(|why| format!("{secret}: {why}"))?,
             http: http.map_err(|error| error.to_string())?,
             format: section.format,
         })
     }
 
+    /// Posts a question, and returns the body of the answer. The answer must be signed like a
+    /// message, with the id and the timestamp of the question.
+    pub(crate) async fn ask(
+        &self,
+        question: &Message,
+        now_ms: u64,
+    ) -> Result<bytes::Bytes, String> {
+        let answer = self.post(question, now_ms).await.map_err(|it| it.why)?;
+        let signed = [
+            format!("{}.{}.", question.id, now_ms / 1_000).as_bytes(),
+            &answer.body,
+        ]
+        .concat();
+        let header = answer
+            .headers
+            .get("webhook-signature")
+            .and_then(|it| it.to_str().ok());
+        let mut tags = header
+            .unwrap_or("")
+            .split(' ')
+            .filter_map(|it| STANDARD.decode(it.strip_prefix("v1,")?).ok());
+        match self
+            .key
+            .as_ref()
+            .is_some_and(|key| tags.any(|tag| hmac::verify(key, &signed, &tag).is_ok()))
+        {
+            true => Ok(answer.body),
+            false => Err(format!(
+                "the answer of {} has no valid webhook-signature header",
+                self.url
+            )),
+        }
+    }
+
     /// Makes one attempt to deliver a message.
-    pub(crate) async fn post(&self, message: &Message, now_ms: u64) -> Result<(), Undelivered> {
+    pub(crate) async fn post(
+        &self,
+        message: &Message,
+        now_ms: u64,
+    ) -> Result<HttpAnswer, Undelivered> {
         let failed = |why: String, retry_after| Undelivered {
             why: format!("the webhook at {} failed: {why}", self.url),
             retry_after,
@@ -122,7 +163,7 @@ impl Webhook {
             .post_with(&self.url, headers, message.body.clone());
         let answer = posted.await.map_err(|why| failed(why, None))?;
         match answer.status {
-            status if status.is_success() => Ok(()),
+            status if status.is_success() => Ok(answer),
             status => Err(failed(format!("it answered {status}"), answer.retry_after)),
         }
     }

@@ -208,6 +208,14 @@ impl Story {
                     None,
                 )
             }
+            Act::Limit {
+                node,
+                most,
+                window_ms,
+            } => (
+                format!("{} limits payments to {most} in {window_ms} ms", id(*node)),
+                None,
+            ),
             Act::GiveUp { tx } => {
                 let t = world.cluster().t();
                 (format!("{t} operators give {tx} up"), None)

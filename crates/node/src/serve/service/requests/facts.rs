@@ -6,13 +6,16 @@ use std::sync::Arc;
 use quorate_engine::{Engine, Holding};
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::request::Request;
-use quorate_protocol::wire::{self, BallotState, DueVote, Payment, RequestAct, RequestState};
+use quorate_protocol::wire::{
+    self, BallotState, DueVote, Payment, PolicyRuling, RequestAct, RequestState,
+};
 use quorate_protocol::words::{duration, request_word};
 use quorate_protocol::{NodeId, Rules, TxId, Value};
 
 use crate::record::replica::history::closed_by;
 use crate::serve::service::{Api, ballot_of, in_time, shutting_down};
 use crate::shared::book::{Book, warning};
+use crate::shared::clock::wall_ms;
 use crate::shared::status::ApiError;
 
 /// How many payments are looked up in one query of the engine, so that votes are not delayed.
@@ -26,6 +29,10 @@ pub(super) struct Facts {
     /// Why this node holds its vote back.
     holding: Option<Holding>,
     due_vote: Option<DueVote>,
+    /// What the policy says about an undecided request.
+    ruling: Option<PolicyRuling>,
+    /// Why this node signs nothing at all.
+    shut: Option<String>,
     /// How many other open requests have the same id.
     competing: usize,
 }
@@ -37,7 +44,11 @@ impl Facts {
             .owed_vote(tx_id)
             .filter(|(it, _)| it.digest == request.digest);
         let due = owed.filter(|(_, holding)| holding.is_none() && !engine.signs_votes());
+        let limit = owed.and_then(|_| engine.limit_ruling(wall_ms(), tx_id));
+        let ruling = limit.or_else(|| engine.ruling(wall_ms(), tx_id, &request.value));
         Self {
+            ruling: ruling.filter(|_| !state.is_used(tx_id)),
+            shut: engine.shut().map(|it| it.to_string()),
             request: Some(state.request_view(tx_id, request)),
             ballot: request
                 .tries
@@ -198,10 +209,16 @@ impl<'a> Viewer<'a> {
                 Holding::Unreachable => {
                     "this node votes once it can reach enough of the approvers' nodes"
                 }
+                Holding::Shut => "this node does not vote now",
+                Holding::Limit => "this node votes once its rolling limits have room",
                 Holding::Unheld => "this node votes once enough trustees hold the replicated log",
             }
             .to_owned();
         }
+        payment.policy = facts.ruling;
+        payment
+            .warnings
+            .extend(facts.shut.map(|why| warning("NOT_SIGNING", why)));
         if facts.competing > 0 {
             let message =
                 "another request has the same id and a different value, and only one can be paid";

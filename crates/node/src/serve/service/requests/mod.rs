@@ -1,11 +1,13 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
 //! `facts` gathers what the replicated log says about a payment, `review` checks values, `say` has
-//! the engine sign requests and answers, and `list` and `history` list payments.
+//! the engine sign requests and answers, and `list` and `history` list payments. `policy`
+//! implements `PolicyService`.
 
 mod facts;
 mod history;
 mod list;
+mod policy;
 mod review;
 mod say;
 

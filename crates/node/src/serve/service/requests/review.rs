@@ -20,7 +20,8 @@ use super::facts::{Facts, Viewer};
 use super::{AT_ONCE, check_count};
 use crate::record::replica::history::call_key;
 use crate::serve::service::Api;
-use crate::shared::book::{Transfer, amount, item_error, warning};
+use crate::shared::book::{Transfer, amount, does_the_same, item_error, warning};
+use crate::shared::clock::wall_ms;
 use crate::shared::status::ApiError;
 
 /// How long one call simulates. A long list gets less time for each of its parts, so that it is
@@ -96,15 +97,6 @@ pub(super) fn standing(engine: &Engine, item: &Item) -> Standing {
     }
 }
 
-/// Whether a decided value is the wanted one, or the value of a later try for it.
-fn does_the_same(tx_id: &TxId, decided: &Value, wanted: &Value) -> bool {
-    let retried = Call::read(wanted).map(|mut call| {
-        call.again.get_or_insert_with(|| tx_id.clone());
-        call
-    });
-    decided == wanted || retried.is_ok() && Call::read(decided) == retried
-}
-
 /// Why an item cannot be requested, if it cannot.
 pub(super) fn error_of(item: &Item, refusal: Option<&RequestError>) -> Option<ItemError> {
     if let Err(why) = check_request_id(&item.tx_id) {
@@ -143,11 +135,27 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
         items.extend(read);
     }
     let standings = viewer.look_up(&items, standing).await?;
+    let judged = viewer.look_up(&items, |engine, Item { tx_id, value }| {
+        (
+            engine.ruling(wall_ms(), tx_id, value),
+            engine.signals(tx_id, value),
+        )
+    });
+    let mut judged = judged.await?.into_iter();
     viewer.catch_up().await?;
     let (safe, mut unpaid) = (viewer.rules.safe(), Vec::new());
     for ((item, standing), at) in items.iter().zip(standings).zip(places) {
         let is_decided = standing.facts.as_ref().is_some_and(Facts::is_decided);
         let mut payment = describe(&viewer, item, standing.facts);
+        if let Some((ruling, mut signals)) = judged.next().filter(|_| !is_decided) {
+            // The warning of that name below searches the whole history.
+            signals.retain(|it| it.reason != "SAME_CALL");
+            payment.signals = signals
+                .into_iter()
+                .map(|it| warning(it.reason, it.message))
+                .collect();
+            payment.policy = payment.policy.or(ruling);
+        }
         if payment.request.is_none() && !standing.others.is_empty() {
             let message =
                 "this id is already requested with a different value, and only one can be paid";
@@ -179,6 +187,13 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
         (response.totals, response.warnings) =
             totals(&viewer, &unpaid, &pending, &request.earlier).await?;
     }
+    for (at, _, call) in &unpaid {
+        if let Some(payment) = &mut reviews[*at].payment {
+            payment
+                .signals
+                .extend(large_share(&viewer, call, &response.totals));
+        }
+    }
     for (at, warning) in warnings {
         reviews[at]
             .payment
@@ -189,6 +204,24 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
         reviews,
         ..response
     })
+}
+
+/// The signal for a payment of a quarter of the balance or more.
+fn large_share(viewer: &Viewer<'_>, call: &Call, totals: &[Total]) -> Option<Warning> {
+    let transfer = Transfer::of(call)?;
+    let asset = viewer.book.asset_of(transfer.token);
+    let total = totals.iter().find(|total| total.asset == asset.symbol)?;
+    let balance = amount::read(&total.balance, asset.decimals).ok()?;
+    let percent = transfer
+        .units
+        .saturating_mul(100)
+        .checked_div(balance)
+        .filter(|it| *it >= 25)?;
+    let message = format!(
+        "the amount is {percent} % of the account's {} {}",
+        total.balance, total.asset
+    );
+    Some(warning("LARGE_SHARE", message))
 }
 
 /// A reviewed call that is not decided yet, with its position among the items.

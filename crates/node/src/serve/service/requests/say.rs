@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_engine::{Engine, OperatorAct, Reject, RequestId};
+use quorate_engine::{Engine, OperatorAct, Reject};
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
 };
@@ -17,15 +16,13 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::check_count;
 use super::facts::{Facts, Viewer, answer_of};
 use super::review::{describe, error_of, read_item, standing};
-use crate::serve::service::{Api, deadline, tx_id};
+use crate::serve::service::{Api, deadline, name_of, tx_id};
 use crate::shared::book::item_error;
-use crate::shared::mailbox::{Gone, Message};
 use crate::shared::status::ApiError;
 
 /// The shortest time for which a request stays open.
@@ -76,23 +73,19 @@ impl<'a> Call<'a> {
     async fn say(&self, all: Vec<RequestBody>) -> Result<Vec<Result<(), Reject>>, ApiError> {
         let api = self.api;
         api.not_now().map_or(Ok(()), Err)?;
-        let mut verdicts = Vec::with_capacity(all.len());
+        let mut acts = Vec::with_capacity(all.len());
         for said in all {
             if let Some(client) = &self.client {
                 let (choice, now_ms) = (Choice::from(said.value.clone()), api.clock.wall_ms());
                 api.requests
                     .note_act(client, said.tx_id.clone(), said.act, &choice, now_ms);
             }
-            let request = RequestId(api.next_request.fetch_add(1, Ordering::Relaxed));
-            let ((answer, verdict), act) = (oneshot::channel(), OperatorAct::Request(said));
-            api.mailbox
-                .send(Message::Operate(request, Box::new(act), answer))
-                .await?;
-            verdicts.push(verdict);
+            acts.push(OperatorAct::Request(said, name_of(self.client.as_ref())));
         }
-        let verdicts = futures_util::future::try_join_all(verdicts);
-        let verdicts = tokio::time::timeout_at(self.until, verdicts).await;
-        Ok(verdicts.map_err(|_| repeat())?.map_err(|_| Gone)?)
+        let verdicts = api.mailbox.operate(&api.next_request, acts);
+        Ok(tokio::time::timeout_at(self.until, verdicts)
+            .await
+            .map_err(|_| repeat())??)
     }
 
     async fn wait(
@@ -237,13 +230,18 @@ impl<'a> Call<'a> {
             }
         }
         let ids = all.iter().map(|it| it.tx_id.clone()).collect();
-        let mut errors = vec![None; names.len()];
+        let mut outcomes = vec![AnswerResult::default(); names.len()];
         for (at, verdict) in places.into_iter().zip(self.say(all).await?) {
             match verdict {
                 Ok(()) | Err(Reject::Request(RequestError::Unknown(_))) => {}
                 Err(Reject::Request(error)) => {
-                    errors[at] = Some(item_error("tx_id", error.reason(), error))
+                    outcomes[at].error = Some(item_error("tx_id", error.reason(), error))
                 }
+                Err(Reject::Policy {
+                    reason: reason @ "POLICY_REFUSED",
+                    why,
+                }) => outcomes[at].error = Some(item_error("value", reason, why)),
+                Err(Reject::Held(why)) => outcomes[at].held = why,
                 Err(reject) => return Err(reject.into()),
             }
         }
@@ -256,7 +254,10 @@ impl<'a> Call<'a> {
         let after = after.await?;
         viewer.catch_up().await?;
         let mut results = Vec::with_capacity(names.len());
-        for (((tx_id, digest), facts), mut error) in names.into_iter().zip(after).zip(errors) {
+        for (((tx_id, digest), facts), outcome) in names.into_iter().zip(after).zip(outcomes) {
+            let AnswerResult {
+                mut error, held, ..
+            } = outcome;
             let closed = || {
                 viewer
                     .closed(&tx_id)
@@ -270,11 +271,12 @@ impl<'a> Call<'a> {
                 let error = Some(item_error("digest", unknown.reason(), unknown));
                 results.push(AnswerResult {
                     payment: None,
+                    held,
                     error,
                 });
                 continue;
             };
-            let is_shown = answer_of(&request, own) == shown;
+            let is_shown = answer_of(&request, own) == shown || !held.is_empty();
             let was_in_time = match act {
                 RequestAct::Approve => {
                     is_shown && (!request.closed || request.state() == RequestState::Confirmed)
@@ -294,6 +296,7 @@ impl<'a> Call<'a> {
             }
             results.push(AnswerResult {
                 payment: Some(payment),
+                held,
                 error,
             });
         }

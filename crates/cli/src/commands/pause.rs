@@ -1,0 +1,76 @@
+//! `quorate pause` is a trustee's emergency stop, and `quorate resume` ends it.
+
+use clap::Args;
+use quorate_wire::v1::{PauseRequest, ResumeRequest};
+use serde_json::json;
+
+use crate::client::Client;
+use crate::failure::Outcome;
+use crate::operator::OperatorArgs;
+use crate::output::Out;
+use crate::remote::{RemoteArgs, Target};
+use crate::rounds::each;
+
+const PAUSE: &str = "\
+Examples:
+  quorate pause --reason \"Ann's laptop was stolen\"
+
+The node withdraws its trustee's approvals. It then signs no approval, no vote for a value and no
+decision until an operator runs `quorate resume`, even after a restart. Any approver may pause.
+
+The cluster stops only when N - t + 1 trustees have paused. A payment that already has t Safe
+signatures can still be sent by anybody.";
+
+const RESUME: &str = "\
+Examples:
+  quorate resume
+
+The node at once signs every payment that is SUBMITTED, whatever its policy says. So first look at
+`quorate list`, and cancel what must not be paid with `quorate give-up`, which works during a pause.
+People must approve the open requests again, and automatic approvals start again by themselves.";
+
+/// Stop this trustee's approvals, votes and signatures at once
+#[derive(Debug, Args)]
+#[command(after_help = PAUSE)]
+pub(crate) struct PauseArgs {
+    /// The reason to show to your colleagues: one line of at most 256 bytes
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// End this trustee's pause
+#[derive(Debug, Args)]
+#[command(after_help = RESUME)]
+pub(crate) struct ResumeArgs {
+    #[command(flatten)]
+    operator: OperatorArgs,
+}
+
+pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
+    let request = PauseRequest {
+        reason: args.reason.unwrap_or_default(),
+    };
+    let act = async |target: &Target| Client::connect(target)?.pause(request.clone()).await;
+    let round = each(args.remote.targets()?, act).await;
+    out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
+    round.shown(out, |_| {
+        "is paused. The cluster can still pay until N - t + 1 trustees have paused".to_owned()
+    })
+}
+
+pub(crate) async fn resume(args: ResumeArgs, out: Out) -> Outcome {
+    let act = async |target: &Target| Client::connect(target)?.resume(ResumeRequest {}).await;
+    let round = each(args.operator.targets()?, act).await;
+    out.json_pretty(&json!({ "nodes": round.json("ResumeResponse") }));
+    round.shown(out, |answer| {
+        if answer.was_paused {
+            "has resumed"
+        } else {
+            "was not paused"
+        }
+        .to_owned()
+    })
+}

@@ -1,0 +1,133 @@
+//! `quorate policy` writes, checks, explains and replays a trustee's own policy.
+
+mod explain;
+mod replay;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorate_crypto::file;
+use quorate_node::policy::{Loaded, TEMPLATE, load};
+use serde_json::json;
+
+use super::requests::count;
+use crate::failure::{Failure, Outcome};
+use crate::output::{Out, Tone};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate policy init data/draft.toml
+  quorate policy check data/draft.toml
+  quorate policy replay data/draft.toml --days 90
+  quorate policy explain --pay acme --amount \"1250.50 USDC\"
+
+The node reads policy.toml in its data directory, or the file that node.policy names. It reads the
+file again when the file changes. docs/policy.md describes the format.";
+
+/// Write, check, explain and replay this trustee's own policy
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct PolicyArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Write a commented, safe starting point
+    #[command(after_help = EXAMPLES)]
+    Init {
+        /// The file to create. An existing file is never replaced
+        #[arg(value_name = "FILE", default_value = "policy.toml")]
+        file: PathBuf,
+    },
+    /// Check a policy file, and name the line and the cause of a mistake. This needs no node
+    #[command(after_help = EXAMPLES)]
+    Check(FileArgs),
+    Explain(explain::ExplainArgs),
+    Replay(replay::ReplayArgs),
+}
+
+#[derive(Debug, Args)]
+struct FileArgs {
+    /// The policy
+    #[arg(value_name = "FILE", default_value = "policy.toml")]
+    file: PathBuf,
+
+    /// The node's address book [default: address-book.toml beside the policy]
+    #[arg(long, value_name = "FILE")]
+    address_book: Option<PathBuf>,
+}
+
+impl FileArgs {
+    fn load(&self) -> Outcome<Loaded> {
+        let book = match &self.address_book {
+            Some(path) if !path.exists() => {
+                return Err(Failure::usage(format!(
+                    "the address book {} does not exist",
+                    path.display()
+                )));
+            }
+            Some(path) => path.clone(),
+            None => self.file.with_file_name("address-book.toml"),
+        };
+        let missing = (!book.exists()).then(|| {
+            format!(
+                "there is no address book at {}. If the node has one, name it with --address-book",
+                book.display()
+            )
+        });
+        let mut loaded = load(&self.file, &book).map_err(|error| {
+            let hint = missing
+                .as_deref()
+                .filter(|_| error.cause.contains("address book"));
+            Failure::named("BAD_POLICY", &error)
+                .hint(hint.unwrap_or("docs/policy.md describes every key"))
+        })?;
+        loaded.warnings.extend(missing);
+        Ok(loaded)
+    }
+}
+
+fn warn(out: Out, loaded: &Loaded) {
+    for warning in &loaded.warnings {
+        out.line(out.paint(Tone::Warn, format!("warning: {warning}")));
+    }
+}
+
+pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
+    match args.command {
+        Command::Init { file } => {
+            file::write_new(&file, TEMPLATE.as_bytes(), file::PUBLIC).map_err(Failure::usage)?;
+            out.json_pretty(&json!({ "path": file }));
+            let file = file.display();
+            out.line(format!(
+                "Wrote {file}. It allows only small payments of ether to the payees in your address \
+                 book.\nEdit it, and run `quorate policy check {file}`."
+            ));
+            Ok(())
+        }
+        Command::Check(args) => {
+            let loaded = args.load()?;
+            let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
+            out.json_pretty(&json!({
+                "rules": rules,
+                "limits": limits,
+                "enforced": !loaded.policy.only_reports,
+                "fingerprint": loaded.fingerprint,
+                "warnings": loaded.warnings,
+            }));
+            out.line(format!(
+                "{} is valid, and has {} and {}. Its fingerprint is {}.",
+                args.file.display(),
+                count(rules, "rule"),
+                count(limits, "limit"),
+                loaded.fingerprint
+            ));
+            warn(out, &loaded);
+            Ok(())
+        }
+        Command::Explain(args) => explain::run(args, out).await,
+        Command::Replay(args) => replay::run(args, out).await,
+    }
+}

@@ -1,0 +1,175 @@
+//! `quorate policy explain` shows the policy that is in force on a node, and what it does with a
+//! value.
+
+use clap::{ArgGroup, Args};
+use quorate_protocol::TxId;
+use quorate_protocol::words::{policy_mode, span};
+use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{
+    ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest, GetPolicyResponse, RequestItem,
+};
+use serde_json::json;
+
+use crate::args::parse_tx_id;
+use crate::client::Client;
+use crate::commands::requests::request::ValueArgs;
+use crate::failure::Outcome;
+use crate::output::{Out, Tone, clock, message_json};
+use crate::remote::RemoteArgs;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate policy explain                     the policy's state, and what is left of each limit
+  quorate policy explain inv-17              the value of a request or a ballot
+  quorate policy explain --pay acme --amount \"1250.50 USDC\" --client ann";
+
+/// Show which rule decides a value, and how much of each limit is left
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("what").args(["id", "pay", "value", "data"]))]
+pub(super) struct ExplainArgs {
+    /// The id of a request or a ballot
+    #[arg(value_name = "ID", value_parser = parse_tx_id)]
+    id: Option<TxId>,
+
+    #[command(flatten)]
+    value: ValueArgs,
+
+    /// Explain it for the client with this name [default: the name in your TLS certificate]
+    #[arg(long, value_name = "NAME", requires = "what")]
+    client: Option<String>,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+pub(super) async fn run(args: ExplainArgs, out: Out) -> Outcome {
+    let client = Client::connect(&args.remote.target()?)?;
+    let mut values = Vec::from_iter(args.value.what()?);
+    if let Some(id) = &args.id {
+        let payments = client.get_payment(id.as_str()).await?.payments;
+        values.extend(
+            payments
+                .into_iter()
+                .filter_map(|it| it.value)
+                .map(What::Value),
+        );
+    }
+    let mut explained = Vec::new();
+    for what in values {
+        let tx_id = args.id.as_ref().map_or("example", TxId::as_str).to_owned();
+        let item = Some(RequestItem {
+            tx_id,
+            what: Some(what),
+            memo: String::new(),
+        });
+        let request = ExplainPolicyRequest {
+            item,
+            client: args.client.clone().unwrap_or_default(),
+        };
+        explained.push(client.explain_policy(request).await?);
+    }
+    let policy = client.get_policy(GetPolicyRequest {}).await?;
+    let values: Vec<_> = explained
+        .iter()
+        .map(|it| message_json("ExplainPolicyResponse", it))
+        .collect();
+    out.json_pretty(
+        &json!({ "policy": message_json("GetPolicyResponse", &policy), "values": values }),
+    );
+    explained.into_iter().for_each(|it| print_value(out, it));
+    print_state(out, &policy);
+    Ok(())
+}
+
+fn print_value(out: Out, answer: ExplainPolicyResponse) {
+    let payment = answer.payment.unwrap_or_default();
+    let mut rows = vec![("value", Tone::Plain, payment.description)];
+    rows.extend(
+        payment
+            .signals
+            .into_iter()
+            .map(|it| ("signal", Tone::Warn, it.message)),
+    );
+    rows.extend(
+        answer
+            .skipped
+            .into_iter()
+            .map(|it| ("skipped", Tone::Faint, it)),
+    );
+    for (name, ruling) in [
+        ("as a request", payment.policy),
+        ("as a direct vote", answer.direct_vote),
+    ] {
+        rows.extend(ruling.map(|it| {
+            let tone = if it.result == "refuse" {
+                Tone::Bad
+            } else {
+                Tone::Plain
+            };
+            (name, tone, format!("{}: {}", it.result, it.message))
+        }));
+    }
+    rows.extend(
+        answer
+            .limits
+            .into_iter()
+            .map(|it| ("counts against", Tone::Plain, it)),
+    );
+    out.line(format!("{}\n", out.pairs(rows)));
+}
+
+fn print_state(out: Out, policy: &GetPolicyResponse) {
+    out.line(policy_mode(policy.mode()));
+    let mut rows = vec![
+        ("file", Tone::Plain, policy.path.clone()),
+        ("fingerprint", Tone::Plain, policy.fingerprint.clone()),
+        ("error", Tone::Bad, policy.error.clone()),
+    ];
+    let paused = policy.paused.iter();
+    rows.extend(paused.map(|it| {
+        (
+            "paused",
+            Tone::Bad,
+            format!("by {} at {}. {}", it.client, clock(it.since_ms), it.reason),
+        )
+    }));
+    for program in &policy.programs {
+        rows.push(match (&*program.trouble, program.block) {
+            ("", 0) => (&program.name, Tone::Plain, "is running".into()),
+            ("", block) => (
+                &program.name,
+                Tone::Plain,
+                format!("has read up to block {block}"),
+            ),
+            (why, _) => (
+                &program.name,
+                Tone::Bad,
+                format!("is held up, because {why}"),
+            ),
+        });
+    }
+    rows.extend(
+        policy
+            .signals
+            .iter()
+            .map(|it| ("signal", Tone::Warn, it.message.clone())),
+    );
+    rows.retain(|(.., text)| !text.is_empty());
+    out.line(out.pairs(rows));
+    if !policy.limits.is_empty() {
+        let mut table = out.table(&["limit", "amount", "window", "paid", "pending", "left"]);
+        for it in &policy.limits {
+            let amount = format!("{} {}", it.amount, it.asset);
+            table.add_row([
+                &it.name,
+                &amount,
+                &span(it.window_ms),
+                &it.paid,
+                &it.pending,
+                &it.left,
+            ]);
+        }
+        out.line(format!("\n{table}"));
+    }
+}

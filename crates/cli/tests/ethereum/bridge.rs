@@ -1,0 +1,316 @@
+//! Runs the bridge of `examples/bridge` between two chains. Every final deposit must be paid once,
+//! and nothing else.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorate_crypto::file;
+use quorate_protocol::evm::{ChainAddress, abi};
+use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Profile};
+use serde_json::{Value, json};
+
+use super::cluster::{Cluster, Common, ETHER};
+use crate::common::chain::Chain;
+use crate::common::{Dev, Home, run, until, until_status};
+use crate::policy::{data_dir, until_policy};
+use crate::requests::until_requests_work;
+
+const POLICY: &str = include_str!("../../../../examples/bridge/policy.toml");
+const VAULT: &str = "0x000000000000000000000000000000000000b71d";
+const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
+const AMOUNT: u128 = ETHER / 100;
+
+fn payee(number: u16) -> ChainAddress {
+    let mut address = ChainAddress([0xee; 20]);
+    address.0[18..].copy_from_slice(&number.to_be_bytes());
+    address
+}
+
+/// A chain with the example's contract, on which a block is final two blocks later.
+fn source(arguments: &[&str]) -> Anvil {
+    let arguments = arguments.iter().map(ToString::to_string).collect();
+    let source = Anvil::start(&AnvilOptions {
+        blocks: Blocks::OnDemand,
+        slots_in_an_epoch: 1,
+        chain_id: 900,
+        arguments,
+    });
+    let lines = include_str!("../../../../examples/bridge/vault.hex").lines();
+    let code: String = lines
+        .flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace))
+        .collect();
+    source.set_code(
+        VAULT.parse().expect("an address"),
+        &hex::decode(code).expect("code"),
+    );
+    source.mine(3);
+    source
+}
+
+/// Sends a deposit for the next block, and returns the transaction's hash.
+fn deposit(source: &Anvil, to: u16, wei: u128) -> String {
+    let data = hex::encode(abi::call(
+        "deposit(address)",
+        &[abi::Arg::Word(abi::address(&payee(to)))],
+    ));
+    let from = Anvil::wallet(usize::from(to % 10)).address.to_lower();
+    let transaction = json!({"from": from, "to": VAULT, "value": format!("{wei:#x}"), "data": format!("0x{data}"), "gas": "0x6800"});
+    source
+        .ask("eth_sendTransaction", json!([transaction]))
+        .as_str()
+        .expect("a hash")
+        .to_owned()
+}
+
+fn id(hash: &str) -> String {
+    format!("evm:900:{hash}:0")
+}
+
+fn configure(dir: &Path, endpoints: [String; 2]) {
+    file::create_private_dir(dir).expect("a directory");
+    file::write_new(
+        &dir.join("source-endpoints"),
+        endpoints.join("\n").as_bytes(),
+        file::SECRET,
+    )
+    .expect("a file");
+    std::fs::write(dir.join("policy.toml"), POLICY).expect("a file");
+}
+
+#[test]
+fn the_example_pays_a_deposit_with_one_command() {
+    let home = Home::new();
+    let mut example = home.command_of(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../examples/bridge/run.py"
+    ));
+    let output = example
+        .args(["--quorate", env!("CARGO_BIN_EXE_quorate")])
+        .output()
+        .expect("Python");
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("The payee has 1.5 ether"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill_9() {
+    let (home, source) = (&Home::new(), &source(&[]));
+    let blocks = Blocks::Every(Duration::from_millis(500));
+    let target = Anvil::start(&AnvilOptions {
+        blocks,
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    });
+    let common = Common {
+        endpoint: target.endpoint(),
+        chain_id: 31337,
+        storage: "coordinator = \"pbft\"".into(),
+        fund: &|to, wei| target.set_balance(to, wei),
+    };
+    let cluster = Cluster::set_up(home, &common);
+    let endpoints = NAMES.map(|_| [(); 2].map(|()| Misbehaving::before(source)));
+    for (name, own) in NAMES.iter().zip(&endpoints) {
+        configure(
+            &home.path().join(name).join("data"),
+            own.each_ref().map(Misbehaving::endpoint),
+        );
+    }
+    endpoints[4][0].set(|it| it.profile.log_range = Profile::QUICKNODE.log_range);
+    let mut nodes = cluster.start();
+    until_requests_work(home, &NAMES);
+    let confirmed = |hash: &str| {
+        until_status(home, "erin", &id(hash), |it| {
+            it["requests"][0]["status"] == "CONFIRMED"
+        })
+    };
+    let trouble = |name, words| {
+        until_policy(home, name, |it| {
+            it["programs"][0]["trouble"].to_string().contains(words)
+        })
+    };
+    let all_have_read = || {
+        let last = source.height("finalized");
+        let has_read =
+            |it: &Value| it["programs"][0]["block"] == last && it["programs"][0]["trouble"] == "";
+        NAMES.map(|name| until_policy(home, name, has_read))
+    };
+    let claim = |hash: &str, to| {
+        let to = payee(to).to_string();
+        home.vote(&[
+            "request",
+            &id(hash),
+            "--pay",
+            &to,
+            "--amount",
+            "0.01 ETH",
+            "--yes",
+            "--node",
+            "dave",
+        ]);
+    };
+
+    // A deposit is requested before it is final, and a reorganisation then drops it.
+    let dropped = deposit(source, 100, AMOUNT);
+    source.mine(1);
+    claim(&dropped, 100);
+    until("the receipts", || {
+        endpoints
+            .iter()
+            .all(|it| it[0].asked("eth_getTransactionReceipt") > 0)
+            .then_some(())
+    });
+    source.reorg(1);
+    let (first, _empty) = (deposit(source, 1, AMOUNT), deposit(source, 102, 0));
+    source.mine(30);
+    confirmed(&first);
+    all_have_read();
+    assert!(
+        cluster.trustees[4]
+            .get("/metrics")
+            .contains(r#"{alert="event_unpaid"} 1"#)
+    );
+
+    // Only erin finds the next deposit. A thief claims it too, and the others check its receipt.
+    endpoints[..4]
+        .iter()
+        .flatten()
+        .skip(1)
+        .for_each(|it| it.set(|it| it.hides_logs = true));
+    let hidden = deposit(source, 2, AMOUNT);
+    claim(&hidden, 101);
+    source.mine(3);
+    until("the hidden deposit", || {
+        (target.balance(payee(2)) > 0).then_some(())
+    });
+    trouble("alice", "disagree about the events");
+    endpoints
+        .iter()
+        .flatten()
+        .for_each(|it| it.set(|it| it.hides_logs = false));
+    all_have_read();
+
+    // One provider of every trustee invents a deposit with its receipt, and the other goes down.
+    source.mine(1);
+    let block = source.ask("eth_getBlockByNumber", json!(["latest", false]));
+    let (invented, real) = (
+        format!("0x{}", "66".repeat(32)),
+        source.ask("eth_getTransactionReceipt", json!([first])),
+    );
+    let mut receipt: Value = real
+        .to_string()
+        .replace(&first, &invented)
+        .parse()
+        .expect("JSON");
+    (receipt["blockNumber"], receipt["blockHash"]) =
+        (block["number"].clone(), block["hash"].clone());
+    receipt["logs"][0]["blockNumber"] = block["number"].clone();
+    endpoints
+        .iter()
+        .for_each(|it| it[0].set(|it| it.invents = Some(receipt.clone())));
+    source.mine(2);
+    claim(&invented, 1);
+    for (name, own) in NAMES.iter().zip(&endpoints) {
+        trouble(name, "disagree");
+        own[1].set(|it| it.down = true);
+    }
+    for (name, own) in NAMES.iter().zip(&endpoints) {
+        trouble(name, "too few endpoints answer");
+        own.iter()
+            .for_each(|it| it.set(|it| (it.invents, it.down) = (None, false)));
+    }
+
+    // Each node is killed while a deposit is under way, and one also loses its cursor.
+    let mut hashes = Vec::new();
+    for (at, number) in (0..5).zip(3..) {
+        let asked = endpoints[at][0].asked("eth_getLogs");
+        hashes.push(deposit(source, number, AMOUNT));
+        source.mine(3);
+        until("a log query", || {
+            (endpoints[at][0].asked("eth_getLogs") > asked).then_some(())
+        });
+        drop(nodes.remove(at));
+        if at == 0 {
+            std::fs::remove_file(home.path().join("alice/data/watcher-deposits.cursor"))
+                .expect("a cursor");
+        }
+        nodes.insert(at, cluster.trustees[at].start());
+    }
+    hashes.iter().for_each(|hash| drop(confirmed(hash)));
+    all_have_read();
+
+    // A final block is replaced, so every watcher stops.
+    source.reorg(3);
+    deposit(source, 103, AMOUNT);
+    source.mine(3);
+    for name in NAMES {
+        trouble(name, "was final and has been replaced");
+    }
+    for number in 1..=7 {
+        assert_eq!(target.balance(payee(number)), AMOUNT, "payee {number}");
+    }
+    assert_eq!(target.balance(cluster.account), 100 * ETHER - 7 * AMOUNT);
+    for hash in [dropped, invented] {
+        assert_eq!(
+            run(home, &format!("status {} --node erin", id(&hash)))["requests"][0]["approved_by"],
+            json!([])
+        );
+    }
+}
+
+#[test]
+#[ignore = "takes minutes; `make bridge-load` runs it"]
+fn a_watcher_catches_up_on_100_000_blocks_and_pays_1_000_events_of_one_block() {
+    // From Prague on, anvil takes longer for each further block.
+    let (home, source) = (
+        &Home::new(),
+        &source(&["--prune-history", "--quiet", "--hardfork", "cancun"]),
+    );
+    (0..200).for_each(|_| source.mine(500));
+    let dev = Dev::start(
+        home,
+        &["--nodes", "1", "--threshold", "1", "--chain", "anvil"],
+    );
+    let provider = Misbehaving::before(source);
+    provider.set(|it| {
+        it.profile = Profile {
+            finality_lag: None,
+            ..Profile::INFURA
+        }
+    });
+    let has_read = |it: &Value| it["programs"][0]["block"] == source.height("finalized");
+    let began = Instant::now();
+    configure(&data_dir(&dev), [provider.endpoint(), source.endpoint()]);
+    until_policy(home, "node1", has_read);
+    println!(
+        "100,000 blocks took {:.0?} and {} requests",
+        began.elapsed(),
+        provider.requests()
+    );
+
+    let hashes: Vec<_> = (0..1_000).map(|to| deposit(source, to, AMOUNT)).collect();
+    source.mine(1);
+    let block = source.ask("eth_getBlockByNumber", json!(["latest", false]));
+    assert_eq!(
+        block["transactions"].as_array().map(Vec::len),
+        Some(hashes.len())
+    );
+    let (began, before) = (Instant::now(), provider.requests());
+    source.mine(2);
+    for count in (100..=1_000).step_by(100) {
+        until("more receipts", || {
+            (provider.asked("eth_getTransactionReceipt") >= count).then_some(())
+        });
+    }
+    until_policy(home, "node1", has_read);
+    println!(
+        "1,000 events took {:.0?} and {} requests",
+        began.elapsed(),
+        provider.requests() - before
+    );
+    until_policy(home, "node1", |it| it["limits"][0]["paid"] == "10");
+    let chain = Chain::of(&dev);
+    assert!((0..1_000).all(|to| chain.balance(&payee(to).to_string()) == AMOUNT));
+    println!("each was paid once after {:.0?}", began.elapsed());
+}

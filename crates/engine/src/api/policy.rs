@@ -1,0 +1,93 @@
+//! What the engine is told about its trustee's policy, and what it stores and reports for it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_protocol::wire::{Paused, PolicyRuling};
+use quorate_protocol::{TxId, Value};
+
+use crate::policy::Policy;
+use crate::signals::Known;
+
+/// What the node has read from its trustee's files.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Mandate {
+    /// The policy, if there is one. An error means that the node needs a policy and has no valid
+    /// one, so that it must refuse everything.
+    pub policy: Result<Option<Arc<Policy>>, String>,
+    /// The addresses in those files.
+    pub known: Arc<Known>,
+}
+
+impl Default for Mandate {
+    fn default() -> Self {
+        Self {
+            policy: Ok(None),
+            known: Arc::default(),
+        }
+    }
+}
+
+/// What the journal holds for the policy.
+#[derive(Clone, Debug, Default)]
+pub struct PolicyRecords {
+    /// From [`super::Record::Pause`].
+    pub paused: Option<Paused>,
+    /// From [`super::Record::Consents`].
+    pub consents: BTreeMap<TxId, Consents>,
+    /// From [`super::Record::Learned`].
+    pub learned: BTreeMap<u64, u64>,
+}
+
+/// What this trustee's own clients have said about the requests for one transaction id. The
+/// journal stores it in protobuf's encoding.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Consents {
+    /// The counter of this node's latest answer. A higher counter in the replicated log shows that
+    /// this record is out of date.
+    #[prost(uint64, tag = "1")]
+    pub(crate) counter: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) each: Vec<Consent>,
+}
+
+/// The same for one request.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Consent {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) digest: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub(crate) expires_ms: u64,
+    /// The person who made the request through this node.
+    #[prost(string, optional, tag = "3")]
+    pub(crate) maker: Option<String>,
+    /// The clients that approve, oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) approvers: Vec<Approver>,
+    /// A client has declined or withdrawn, so nothing may approve automatically.
+    #[prost(bool, tag = "5")]
+    pub(crate) vetoed: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Approver {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) time_ms: u64,
+}
+
+/// One result of the policy, for the audit record.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Ruled {
+    /// The transaction.
+    pub tx_id: TxId,
+    /// The value.
+    pub value: Value,
+    /// What was asked: `request`, `approval` or `vote`.
+    pub occasion: &'static str,
+    /// The names of the clients that asked, with commas between them.
+    pub client: String,
+    /// The result.
+    pub ruling: PolicyRuling,
+}

@@ -1,0 +1,382 @@
+//! Turns what this trustee's clients say about a request into the trustee's one answer.
+//!
+//! The journal remembers which clients approve. The policy is evaluated on that record whenever the
+//! request, the record or the policy changes, and once more before the vote. So a stricter policy
+//! also takes back the approvals that an earlier one has allowed.
+
+use quorate_protocol::request::{Request, Requested};
+use quorate_protocol::statement::{RequestBody, request_digest};
+use quorate_protocol::wire::{PolicyRuling, RequestAct};
+use quorate_protocol::words::duration;
+use quorate_protocol::{TxId, Value};
+
+use super::Engine;
+use crate::api::{Approver, Consent, Consents, Now, Record, Reject};
+use crate::policy::{Hold, Verdict};
+
+/// Whether the policy lets the trustee approve a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Grant {
+    Yes,
+    /// From this wall-clock time on.
+    From(u64),
+    /// Not before more clients have approved.
+    Wanting,
+    /// Not for the clients that ask.
+    No,
+    /// Not for any client.
+    Never,
+}
+
+/// Watchers and callbacks have a colon in their names, which no TLS certificate's name has.
+fn is_program(client: &str) -> bool {
+    client.contains(':')
+}
+
+impl Consents {
+    fn of(&mut self, digest: [u8; 32], expires_ms: u64) -> &mut Consent {
+        let at = self.each.iter().position(|it| it.digest == digest);
+        let at = at.unwrap_or_else(|| {
+            self.each.reserve_exact(1);
+            self.each.push(Consent {
+                digest: digest.to_vec(),
+                ..Consent::default()
+            });
+            self.each.len() - 1
+        });
+        let consent = &mut self.each[at];
+        // The same value was requested anew, and earlier answers do not cover that.
+        if std::mem::replace(&mut consent.expires_ms, expires_ms) != expires_ms {
+            (consent.approvers, consent.vetoed) = (Vec::new(), false);
+        }
+        consent
+    }
+}
+
+impl Consent {
+    /// The clients that ask: those that approve, or else the one that made the request.
+    fn clients(&self) -> Vec<&str> {
+        match self.approvers.is_empty() {
+            true => self.maker.as_deref().into_iter().collect(),
+            false => self.approvers.iter().map(|it| &*it.name).collect(),
+        }
+    }
+
+    /// How far a held request has come, and the same in words.
+    fn held(&self, hold: &Hold, now_ms: u64) -> (Grant, String) {
+        let is_maker = |it: &Approver| self.maker.as_ref() == Some(&it.name);
+        let is_named =
+            |it: &Approver| hold.approvers.is_empty() || hold.approvers.contains(&it.name);
+        let counted: Vec<_> = self
+            .approvers
+            .iter()
+            .filter(|it| is_named(it) && !is_maker(it))
+            .collect();
+        let names: Vec<_> = counted.iter().map(|it| &*it.name).collect();
+        let mut words = String::new();
+        if !names.is_empty() {
+            words += &format!(". It is approved by {}", names.join(", "));
+        }
+        if let Some(maker) = self.approvers.iter().find(|it| is_maker(it)) {
+            words += &format!(
+                ". The approval of {}, who made the request, does not count",
+                maker.name
+            );
+        }
+        let last = counted.get(hold.needed.saturating_sub(1));
+        match last.map(|last| last.time_ms.saturating_add(hold.delay_ms)) {
+            None => (Grant::Wanting, words),
+            Some(at_ms) if at_ms <= now_ms || hold.delay_ms == 0 => {
+                (Grant::Yes, words + ". The hold has ended")
+            }
+            Some(at_ms) => {
+                let left = duration(at_ms - now_ms);
+                (
+                    Grant::From(at_ms),
+                    format!("{words}. The delay ends in {left}"),
+                )
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// The record for a transaction id. If the log has a later answer than the journal, that answer
+    /// may have been a person's withdrawal, so only a person may approve again.
+    pub(super) fn consents(&self, tx_id: &TxId) -> Consents {
+        let mut consents = self
+            .gate
+            .kept
+            .consents
+            .get(tx_id)
+            .cloned()
+            .unwrap_or_default();
+        let own = &self.config.node_id;
+        if let Some(requested) = self.state.requested(tx_id)
+            && requested.counter_of(own) > consents.counter
+        {
+            consents.counter = requested.counter_of(own);
+            for request in requested
+                .all
+                .iter()
+                .filter(|it| it.answers.contains_key(own))
+            {
+                let consent = consents.of(request.digest, request.expires_ms);
+                (consent.approvers, consent.vetoed) = (Vec::new(), true);
+            }
+        }
+        consents
+    }
+
+    fn consent(&self, tx_id: &TxId, request: &Request) -> Consent {
+        std::mem::take(self.consents(tx_id).of(request.digest, request.expires_ms))
+    }
+
+    pub(super) fn keep_consents(&mut self, tx_id: &TxId, consents: Option<Consents>) {
+        let before = match consents.clone() {
+            Some(consents) => self.gate.kept.consents.insert(tx_id.clone(), consents),
+            None => self.gate.kept.consents.remove(tx_id),
+        };
+        if before != consents {
+            self.persist(Record::Consents {
+                tx_id: tx_id.clone(),
+                consents,
+            });
+        }
+    }
+
+    /// Forgets which clients have approved. `is_outdated` says that the journal may lack answers.
+    pub(super) fn drop_approvers(&mut self, is_outdated: bool) {
+        for (tx_id, mut consents) in self.gate.kept.consents.clone() {
+            consents.each.iter_mut().for_each(|it| it.approvers.clear());
+            consents.counter = if is_outdated { 0 } else { consents.counter };
+            self.keep_consents(&tx_id, Some(consents));
+        }
+    }
+
+    /// Forgets the requests that have ended. One that is still on its way to the log is kept.
+    pub(super) fn tidy_consents(&mut self, tx_id: &TxId, requested: &Requested) {
+        let Some(mut consents) = self.gate.kept.consents.get(tx_id).cloned() else {
+            return;
+        };
+        consents.each.retain(|it| {
+            requested.of_digest(&it.digest).is_some()
+                || it.expires_ms > self.state.time_ms() && !self.state.is_used(tx_id)
+        });
+        let is_needed = !consents.each.is_empty() || !requested.all.is_empty();
+        self.keep_consents(tx_id, is_needed.then_some(consents));
+    }
+
+    /// Evaluates the policy for a request. Returns `None` if there is no policy.
+    fn grant(
+        &self,
+        now_ms: u64,
+        asked: (&TxId, &Value),
+        consent: &Consent,
+    ) -> Option<(Grant, PolicyRuling)> {
+        let policy = self.policy()?;
+        let rule = |clients| self.with_case(now_ms, asked, clients, |case| policy.rule(case));
+        let clients = consent.clients();
+        let ruling = rule(Some(&clients));
+        let mut view = policy.view(ruling);
+        let grant = match ruling.verdict {
+            Verdict::Allow if consent.approvers.is_empty() => Grant::Wanting,
+            Verdict::Approve | Verdict::Allow => Grant::Yes,
+            Verdict::Hold(hold) => {
+                let (grant, words) = consent.held(hold, now_ms);
+                view.message += &words;
+                grant
+            }
+            Verdict::Refuse => match rule(None) {
+                best if *best.verdict == Verdict::Refuse => Grant::Never,
+                mut best if consent.approvers.is_empty() => {
+                    if *best.verdict == Verdict::Approve {
+                        best.verdict = &Verdict::Allow;
+                    }
+                    view = policy.view(best);
+                    view.message += ", but not for every client";
+                    Grant::Wanting
+                }
+                _ => Grant::No,
+            },
+        };
+        Some((grant, view))
+    }
+
+    /// What the policy says about a value as a request, with the approvals that it has so far.
+    pub fn ruling(&self, now_ms: u64, tx_id: &TxId, value: &Value) -> Option<PolicyRuling> {
+        let request = self
+            .policy()
+            .and(self.state.requested(tx_id))
+            .and_then(|it| it.of_value(value));
+        let consent = request
+            .map(|it| self.consent(tx_id, it))
+            .unwrap_or_default();
+        Some(self.grant(now_ms, (tx_id, value), &consent)?.1)
+    }
+
+    /// Whether a request waits for the answer of a watcher or a callback.
+    pub fn awaits(&self, now: Now, program: &str, tx_id: &TxId, request: &Request) -> bool {
+        let is_answered = matches!(
+            request.answer_of(&self.config.node_id),
+            RequestAct::Approve | RequestAct::Decline
+        );
+        if is_answered || self.is_shut() || self.is_answering(tx_id) || self.state.is_used(tx_id) {
+            return false;
+        }
+        let consent = self.consent(tx_id, request);
+        let has_approved = consent.approvers.iter().any(|it| it.name == program);
+        !consent.vetoed
+            && !has_approved
+            && self.is_in_service()
+            && self.signing_stopped(now).is_none()
+    }
+
+    /// Handles a client's request or answer.
+    pub(super) fn client_says(
+        &mut self,
+        now: Now,
+        mut said: RequestBody,
+        client: String,
+    ) -> Result<(), Reject> {
+        self.check_live()?;
+        said.counter = if said.act == RequestAct::Request {
+            0
+        } else {
+            u64::MAX
+        };
+        if !self.state.takes_request(&self.config.node_id, &said)? {
+            return Ok(());
+        }
+        let digest = request_digest(self.state.rules().cluster_id(), &said.tx_id, &said.value);
+        let mut consents = self.consents(&said.tx_id);
+        let consent = consents.of(digest, said.expires_ms);
+        match said.act {
+            // A program's answer can be on its way while the policy changes or a person declines.
+            _ if is_program(&client) && (consent.vetoed || !self.enforces()) => return Ok(()),
+            RequestAct::Request if is_program(&client) => {}
+            RequestAct::Request => drop(consent.maker.get_or_insert(client)),
+            RequestAct::Approve => {
+                if let Some(why) = self.admit_approval(now, &said, consent, client)? {
+                    self.keep_consents(&said.tx_id, Some(consents));
+                    self.revisit(now, &said.tx_id);
+                    return Err(Reject::Held(why));
+                }
+            }
+            _ => (consent.approvers, consent.vetoed) = (Vec::new(), true),
+        }
+        self.say_request(now, said, consents)
+    }
+
+    /// Adds a client's approval. Returns what the request still waits for, if the policy holds it.
+    fn admit_approval(
+        &mut self,
+        now: Now,
+        said: &RequestBody,
+        consent: &mut Consent,
+        client: String,
+    ) -> Result<Option<String>, Reject> {
+        self.shut()
+            .or_else(|| self.not_signing(now))
+            .map_or(Ok(()), Err)?;
+        consent.vetoed = false;
+        if !consent.approvers.iter().any(|it| it.name == client) {
+            consent.approvers.reserve_exact(1);
+            consent.approvers.push(Approver {
+                name: client.clone(),
+                time_ms: now.wall_ms,
+            });
+        }
+        let asked = (&said.tx_id, &said.value);
+        let Some((grant, ruling)) = self.grant(now.wall_ms, asked, consent) else {
+            return Ok(None);
+        };
+        let (why, is_enforced) = (ruling.message.clone(), ruling.enforced);
+        self.report_ruling("approval", asked, client, ruling);
+        match grant {
+            Grant::From(_) | Grant::Wanting if is_enforced => Ok(Some(why)),
+            Grant::No | Grant::Never if is_enforced => Err(Reject::Policy {
+                reason: "POLICY_REFUSED",
+                why,
+            }),
+            _ => Ok(None),
+        }
+    }
+
+    /// Evaluates the policy for an open request, and records the result. Returns whether the
+    /// trustee may approve the request.
+    pub(super) fn rule_on(
+        &mut self,
+        now: Now,
+        occasion: &'static str,
+        tx_id: &TxId,
+        digest: &[u8],
+    ) -> bool {
+        let requested = self.policy().and(self.state.requested(tx_id)).cloned();
+        let Some(request) = requested.as_ref().and_then(|it| it.of_digest(digest)) else {
+            return !self.enforces();
+        };
+        let (consent, asked) = (self.consent(tx_id, request), (tx_id, &request.value));
+        self.grant(now.wall_ms, asked, &consent)
+            .is_none_or(|(grant, ruling)| {
+                self.report_ruling(occasion, asked, consent.clients().join(","), ruling);
+                grant == Grant::Yes || !self.enforces()
+            })
+    }
+
+    /// Whether the policy allows the vote for a released request at this moment.
+    pub(super) fn still_grants(&mut self, now: Now, tx_id: &TxId) -> bool {
+        let release = self
+            .state
+            .requested(tx_id)
+            .and_then(|it| it.release.as_ref());
+        let digest = release.map(|it| it.digest).unwrap_or_default();
+        let grants = self.rule_on(now, "vote", tx_id, &digest);
+        if !grants {
+            self.approvals.changed.insert(tx_id.clone());
+        }
+        grants
+    }
+
+    /// Gives the next answer that the policy calls for. Its arrival in the log leads here again.
+    pub(super) fn answer_by_policy(&mut self, now: Now, tx_id: &TxId, requested: &Requested) {
+        if !self.enforces()
+            || self.is_shut()
+            || self.is_answering(tx_id)
+            || self.state.is_used(tx_id)
+        {
+            return;
+        }
+        for request in &requested.all {
+            let (consent, asked) = (self.consent(tx_id, request), (tx_id, &request.value));
+            let Some((grant, ruling)) = self.grant(now.wall_ms, asked, &consent) else {
+                return;
+            };
+            if let Grant::From(at_ms) = grant {
+                self.gate.delays.insert((at_ms, tx_id.clone()));
+            }
+            let (act, memo) = match (grant, request.answer_of(&self.config.node_id)) {
+                _ if consent.vetoed && !self.approves(tx_id, request) => continue,
+                (Grant::Yes, RequestAct::Approve) | (Grant::Never, RequestAct::Decline) => continue,
+                (Grant::Yes, _) => (RequestAct::Approve, String::new()),
+                (Grant::Never, _) => (RequestAct::Decline, ruling.message.clone()),
+                (_, RequestAct::Approve | RequestAct::Decline) => {
+                    (RequestAct::Withdraw, String::new())
+                }
+                _ => continue,
+            };
+            let said = RequestBody::new(
+                act,
+                tx_id.clone(),
+                request.value.clone(),
+                request.expires_ms,
+            );
+            if self
+                .say_request(now, RequestBody { memo, ..said }, self.consents(tx_id))
+                .is_ok()
+            {
+                return self.report_ruling("approval", asked, consent.clients().join(","), ruling);
+            }
+        }
+    }
+}

@@ -1,0 +1,383 @@
+//! A trustee's own policy: ordered rules that say what it signs, and rolling limits on what the
+//! cluster pays. The node reads the file, and this module evaluates it.
+//!
+//! A policy sees only an [`Action`], which is decoded from the bytes that would be signed. It never
+//! sees a memo.
+
+mod action;
+mod usage;
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use quorate_protocol::evm::{Call, ChainAddress, Word};
+use quorate_protocol::wire::PolicyRuling;
+use quorate_protocol::words::duration;
+
+pub use action::{Action, Asset, Kind};
+pub use usage::Usage;
+
+/// Something unusual about a value, on which a rule can depend.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Signal {
+    /// A stable, upper-case name.
+    pub reason: &'static str,
+    /// A human-readable description.
+    pub message: String,
+}
+
+/// The content of a policy file.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Policy {
+    /// Whether rulings are only recorded, and the node acts as if it had no policy.
+    pub only_reports: bool,
+    /// The first rule that matches decides. A value that matches no rule is refused.
+    pub rules: Vec<Rule>,
+    /// Every limit applies, whichever rule decides.
+    pub limits: Vec<Limit>,
+}
+
+/// Conditions on what is paid to whom. A missing condition always holds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Scope {
+    /// The asset.
+    pub asset: Option<Asset>,
+    /// The payee must be in one of these sets. Rules share the sets of named lists.
+    pub payees: Option<Vec<Arc<BTreeSet<ChainAddress>>>>,
+    /// The amount must be more than this, in the asset's smallest unit.
+    pub above: Option<u128>,
+    /// The amount must be at most this.
+    pub up_to: Option<u128>,
+}
+
+/// One rule. A missing condition always holds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Rule {
+    /// The name that answers and the audit record show.
+    pub name: String,
+    /// What happens to a value that matches.
+    pub verdict: Verdict,
+    /// The kind of value.
+    pub kind: Option<Kind>,
+    /// What is paid to whom.
+    pub scope: Scope,
+    /// One of the clients that ask must have one of these names.
+    pub clients: Option<BTreeSet<String>>,
+    /// The contract that is called.
+    pub contract: Option<ChainAddress>,
+    /// The function that is called.
+    pub function: Option<Function>,
+    /// The value must show one of these anomaly signals.
+    pub signals: Option<BTreeSet<String>>,
+    /// The rule stops matching at this time, in milliseconds since the Unix epoch.
+    pub until_ms: Option<u64>,
+}
+
+/// A contract function, and conditions on its arguments.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Function {
+    /// The first four bytes of the call data.
+    pub selector: [u8; 4],
+    /// How many bytes the encoded arguments can have.
+    pub len: RangeInclusive<usize>,
+    /// The arguments that have a condition.
+    pub args: Vec<Argument>,
+}
+
+/// A condition on an argument that is encoded in one word.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Argument {
+    /// The index of the word.
+    pub at: usize,
+    /// The bits that its type uses. Old contracts ignore the other bits, so a word that sets them
+    /// could get past a rule that refuses its real value.
+    pub mask: Word,
+    /// The words that are accepted.
+    pub one_of: Option<BTreeSet<Word>>,
+    /// The range that is accepted, as 256-bit numbers.
+    pub range: RangeInclusive<Word>,
+}
+
+/// The result of a rule.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Verdict {
+    /// The node approves a request by itself, and signs a direct vote.
+    Approve,
+    /// One client may approve a request, or vote directly.
+    Allow,
+    /// A request needs named approvers, a delay, or both. A direct vote is refused.
+    Hold(Hold),
+    /// The node declines a request, and refuses a direct vote.
+    #[default]
+    Refuse,
+}
+
+/// What a held request waits for.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Hold {
+    /// The clients whose approvals count. If there are none, every client's approval counts.
+    pub approvers: BTreeSet<String>,
+    /// How many of them must approve. It is at least 1.
+    pub needed: usize,
+    /// How long the node waits after the last needed approval.
+    pub delay_ms: u64,
+}
+
+/// The most that the cluster may pay in any window of time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Limit {
+    /// The name that answers and the audit record show.
+    pub name: String,
+    /// The payments that count.
+    pub scope: Scope,
+    /// Their largest sum, in the asset's smallest unit. It is below `u128::MAX`.
+    pub most: u128,
+    /// The length of the window.
+    pub window_ms: u64,
+}
+
+/// Everything that a rule can depend on.
+#[derive(Clone, Copy)]
+pub struct Case<'a> {
+    /// The value.
+    pub action: &'a Action,
+    /// The clients that ask for it. `None` asks whether any client could get it signed.
+    pub clients: Option<&'a [&'a str]>,
+    /// Milliseconds since the Unix epoch.
+    pub now_ms: u64,
+    /// Computes the value's anomaly signals. It is called only if a rule needs them.
+    pub signals: &'a dyn Fn() -> Vec<Signal>,
+}
+
+/// What a policy does with a value.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Ruling<'a> {
+    /// The name of the rule or limit that decides. It is empty if no rule matches.
+    pub rule: &'a str,
+    /// The result.
+    pub verdict: &'a Verdict,
+    /// The noun and the predicate of a refusal that is not the rule's own result.
+    because: Option<(&'static str, &'static str)>,
+}
+
+impl Scope {
+    fn mismatch(&self, action: &Action) -> Option<&'static str> {
+        let is_listed = |lists: &Vec<Arc<BTreeSet<_>>>| {
+            (action.payee).is_some_and(|payee| lists.iter().any(|list| list.contains(&payee)))
+        };
+        if self.asset.is_some() && self.asset != action.asset {
+            Some("it is for another asset")
+        } else if self.above.is_some_and(|above| action.units <= above) {
+            Some("it is for larger amounts")
+        } else if self.up_to.is_some_and(|up_to| action.units > up_to) {
+            Some("it is for smaller amounts")
+        } else {
+            (!self.payees.as_ref().is_none_or(is_listed)).then_some("it is for other payees")
+        }
+    }
+}
+
+impl Function {
+    /// Whether the arguments meet the conditions. Returns `None` if they are not encoded exactly.
+    fn accepts(&self, call: &Call) -> Option<bool> {
+        let bytes = call
+            .data
+            .get(4..)
+            .filter(|it| self.len.contains(&it.len()))?;
+        let (words, []) = bytes.as_chunks::<32>() else {
+            return None;
+        };
+        self.args.iter().try_fold(true, |accepted, arg| {
+            let word = words.get(arg.at)?;
+            let is_clean = word.iter().zip(arg.mask).all(|(it, mask)| it & !mask == 0);
+            let is_listed = arg.one_of.as_ref().is_none_or(|all| all.contains(word));
+            is_clean.then_some(accepted && is_listed && arg.range.contains(word))
+        })
+    }
+}
+
+impl Rule {
+    fn mismatch(
+        &self,
+        case: &Case<'_>,
+        signals: &LazyCell<Vec<Signal>, &dyn Fn() -> Vec<Signal>>,
+    ) -> Option<&'static str> {
+        let (action, call) = (case.action, case.action.call.as_ref());
+        let is_asking = |named: &BTreeSet<String>| match case.clients {
+            Some(clients) => clients.iter().any(|client| named.contains(*client)),
+            None => self.verdict != Verdict::Refuse,
+        };
+        let is_called =
+            |it: &Function| call.is_some_and(|call| call.data.starts_with(&it.selector));
+        let is_shown =
+            |named: &BTreeSet<String>| signals.iter().any(|it| named.contains(it.reason));
+        if self.kind.is_some_and(|kind| kind != action.kind) {
+            Some("it is for another kind of value")
+        } else if self
+            .until_ms
+            .is_some_and(|until_ms| case.now_ms >= until_ms)
+        {
+            Some("it has ended")
+        } else if self.contract.is_some() && self.contract != call.map(|it| it.to) {
+            Some("it is for another contract")
+        } else if !self.function.as_ref().is_none_or(is_called) {
+            Some("it is for another function")
+        } else if self.accepts_arguments(action) == Some(false) {
+            Some("it is for other arguments")
+        } else if !self.clients.as_ref().is_none_or(is_asking) {
+            Some("it is for other clients")
+        } else {
+            self.scope.mismatch(action).or_else(|| {
+                let is_shown = self.signals.as_ref().is_none_or(is_shown);
+                (!is_shown).then_some("the value shows none of its signals")
+            })
+        }
+    }
+
+    fn accepts_arguments(&self, action: &Action) -> Option<bool> {
+        let called = self.function.as_ref().zip(action.call.as_ref());
+        called.map_or(Some(true), |(function, call)| function.accepts(call))
+    }
+}
+
+impl Limit {
+    /// How much an action counts against this limit, if it falls under it. An unknown call of the
+    /// token's contract could move any amount, so it counts as more than every limit.
+    pub fn counts(&self, action: &Action) -> Option<u128> {
+        let call = action.call.as_ref().filter(|it| !it.data.is_empty());
+        let is_of_token = call.is_some_and(|it| self.scope.asset == Some(Asset::Token(it.to)));
+        match is_of_token && action.asset != self.scope.asset {
+            true => Some(u128::MAX),
+            false => self
+                .scope
+                .mismatch(action)
+                .is_none()
+                .then_some(action.units),
+        }
+    }
+}
+
+impl Policy {
+    /// The ruling for a request. It does not depend on how much of the limits is used, because a
+    /// request that fits later can wait.
+    pub fn rule(&self, case: &Case<'_>) -> Ruling<'_> {
+        let (action, signals) = (case.action, LazyCell::new(case.signals));
+        let mut rules = self.rules.iter();
+        let Some(rule) = rules.find(|rule| rule.mismatch(case, &signals).is_none()) else {
+            return Ruling::refusal("", "", "");
+        };
+        let exceeded = self
+            .limits
+            .iter()
+            .find(|it| it.counts(action) > Some(it.most));
+        let is_for_calls =
+            rule.kind == Some(Kind::Call) || rule.function.is_some() || rule.contract.is_some();
+        let takes_marker = action.call.as_ref().is_some_and(|it| it.again.is_some());
+        let verdict = match (&rule.verdict, exceeded) {
+            (Verdict::Refuse, _) => &rule.verdict,
+            _ if rule.accepts_arguments(action).is_none() => {
+                let why = "names this function, but the arguments are not encoded exactly";
+                return Ruling::refusal("rule", &rule.name, why);
+            }
+            _ if is_for_calls
+                && action.asset == Some(Asset::Ether)
+                && rule.scope.asset.is_none() =>
+            {
+                let why = "matches this call, but does not allow ether to be sent with it";
+                return Ruling::refusal("rule", &rule.name, why);
+            }
+            (_, Some(limit)) => {
+                let why = "is smaller than what this value alone can move";
+                return Ruling::refusal("limit", &limit.name, why);
+            }
+            // It would use up another payment's marker, so a client must look at it.
+            (Verdict::Approve, _) if takes_marker => &Verdict::Allow,
+            (verdict, None) => verdict,
+        };
+        Ruling {
+            rule: &rule.name,
+            verdict,
+            because: None,
+        }
+    }
+
+    /// The ruling for a direct vote. Only requests have an order in the replicated log, so a value
+    /// under a rolling limit cannot be voted for directly.
+    pub fn rule_direct(&self, case: &Case<'_>) -> Ruling<'_> {
+        let ruling = self.rule(case);
+        let limit = self
+            .limits
+            .iter()
+            .find(|it| it.counts(case.action).is_some());
+        let why = "applies to this value, so it must be paid with `quorate request` and not by a \
+                   direct vote";
+        match (ruling.verdict, limit) {
+            (Verdict::Refuse, _) => ruling,
+            (Verdict::Hold(_), _) => Ruling::refusal("rule", ruling.rule, why),
+            (_, Some(limit)) => Ruling::refusal("limit", &limit.name, why),
+            (_, None) => Ruling {
+                verdict: &Verdict::Allow,
+                ..ruling
+            },
+        }
+    }
+
+    /// Says for each rule before the deciding one why it does not match.
+    pub fn skipped(&self, case: &Case<'_>) -> Vec<String> {
+        let signals = LazyCell::new(case.signals);
+        let sentence = |rule: &Rule| {
+            let why = rule.mismatch(case, &signals)?;
+            Some(format!(
+                "the rule \"{}\" does not match, because {why}",
+                rule.name
+            ))
+        };
+        self.rules.iter().map_while(sentence).collect()
+    }
+
+    /// A ruling as clients and the audit record see it.
+    pub fn view(&self, ruling: Ruling<'_>) -> PolicyRuling {
+        let (result, does) = match ruling.verdict {
+            Verdict::Approve => ("approve", "approves this value automatically".to_owned()),
+            Verdict::Allow => ("allow", "allows this value".to_owned()),
+            Verdict::Hold(hold) => ("hold", format!("holds this value for {}", hold.words())),
+            Verdict::Refuse => ("refuse", "refuses this value".to_owned()),
+        };
+        let (noun, does) = ruling.because.unwrap_or(("rule", &does));
+        PolicyRuling {
+            result: result.to_owned(),
+            rule: ruling.rule.to_owned(),
+            message: match ruling.rule {
+                "" => "no rule of the policy allows this value".to_owned(),
+                name => format!("the policy's {noun} \"{name}\" {does}"),
+            },
+            enforced: !self.only_reports,
+        }
+    }
+}
+
+impl<'a> Ruling<'a> {
+    fn refusal(noun: &'static str, rule: &'a str, why: &'static str) -> Self {
+        Self {
+            rule,
+            verdict: &Verdict::Refuse,
+            because: Some((noun, why)),
+        }
+    }
+}
+
+impl Hold {
+    fn words(&self) -> String {
+        let names: Vec<_> = self.approvers.iter().map(String::as_str).collect();
+        let who = match names.is_empty() {
+            true => "an approval".to_owned(),
+            false => format!("approval by {} of {}", self.needed, names.join(", ")),
+        };
+        match self.delay_ms {
+            0 => who,
+            ms => format!("{who}, and then for {}", duration(ms)),
+        }
+    }
+}

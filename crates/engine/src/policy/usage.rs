@@ -1,0 +1,97 @@
+//! Counts what was paid and what is still to be paid under one rolling limit.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::TxId;
+
+use super::Limit;
+
+/// Payments leave the window in so many steps, so that memory does not grow with their number. A
+/// payment therefore counts for up to a thousandth of the window longer than it has to.
+const STEPS: u64 = 1_000;
+
+/// A place in the order of releases: the segment of the release, and the transaction id.
+type Place = (u64, TxId);
+
+/// The use of one limit.
+#[derive(Clone, Debug)]
+pub struct Usage {
+    /// The limit.
+    pub limit: Limit,
+    /// What was paid, by the time at which it leaves the window.
+    spent: BTreeMap<u64, u128>,
+    /// For each payment that can still be made, its amount and the sum up to and including it.
+    pending: BTreeMap<Place, (u128, u128)>,
+    /// What was still free for the pending payments at the last [`Usage::settle`].
+    free: u128,
+}
+
+impl Usage {
+    /// A limit of which nothing is used.
+    pub fn new(limit: Limit) -> Self {
+        Self {
+            limit,
+            spent: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            free: 0,
+        }
+    }
+
+    /// Counts a payment that was made at `at_ms` or earlier.
+    pub fn spend(&mut self, units: u128, at_ms: u64) {
+        let window_ms = self.limit.window_ms;
+        let until_ms = at_ms.saturating_add(window_ms);
+        let rounded = until_ms.checked_next_multiple_of(window_ms.div_ceil(STEPS));
+        let sum = self.spent.entry(rounded.unwrap_or(until_ms)).or_default();
+        *sum = sum.saturating_add(units);
+    }
+
+    /// What was paid in the window that ends at `now_ms`.
+    pub fn paid(&self, now_ms: u64) -> u128 {
+        let recent = self.spent.range(now_ms..);
+        recent.fold(0, |sum, (_, units)| sum.saturating_add(*units))
+    }
+
+    /// The sum of the payments that can still be made.
+    pub fn pending(&self) -> u128 {
+        self.pending.values().next_back().map_or(0, |(_, sum)| *sum)
+    }
+
+    /// Adds a pending payment, or removes it. It does not fit before the next [`Usage::settle`].
+    pub(crate) fn set_pending(&mut self, place: Place, units: Option<u128>) {
+        match units {
+            Some(units) => self.pending.insert(place, (units, u128::MAX)),
+            None => self.pending.remove(&place),
+        };
+    }
+
+    /// Works out which pending payments fit now, and forgets what left the window before `past_ms`.
+    pub(crate) fn settle(&mut self, now_ms: u64, past_ms: u64) {
+        self.spent = self.spent.split_off(&past_ms);
+        self.free = self.limit.most.saturating_sub(self.paid(now_ms));
+        let mut before = 0;
+        for (units, sum) in self.pending.values_mut() {
+            *sum = units.saturating_add(before);
+            before = *sum;
+        }
+    }
+
+    /// Whether a payment must wait, because it and the earlier ones do not fit together.
+    pub(crate) fn blocks(&self, place: &Place) -> bool {
+        self.pending
+            .get(place)
+            .is_some_and(|(_, sum)| *sum > self.free)
+    }
+
+    /// When a blocked payment will fit. Returns `None` if that depends on when earlier ones end.
+    pub(crate) fn fits_at(&self, place: &Place) -> Option<u64> {
+        let mut room = self.limit.most.checked_sub(self.pending.get(place)?.1)?;
+        for (until_ms, units) in self.spent.iter().rev() {
+            match room.checked_sub(*units) {
+                Some(rest) => room = rest,
+                None => return Some(*until_ms),
+            }
+        }
+        None
+    }
+}

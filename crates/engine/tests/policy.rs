@@ -1,0 +1,302 @@
+//! Tests how a trustee's policy and its pause govern its approvals, votes and decisions.
+
+use quorate_engine::policy::{Hold, Limit, Policy, Rule, Scope, Verdict};
+use quorate_engine::{Handed, OperatorAct, Reject, Submit, Wait};
+use quorate_protocol::Choice;
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
+use quorate_protocol::wire::{BallotState, Paused};
+use quorate_sim::plan::Disk;
+use quorate_sim::world::hand::ByHand;
+use quorate_testkit::{Cluster, NOW, Options, number, tx};
+
+const MINUTE: u64 = 60_000;
+
+/// Two of three decide, and the first two have this policy.
+fn three(policy: &Policy) -> ByHand {
+    let mut world = ByHand::new(Cluster::with(
+        3,
+        2,
+        Options::default().times(10_000, 100, 1_000),
+    ));
+    (0..2).for_each(|i| world.set_policy(i, policy.clone()));
+    world.run(2_000);
+    world
+}
+
+/// One rule for the numbers up to 100.
+fn only(verdict: Verdict) -> Policy {
+    let scope = Scope {
+        up_to: Some(100),
+        ..Scope::default()
+    };
+    Policy {
+        rules: vec![Rule {
+            name: "small".into(),
+            verdict,
+            scope,
+            ..Rule::default()
+        }],
+        ..Policy::default()
+    }
+}
+
+fn limited() -> Policy {
+    let limit = Limit {
+        name: "limit".into(),
+        scope: Scope::default(),
+        most: 100,
+        window_ms: 2 * MINUTE,
+    };
+    Policy {
+        limits: vec![limit],
+        ..only(Verdict::Approve)
+    }
+}
+
+/// A client acts on the request for a number, whose id is that number.
+fn say(
+    world: &mut ByHand,
+    (i, client): (usize, &str),
+    act: RequestAct,
+    of: u64,
+) -> Result<(), Reject> {
+    let said = RequestBody::new(act, tx(&of.to_string()), number(of), NOW + 600 * MINUTE);
+    let call = world.operate(i, OperatorAct::Request(said, client.into()));
+    world.run(2_500);
+    world.seen().operated[&call].clone()
+}
+
+fn answer(world: &ByHand, i: usize, of: u64) -> RequestAct {
+    world.log().requested(&tx(&of.to_string())).unwrap().all[0].answer_of(&world.cluster.node_id(i))
+}
+
+fn paid(world: &ByHand) -> usize {
+    world.mined().filter(|it| it.succeeded).count()
+}
+
+fn pause(world: &mut ByHand, i: usize, is_paused: bool) {
+    let call = world.operate(i, OperatorAct::Pause(is_paused.then(Paused::default)));
+    world.until(|world| world.seen().operated.contains_key(&call));
+}
+
+#[test]
+fn a_drain_in_small_payments_stops_at_the_limit_across_restarts_and_a_lost_disk() {
+    let mut world = three(&limited());
+    for of in 20..28 {
+        say(&mut world, (2, "thief"), Request, of).unwrap();
+    }
+    assert_eq!(paid(&world), 4);
+    let waits = world
+        .engine(0)
+        .limit_ruling(world.wall(), &tx("24"))
+        .unwrap();
+    assert!(waits.message.contains("for another 1 min 4"), "{waits:?}");
+    world.restart(0);
+    world.crash(1, Disk::Lost);
+    world.restart(1);
+    world.run(20_000);
+    for of in 24..28 {
+        assert_eq!(answer(&world, 1, of), Withdraw);
+        say(&mut world, (1, "thief"), Approve, of).unwrap();
+    }
+    world.run(MINUTE);
+    assert_eq!(paid(&world), 4);
+    assert_eq!(
+        [0, 1].map(|i| world.engine(i).usages()[0].paid(world.wall())),
+        [86; 2]
+    );
+    world.run(MINUTE);
+    assert_eq!(paid(&world), 7);
+    world.until(|world| paid(world) == 8);
+}
+
+#[test]
+fn a_payment_that_a_node_learns_of_late_counts_from_then_on() {
+    let mut world = three(&limited());
+    world.kill(0);
+    say(&mut world, (2, "ann"), Request, 70).unwrap();
+    say(&mut world, (2, "ann"), Approve, 70).unwrap();
+    world.run(3 * MINUTE);
+    for expected in [70, 70, 0] {
+        world.restart(0);
+        world.run(50_000);
+        assert_eq!(world.engine(0).usages()[0].paid(world.wall()), expected);
+    }
+}
+
+#[test]
+fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
+    let approvers = ["ann", "ben", "cleo"].map(String::from).into();
+    let mut world = three(&only(Verdict::Hold(Hold {
+        approvers,
+        needed: 2,
+        delay_ms: MINUTE,
+    })));
+    say(&mut world, (0, "ann"), Request, 7).unwrap();
+    for client in ["ann", "ben", "ben", "stranger", "cleo"] {
+        world.run(MINUTE);
+        assert!(
+            matches!(
+                say(&mut world, (0, client), Approve, 7),
+                Err(Reject::Held(_))
+            ),
+            "{client}"
+        );
+        world.restart(0);
+    }
+    world.run(MINUTE - 5_000);
+    assert_eq!(answer(&world, 0, 7), Unspecified);
+    world.run(5_000);
+    assert_eq!(answer(&world, 0, 7), Approve);
+    say(&mut world, (0, "stranger"), Withdraw, 7).unwrap();
+    assert!(say(&mut world, (0, "cleo"), Approve, 7).is_err());
+    world.run(2 * MINUTE);
+    assert_eq!(answer(&world, 0, 7), Withdraw);
+}
+
+#[test]
+fn answers_follow_the_policy_unless_a_person_has_objected() {
+    let mut world = three(&only(Verdict::Allow));
+    say(&mut world, (2, "ann"), Request, 7).unwrap();
+    for (verdict, expected) in [
+        (Verdict::Approve, Approve),
+        (Verdict::Refuse, Decline),
+        (Verdict::Allow, Withdraw),
+        (Verdict::Approve, Approve),
+    ] {
+        world.set_policy(0, only(verdict));
+        world.run(2_000);
+        assert_eq!(answer(&world, 0, 7), expected);
+    }
+    say(&mut world, (0, "ann"), Withdraw, 7).unwrap();
+    for disk in [Disk::Kept, Disk::Lost] {
+        world.crash(0, disk);
+        world.restart(0);
+        world.run(MINUTE);
+        say(&mut world, (0, "callback:erp"), Approve, 7).unwrap();
+        assert_eq!(answer(&world, 0, 7), Withdraw);
+    }
+}
+
+#[test]
+fn a_rule_that_has_ended_no_longer_leads_to_a_vote() {
+    let mut policy = only(Verdict::Allow);
+    policy.rules[0].until_ms = Some(NOW + MINUTE);
+    let mut world = three(&policy);
+    say(&mut world, (0, "ann"), Request, 7).unwrap();
+    say(&mut world, (0, "ann"), Approve, 7).unwrap();
+    world.run(MINUTE);
+    say(&mut world, (2, "ben"), Approve, 7).unwrap();
+    assert_eq!((paid(&world), answer(&world, 0, 7)), (0, Decline));
+}
+
+#[test]
+fn a_refused_direct_vote_becomes_an_abstention_unless_the_policy_only_reports() {
+    let (mut world, id) = (three(&limited()), tx("direct"));
+    world.set_policy(
+        1,
+        Policy {
+            only_reports: true,
+            ..limited()
+        },
+    );
+    let signed = world.cluster.vote(0, &id, number(5), world.wall());
+    for handed in [Handed::Choice(number(5).into()), Handed::Statement(signed)] {
+        let call = world.hand_in(
+            0,
+            Submit {
+                tx_id: Some(id.clone()),
+                handed,
+                wait: Wait::Recorded,
+                client: "ann".into(),
+            },
+        );
+        world.run(100);
+        let refusal = world.answer(call).clone().unwrap_err();
+        assert!(refusal.to_string().contains("quorate request"), "{refusal}");
+    }
+    for i in [1, 2] {
+        world.submit(i, &id, number(5), Wait::Recorded);
+    }
+    world.run(MINUTE);
+    let ballot = world.log().ballot(&id).unwrap();
+    assert!(ballot.roll_called && ballot.silent.is_empty());
+    assert_eq!(
+        ballot.votes[&world.cluster.node_id(0)].vote.body.choice,
+        Choice::Abstention
+    );
+    assert_eq!(world.engine(0).usages()[0].paid(world.wall()), 5);
+    say(&mut world, (2, "ann"), Request, 7).unwrap();
+    assert_eq!([0, 1].map(|i| answer(&world, i, 7)), [Approve, Unspecified]);
+}
+
+#[test]
+fn a_pause_ends_approvals_and_votes_and_withholds_decisions_across_a_restart() {
+    let (mut world, id) = (three(&only(Verdict::Allow)), tx("direct"));
+    say(&mut world, (0, "thief"), Request, 7).unwrap();
+    say(&mut world, (0, "thief"), Approve, 7).unwrap();
+    for i in [1, 2] {
+        world.submit(i, &id, number(5), Wait::Recorded);
+    }
+    world.until(|world| world.state(&id) == Some(BallotState::ThresholdReached));
+    pause(&mut world, 0, true);
+    pause(&mut world, 2, true);
+    world.restart(2);
+    world.run(MINUTE);
+    let vote = world.submit(2, &tx("other"), number(5), Wait::Recorded);
+    let approval = say(&mut world, (0, "thief"), Approve, 7);
+    for refusal in [approval, world.answer(vote).clone().map(drop)] {
+        assert!(
+            matches!(
+                refusal,
+                Err(Reject::Policy {
+                    reason: "PAUSED",
+                    ..
+                })
+            ),
+            "{refusal:?}"
+        );
+    }
+    assert_eq!(
+        (paid(&world), world.state(&id)),
+        (0, Some(BallotState::Submitted))
+    );
+    assert!(world.log().ballot(&id).unwrap().silent.is_empty());
+    pause(&mut world, 0, false);
+    world.run(MINUTE);
+    assert_eq!((paid(&world), answer(&world, 0, 7)), (1, Withdraw));
+}
+
+#[test]
+fn a_trustee_that_starts_to_abstain_is_noticed_and_nobody_else() {
+    let (mut world, mut patterns) = (
+        three(&only(Verdict::Allow)),
+        quorate_engine::signals::Patterns::default(),
+    );
+    for ballot in 0..100 {
+        assert!(ballot > 90 || patterns.signals().is_empty());
+        let read = world.entries().len();
+        for i in 0..3 {
+            let choice = if i == 2 && ballot >= 90 {
+                Choice::Abstention
+            } else {
+                number(1).into()
+            };
+            world.submit(i, &tx(&ballot.to_string()), choice, Wait::Recorded);
+            world.run(400);
+        }
+        world.entries()[read..]
+            .iter()
+            .for_each(|it| patterns.note(it, world.rules()));
+    }
+    let messages: Vec<_> = patterns
+        .signals()
+        .into_iter()
+        .map(|it| it.message)
+        .collect();
+    assert_eq!(
+        messages,
+        ["node3 abstained or declined in 10 of its last 20 samples, against 0 of the 80 before"]
+    );
+}

@@ -1,0 +1,175 @@
+//! Asks the trustee's own service about each request. Only a signed answer that names the request's
+//! digest can approve it. Every other outcome leaves the request waiting.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_engine::Reject;
+use quorate_protocol::Value;
+use quorate_protocol::request::MAX_LIFETIME_MS;
+use quorate_protocol::statement::{RequestBody, check_memo};
+use quorate_protocol::wire::RequestAct;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::program::{Desk, Later, Waiting, answer};
+use crate::shared::mailbox::Gone;
+use crate::watch::notify::{Message, Webhook};
+
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The longest pause after failures.
+const LONGEST: Duration = Duration::from_secs(300);
+
+/// How many questions are open at once.
+const AT_ONCE: usize = 8;
+
+/// A `[callback.NAME]` table.
+pub(super) struct Callback {
+    /// Its name as a client.
+    pub(super) name: String,
+    pub(super) service: Webhook,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Decision {
+    Approve,
+    Decline,
+    Hold,
+    Later,
+}
+
+#[derive(Deserialize)]
+struct Reply {
+    digest: String,
+    decision: Decision,
+    #[serde(default)]
+    reason: Option<String>,
+    retry_after_seconds: Option<u64>,
+}
+
+impl Callback {
+    pub(super) async fn run(self, desk: Desk) {
+        let (mut later, mut failures) = (Later::default(), BTreeMap::new());
+        while let Ok(waiting) = desk.awaited(&self.name, String::new()).await {
+            let mut before = std::mem::take(&mut failures);
+            failures.extend(
+                waiting
+                    .iter()
+                    .filter_map(|(_, it)| before.remove_entry(&it.digest)),
+            );
+            for some in later.due(waiting).chunks(AT_ONCE) {
+                let asked: Vec<_> = some.iter().map(|it| self.settle(&desk, it)).collect();
+                let results = join_all(asked).await;
+                let is_down = results.iter().all(Result::is_err);
+                for ((tx_id, request), result) in some.iter().zip(results) {
+                    failures.remove(&request.digest);
+                    match result {
+                        Ok(wait) => later.defer(request, wait, wait),
+                        Err(why) => {
+                            later.defer(request, EVERY, LONGEST);
+                            failures.insert(
+                                request.digest,
+                                format!("it has no valid answer for {tx_id}: {why}"),
+                            );
+                        }
+                    }
+                }
+                if is_down {
+                    break;
+                }
+            }
+            desk.oversight
+                .program(&self.name, 0, failures.values().next().cloned());
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+
+    /// Asks about one request, and acts on the answer. Returns when to ask again if it still waits.
+    async fn settle(&self, desk: &Desk, waiting: &Waiting) -> Result<Duration, String> {
+        let (tx_id, request) = waiting;
+        let question = self.question(desk, waiting).await?;
+        let body = self.service.ask(&question, desk.clock.wall_ms()).await?;
+        let reply: Reply =
+            serde_json::from_slice(&body).map_err(|error| format!("{error:.200}"))?;
+        if reply.digest != hex::encode(request.digest) {
+            return Err("the answer does not repeat the request's digest".into());
+        }
+        let (decision, memo) = (reply.decision, reply.reason.unwrap_or_default());
+        check_memo(&memo).map_err(|why| format!("the reason is not valid: {why}"))?;
+        desk.oversight.answered(
+            &self.name,
+            waiting,
+            format!("{decision:?}").to_lowercase(),
+            &memo,
+        );
+        let never = Duration::from_millis(MAX_LIFETIME_MS);
+        let said = match decision {
+            Decision::Approve => answer(RequestAct::Approve, waiting),
+            Decision::Decline => RequestBody {
+                memo,
+                ..answer(RequestAct::Decline, waiting)
+            },
+            Decision::Hold => return Ok(never),
+            Decision::Later => {
+                return Ok(Duration::from_secs(
+                    reply.retry_after_seconds.unwrap_or(60).clamp(1, 86_400),
+                ));
+            }
+        };
+        match desk
+            .say(&self.name, vec![said])
+            .await
+            .map_err(|it| it.to_string())?
+            .pop()
+        {
+            Some(Err(Reject::Policy {
+                reason: "POLICY_REFUSED",
+                ..
+            })) => Ok(never),
+            Some(Err(error @ Reject::Request(_))) => {
+                Err(format!("{tx_id} cannot be answered: {error}"))
+            }
+            _ => Ok(EVERY),
+        }
+    }
+
+    async fn question(&self, desk: &Desk, (tx_id, request): &Waiting) -> Result<Message, String> {
+        let (rules, id, value) = (desk.rules.get(), tx_id.clone(), request.value.clone());
+        let payment = desk.book.current()?.describe(&rules, tx_id, &value);
+        let signals = desk
+            .mailbox
+            .look(move |engine, _| engine.signals(&id, &value));
+        let signals = signals.await.map_err(|it: Gone| it.to_string())?;
+        let body = json!({
+            "type": "request.review",
+            "data": {
+                "cluster_id": rules.cluster_id().to_string(),
+                "tx_id": payment.tx_id,
+                "digest": hex::encode(request.digest),
+                "value": match &request.value {
+                    Value::Number(number) => number.to_string(),
+                    Value::Data(data) => format!("0x{}", hex::encode(data)),
+                },
+                "description": payment.description,
+                "payee": payment.payee,
+                "payee_name": payment.payee_name,
+                "asset": payment.asset,
+                "token": payment.token,
+                "amount": payment.amount,
+                "unverified_memo": request.memo,
+                "requested_by": request.by.as_str(),
+                "warnings": payment.warnings.iter().map(|it| &it.reason).collect::<Vec<_>>(),
+                "signals": signals.iter().map(|it| it.reason).collect::<Vec<_>>(),
+            },
+        });
+        // The answer's signature covers this id, so an earlier answer cannot be replayed.
+        let id = format!("msg_{:032x}", rand::random::<u128>());
+        Ok(Message {
+            id,
+            body: body.to_string(),
+        })
+    }
+}

@@ -1,0 +1,190 @@
+//! Reads a policy file. Unknown keys and contradictory settings are errors, because a condition that
+//! was silently ignored would allow more than its author meant.
+//!
+//! `rules` reads rules and limits, `programs` reads watchers and callbacks, and `values` reads the
+//! addresses, amounts and times in them.
+
+mod programs;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_engine::policy::Policy;
+use quorate_protocol::evm::ChainAddress;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::callback::Callback;
+use super::watcher::Watcher;
+use crate::shared::book::{AddressBook, Book};
+
+/// The list that holds all payees of the address book.
+const BOOK: &str = "address-book";
+
+/// The most rules and limits together.
+const MOST_RULES: usize = 1_000;
+
+/// A mistake in a policy file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}{}: {cause}", path.display(), line.map(|it| format!(", line {it}")).unwrap_or_default())]
+pub struct PolicyError {
+    /// The file.
+    pub path: PathBuf,
+    /// The line, unless the whole file is at fault.
+    pub line: Option<usize>,
+    /// What is wrong.
+    pub cause: String,
+}
+
+/// A policy file that has no mistake.
+pub struct Loaded {
+    /// The rules and limits.
+    pub policy: Arc<Policy>,
+    /// Identifies the file's text.
+    pub fingerprint: String,
+    /// What is valid, but may not be what the author wants.
+    pub warnings: Vec<String>,
+    /// The addresses in the file and in the address book.
+    pub known: Vec<ChainAddress>,
+    pub(super) watchers: Vec<Watcher>,
+    pub(super) callbacks: Vec<Callback>,
+    /// The other files that it names.
+    pub(super) files: Vec<PathBuf>,
+}
+
+type Text = Spanned<String>;
+type Any = Spanned<toml::Value>;
+type List = Spanned<Vec<Text>>;
+
+/// The offset of a mistake in the text, and its cause.
+type Read<T> = Result<T, (usize, String)>;
+
+fn wrong<T, V>(at: &Spanned<V>, cause: impl ToString) -> Read<T> {
+    Err((at.span().start, cause.to_string()))
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Mode {
+    #[default]
+    Enforce,
+    Report,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct File {
+    mode: Mode,
+    lists: BTreeMap<Text, Vec<Text>>,
+    limit: Vec<rules::LimitTable>,
+    rule: Vec<rules::RuleTable>,
+    watcher: BTreeMap<Text, programs::WatcherTable>,
+    callback: BTreeMap<Text, programs::CallbackTable>,
+}
+
+/// What the parts of a file refer to, and what has been found in them so far.
+struct Reader<'a> {
+    book: &'a Book,
+    /// The directory that relative paths start from.
+    dir: &'a Path,
+    lists: BTreeMap<String, Arc<BTreeSet<ChainAddress>>>,
+    /// The names of the watchers and callbacks as clients.
+    programs: BTreeSet<String>,
+    names: BTreeSet<String>,
+    known: Vec<ChainAddress>,
+    files: Vec<PathBuf>,
+}
+
+/// Reads a policy with the address book at another path, which need not exist.
+///
+/// # Errors
+/// [`PolicyError`] for the first mistake.
+pub fn load(path: &Path, address_book: &Path) -> Result<Loaded, PolicyError> {
+    let error = |line, cause| PolicyError {
+        path: path.to_owned(),
+        line,
+        cause,
+    };
+    let book = AddressBook::new(address_book.to_owned()).current();
+    let book = book.map_err(|cause| error(None, cause))?;
+    let text = quorate_crypto::file::read_text(path).map_err(|it| error(None, it.to_string()))?;
+    read(&text, &book, path.parent().unwrap_or(Path::new(""))).map_err(|(at, cause)| {
+        let before = text.bytes().take(at).filter(|byte| *byte == b'\n');
+        error(Some(before.count() + 1), cause)
+    })
+}
+
+fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
+    let file: File = toml::from_str(text).map_err(|error| {
+        (
+            error.span().map_or(0, |it| it.start),
+            error.message().to_owned(),
+        )
+    })?;
+    if file.rule.is_empty() || file.rule.len() + file.limit.len() > MOST_RULES {
+        let cause = format!(
+            "a policy needs at least one [[rule]], and may have {MOST_RULES} rules and limits"
+        );
+        return Err((0, cause));
+    }
+    let known = book.addresses();
+    let mut reader = Reader {
+        book,
+        dir,
+        lists: [(BOOK.to_owned(), Arc::new(known.iter().copied().collect()))].into(),
+        programs: BTreeSet::new(),
+        names: BTreeSet::new(),
+        known,
+        files: Vec::new(),
+    };
+    for (name, entries) in &file.lists {
+        if name.as_ref() == BOOK || book.payee(name.as_ref()).is_ok() {
+            return wrong(
+                name,
+                "a list cannot have the name of a payee or of the address book",
+            );
+        }
+        let list = entries
+            .iter()
+            .map(|it| reader.address(it))
+            .collect::<Read<_>>()?;
+        reader.lists.insert(name.as_ref().clone(), Arc::new(list));
+    }
+    let watchers = file
+        .watcher
+        .iter()
+        .map(|(name, it)| reader.watcher(name, it))
+        .collect::<Read<_>>()?;
+    let callbacks = file
+        .callback
+        .iter()
+        .map(|(name, it)| reader.callback(name, it))
+        .collect::<Read<_>>()?;
+    let policy = Policy {
+        only_reports: file.mode == Mode::Report,
+        limits: file
+            .limit
+            .iter()
+            .map(|it| reader.limit(it))
+            .collect::<Read<_>>()?,
+        rules: file
+            .rule
+            .iter()
+            .map(|it| reader.rule(it))
+            .collect::<Read<_>>()?,
+    };
+    Ok(Loaded {
+        warnings: rules::warnings(&policy, !reader.programs.is_empty()),
+        policy: Arc::new(policy),
+        fingerprint: blake3::hash(text.as_bytes()).to_hex()[..16].to_owned(),
+        known: reader.known,
+        watchers,
+        callbacks,
+        files: reader.files,
+    })
+}

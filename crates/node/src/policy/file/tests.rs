@@ -1,0 +1,285 @@
+//! Tests policy files by what they do to values, including the payloads of known thefts.
+
+use quorate_engine::policy::{Action, Case};
+use quorate_engine::signals::{Habits, Known};
+use quorate_protocol::TxId;
+use quorate_protocol::evm::abi::{self, Arg, address, number};
+use quorate_protocol::evm::{Amount, Call, Word};
+
+use super::*;
+use crate::policy::TEMPLATE;
+
+const ACME: ChainAddress = ChainAddress([0x11; 20]);
+const USDC: ChainAddress = ChainAddress([0x22; 20]);
+const VAULT: ChainAddress = ChainAddress([0x33; 20]);
+const THIEF: ChainAddress = ChainAddress([0x66; 20]);
+const ETHER: u128 = 10_u128.pow(18);
+
+/// 2027-01-01 00:00 UTC.
+const NOW: u64 = 1_798_761_600_000;
+
+fn loaded(text: impl AsRef<[u8]>) -> Result<Loaded, PolicyError> {
+    let dir = tempfile::tempdir().unwrap();
+    let book = format!(
+        "[payees]\nacme = '{ACME}'\nvault = '{VAULT}'\n[tokens.USDC]\naddress = '{USDC}'\ndecimals = 6"
+    );
+    let (path, book_path) = (dir.path().join("policy.toml"), dir.path().join("book"));
+    std::fs::write(&path, text).unwrap();
+    std::fs::write(&book_path, book).unwrap();
+    load(&path, &book_path)
+}
+
+fn ether(to: ChainAddress, wei: u128) -> Call {
+    Call {
+        to,
+        amount: Amount(wei),
+        data: Vec::new(),
+        again: None,
+    }
+}
+
+fn call(to: ChainAddress, function: &str, args: &[Word]) -> Call {
+    let args: Vec<_> = args.iter().copied().map(Arg::Word).collect();
+    Call {
+        data: abi::call(function, &args),
+        ..ether(to, 0)
+    }
+}
+
+fn token(function: &str, to: ChainAddress, amount: Word) -> Call {
+    call(
+        USDC,
+        &format!("{function}(address,uint256)"),
+        &[address(&to), amount],
+    )
+}
+
+fn dollars(whole: u64) -> Word {
+    number(whole * 1_000_000)
+}
+
+/// The result and the rule for ann, after 30 payments of about a hundredth of an ether to acme.
+fn ruling(text: &str, call: Call) -> String {
+    let (loaded, mut habits) = (loaded(text).unwrap(), Habits::default());
+    for at in 0..30 {
+        habits.note(
+            TxId::new("earlier").unwrap(),
+            Action::of_call(ether(ACME, ETHER / 100 + at)),
+        );
+    }
+    let (action, known) = (&Action::of_call(call), Known::from_iter(loaded.known));
+    let case = Case {
+        action,
+        clients: Some(&["ann"]),
+        now_ms: NOW,
+        signals: &|| habits.signals(action, &known),
+    };
+    let view = loaded.policy.view(loaded.policy.rule(&case));
+    format!("{} {}", view.result, view.rule).trim().to_owned()
+}
+
+fn lookalike() -> ChainAddress {
+    let mut address = ACME;
+    address.0[2..18].fill(0x66);
+    address
+}
+
+const TREASURY: &str = r#"
+lists.suppliers = ["acme"]
+limit = [{ name = "daily", amount = "5000 USDC", window = "24h" }]
+rule = [
+  { name = "ended", until = 2026-12-31, kind = "any", result = "approve" },
+  { name = "ben", clients = ["ben"], result = "approve" },
+  { name = "odd", signals = ["LOOKALIKE_PAYEE", "same_call"], result = "hold", delay = "1d" },
+  { name = "small", payees = ["suppliers"], up_to = "1,000.00 USDC", until = "2027-01-01", result = "approve" },
+  { name = "large", above = "1000 USDC", result = "hold", approvers = ["ann", "ben"] },
+  { name = "router", kind = "allowance", payees = ["vault"], up_to = "100 USDC", result = "allow" },
+  { name = "stake", contract = "vault", function = "stake(uint[2] ids, address to, uint amount)", args.to = "suppliers", args.amount = { min = 1, max = "10 USDC" }, result = "allow" },
+]"#;
+
+#[test]
+fn the_payloads_of_known_thefts_are_refused() {
+    for policy in [TEMPLATE, TREASURY] {
+        for theft in [
+            token("approve", THIEF, [0xff; 32]),
+            token("approve", VAULT, [0xff; 32]),
+            token("increaseAllowance", ACME, [0xff; 32]),
+            call(VAULT, "transferOwnership(address)", &[address(&THIEF)]),
+            call(VAULT, "upgradeTo(address)", &[address(&THIEF)]),
+            ether(THIEF, 99 * ETHER),
+        ] {
+            assert_eq!(ruling(policy, theft.clone()), "refuse", "{theft}");
+        }
+    }
+    assert_eq!(ruling(TEMPLATE, ether(lookalike(), 1)), "refuse");
+    assert_eq!(ruling(TREASURY, ether(lookalike(), 1)), "hold odd");
+}
+
+#[test]
+fn the_starting_point_is_valid_with_and_without_its_examples() {
+    assert_eq!(loaded(TEMPLATE).unwrap().warnings, [""; 0]);
+    assert_eq!(
+        ruling(TEMPLATE, ether(ACME, 5)),
+        "allow small payments to known payees"
+    );
+    assert_eq!(
+        ruling(TEMPLATE, ether(ACME, ETHER)),
+        "hold unusual payments"
+    );
+    let lines = TEMPLATE
+        .lines()
+        .map(|line| match line.contains(" = ") || line.contains("[[") {
+            true => line.trim_start_matches("# "),
+            false => line,
+        });
+    let windows = format!("\u{feff}{}", lines.collect::<Vec<_>>().join("\r\n"));
+    let utf16: Vec<_> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(loaded(utf16).unwrap().policy.rules.len(), 5);
+}
+
+#[test]
+fn the_first_matching_rule_decides() {
+    let stake = |to, amount| {
+        call(
+            VAULT,
+            "stake(uint256[2],address,uint256)",
+            &[[7; 32], [8; 32], address(&to), amount],
+        )
+    };
+    let mut huge = dollars(1);
+    huge[0] = 1;
+    for (value, expected) in [
+        (token("transfer", ACME, dollars(1_000)), "approve small"),
+        (
+            token("transfer", ACME, number(1_000_000_001_u64)),
+            "hold large",
+        ),
+        (token("transfer", ACME, dollars(5_001)), "refuse daily"),
+        (token("transfer", ACME, huge), "refuse daily"),
+        (token("transfer", THIEF, dollars(1)), "refuse"),
+        (
+            Call {
+                again: TxId::new("other").ok(),
+                ..token("transfer", ACME, dollars(1))
+            },
+            "allow small",
+        ),
+        (token("approve", VAULT, dollars(100)), "allow router"),
+        (ether(ACME, ETHER / 100), "hold odd"),
+        (stake(ACME, dollars(10)), "allow stake"),
+        (stake(ACME, dollars(11)), "refuse"),
+        (stake(ACME, dollars(0)), "refuse"),
+        (stake(ACME, huge), "refuse"),
+        (stake(THIEF, dollars(1)), "refuse"),
+        (
+            Call {
+                amount: Amount(1),
+                ..stake(ACME, dollars(1))
+            },
+            "refuse stake",
+        ),
+    ] {
+        assert_eq!(ruling(TREASURY, value.clone()), expected, "{value}");
+    }
+}
+
+#[test]
+fn no_encoding_gets_past_a_limit_or_a_refusal() {
+    let policy = format!(
+        r#"
+        limit = [{{ name = "daily", amount = "5 USDC", window = "24h" }}]
+        rule = [
+          {{ name = "no", function = "give(address to)", args.to = "{THIEF}", result = "refuse" }},
+          {{ name = "all", kind = "any", result = "allow" }},
+        ]"#
+    );
+    assert_eq!(loaded(&policy).unwrap().warnings.len(), 1);
+    let from = |amount| {
+        call(
+            USDC,
+            "transferFrom(address,address,uint256)",
+            &[address(&VAULT), address(&THIEF), amount],
+        )
+    };
+    for (whole, expected) in [(5, "allow all"), (6, "refuse daily")] {
+        let calls = ["transfer", "approve", "mint"].map(|it| token(it, THIEF, dollars(whole)));
+        for value in calls.into_iter().chain([from(dollars(whole))]) {
+            assert_eq!(ruling(&policy, value.clone()), expected, "{value}");
+        }
+    }
+    let tricks: [fn(&mut Call); 4] = [
+        |it| it.data.push(0),
+        |it| it.data[4] = 1,
+        |it| it.data.truncate(it.data.len() - 1),
+        |it| it.amount.0 = 1,
+    ];
+    for trick in tricks {
+        for (mut value, expected) in [
+            (token("transfer", THIEF, dollars(1)), "refuse daily"),
+            (
+                call(VAULT, "give(address)", &[address(&THIEF)]),
+                "refuse no",
+            ),
+        ] {
+            trick(&mut value);
+            assert_eq!(ruling(&policy, value.clone()), expected, "{value}");
+        }
+    }
+}
+
+#[test]
+fn a_mistake_is_named_with_its_line() {
+    for (more, line, cause) in [
+        ("payee = ['acme']", 4, "unknown field `payee`"),
+        ("payees = [\n'acme',\n'acne']", 6, "no payee \"acne\""),
+        ("payees = []", 4, "is empty"),
+        ("up_to = '1,250 USDC'", 4, "ambiguous"),
+        ("up_to = '5 DAI'", 4, "no asset \"DAI\""),
+        ("up_to = 5", 2, "needs its asset"),
+        ("above = '5 ETH'\nup_to = '9 USDC'", 5, "the same asset"),
+        ("above = '5 ETH'\nup_to = '5 ETH'", 5, "larger than above"),
+        ("delay = '1h'", 3, "only to the result hold"),
+        ("kind = 'allowance'", 2, "needs up_to"),
+        ("until = '31.12.2027'", 4, "give a date"),
+        ("clients = ['watcher:none']", 4, "of this file"),
+        ("function = 'f(uint a'", 4, "function is not valid"),
+        (
+            "function = 'f(uint a)'\nargs.b = 1",
+            5,
+            "parameter named \"b\"",
+        ),
+        ("function = 'f(uint a)'\nargs.a.most = 1", 5, "min and max"),
+        (
+            "function = 'f(uint8 a)'\nargs.a = 256",
+            5,
+            "not a valid uint8",
+        ),
+        ("function = 'f(string a)'\nargs.a = 'x'", 5, "not string"),
+        ("[[rule]]\nname = 'a'\nresult = 'refuse'", 5, "also named"),
+        (
+            "[[rule]]\nname = 'b'\nresult = 'hold'\napprovers = ['x', 'x']\nneeded = 2",
+            8,
+            "which is 1",
+        ),
+        (
+            "[[limit]]\nname = 'b'\namount = '1 ETH'\nwindow = '24'",
+            7,
+            "give a duration",
+        ),
+        (
+            "[callback.x]\nurl = 'http://erp.example'\nsecret_path = 's'",
+            5,
+            "https://",
+        ),
+    ] {
+        let error = loaded(format!("[[rule]]\nname = 'a'\nresult = 'allow'\n{more}"))
+            .err()
+            .expect(more)
+            .to_string();
+        assert!(
+            error.contains(&format!("policy.toml, line {line}: ")) && error.contains(cause),
+            "{more}: {error}"
+        );
+    }
+    assert!(loaded("").is_err());
+}

@@ -1,0 +1,194 @@
+//! Reads the addresses, amounts, times and ABI values in a policy file.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use alloy_dyn_abi::DynSolType;
+use quorate_chain::ethereum::{Parameter, Signature};
+use quorate_engine::policy::Asset;
+use quorate_protocol::evm::{ChainAddress, Word, abi};
+use quorate_protocol::words::{read_duration, span};
+use toml::{Spanned, Value};
+
+use super::{Any, List, Read, Reader, Text, wrong};
+use crate::shared::book::{self, amount};
+
+/// A string, a whole number, a boolean or a date, as it is written.
+fn plain(value: &Any) -> Read<String> {
+    match value.as_ref() {
+        Value::String(text) => Ok(text.trim().to_owned()),
+        Value::Integer(number) => Ok(number.to_string()),
+        Value::Boolean(flag) => Ok(flag.to_string()),
+        Value::Datetime(date) => Ok(date.to_string()),
+        _ => wrong(value, "write one value in quotes here"),
+    }
+}
+
+/// The entries of a list. An empty list could mean all or none, so it is refused.
+pub(super) fn entries(list: &List) -> Read<&[Text]> {
+    match list.as_ref().is_empty() {
+        true => wrong(list, "the list is empty: give at least one entry"),
+        false => Ok(list.as_ref()),
+    }
+}
+
+pub(super) fn duration_ms(text: &Text, most_ms: u64) -> Read<u64> {
+    match read_duration(text.as_ref()) {
+        Some(ms) if (1..=most_ms).contains(&ms) => Ok(ms),
+        _ => wrong(
+            text,
+            format!(
+                "give a duration of at most {}, such as 30s, 15m, 24h or 7d",
+                span(most_ms)
+            ),
+        ),
+    }
+}
+
+/// The end of a day in UTC.
+pub(super) fn end_of_day_ms(value: &Any) -> Read<u64> {
+    let written = plain(value)?.parse::<toml::value::Datetime>().ok();
+    let end = written.filter(|it| it.time.is_none()).and_then(|it| {
+        let day = it.date?;
+        let day =
+            time::Date::from_calendar_date(day.year.into(), day.month.try_into().ok()?, day.day);
+        u64::try_from(day.ok()?.midnight().assume_utc().unix_timestamp() + 86_400).ok()
+    });
+    end.map_or_else(
+        || wrong(value, "give a date such as 2027-06-30"),
+        |it| Ok(it * 1_000),
+    )
+}
+
+pub(super) fn parameter<'a>(signature: &'a Signature, name: &Text) -> Read<&'a Parameter> {
+    let mut found = signature
+        .params
+        .iter()
+        .filter(|it| it.name == *name.as_ref());
+    match (found.next(), found.next()) {
+        (Some(parameter), None) => Ok(parameter),
+        _ => wrong(
+            name,
+            format!(
+                "the signature must have one parameter named {:?}. Write it with names, as in \
+             f(address to, uint256 amount)",
+                name.as_ref()
+            ),
+        ),
+    }
+}
+
+/// The bits of a word that a type uses, if the type can have a condition.
+pub(super) fn mask(kind: &DynSolType, name: &Text) -> Read<Word> {
+    let used = match kind {
+        DynSolType::Bool => return Ok(abi::number(1_u8)),
+        DynSolType::Address => 12..32,
+        DynSolType::Uint(bits) => 32 - bits / 8..32,
+        DynSolType::FixedBytes(len) => 0..*len,
+        _ => {
+            return wrong(
+                name,
+                format!(
+                    "only address, uint, bool and bytes1 to bytes32 can have a condition, not {kind}"
+                ),
+            );
+        }
+    };
+    Ok(std::array::from_fn(|at| {
+        if used.contains(&at) { 0xff } else { 0 }
+    }))
+}
+
+impl Reader<'_> {
+    /// An address, or a payee of the address book.
+    pub(super) fn address(&mut self, text: &Text) -> Read<ChainAddress> {
+        let address = self
+            .book
+            .payee(text.as_ref())
+            .or_else(|it| wrong(text, it.message))?;
+        self.known.push(address);
+        Ok(address)
+    }
+
+    /// The same, or the symbol of a token.
+    pub(super) fn contract(&mut self, text: &Text) -> Read<ChainAddress> {
+        let token = self.book.asset(text.as_ref()).and_then(|it| it.token);
+        token.map_or_else(|| self.address(text), Ok)
+    }
+
+    /// Addresses, payees and the names of lists.
+    pub(super) fn payees(&mut self, list: &List) -> Read<Vec<Arc<BTreeSet<ChainAddress>>>> {
+        let (mut sets, mut single) = (Vec::new(), BTreeSet::new());
+        for entry in entries(list)? {
+            match self.lists.get(entry.as_ref()) {
+                Some(list) => sets.push(list.clone()),
+                None => drop(single.insert(self.address(entry)?)),
+            }
+        }
+        sets.push(Arc::new(single));
+        Ok(sets)
+    }
+
+    pub(super) fn asset<V>(&self, symbol: &str, at: &Spanned<V>) -> Read<book::Asset> {
+        self.book
+            .known_asset(symbol)
+            .or_else(|it| wrong(at, it.message))
+    }
+
+    /// An amount with its asset, or a plain number.
+    pub(super) fn amount(&self, value: &Any) -> Read<(Asset, u128)> {
+        let text = plain(value)?;
+        if let Ok(number) = text.parse::<u64>() {
+            return Ok((Asset::Number, number.into()));
+        }
+        let Some((number, symbol)) = text.rsplit_once(char::is_whitespace) else {
+            return wrong(
+                value,
+                "give a number and an asset, such as \"1250.50 USDC\"",
+            );
+        };
+        let asset = self.asset(symbol, value)?;
+        match amount::read(number, asset.decimals).or_else(|why| wrong(value, why))? {
+            u128::MAX => wrong(value, "the amount is too large"),
+            units => Ok((asset.token.map_or(Asset::Ether, Asset::Token), units)),
+        }
+    }
+
+    /// One value of an ABI type. A number can be written as an amount of an asset.
+    pub(super) fn word(&mut self, kind: &DynSolType, value: &Any) -> Read<Word> {
+        let text = plain(value)?;
+        let word = match kind {
+            DynSolType::Address => Some(abi::address(
+                &self.contract(&Spanned::new(value.span(), text.clone()))?,
+            )),
+            DynSolType::Uint(_) if text.contains(' ') => Some(abi::number(self.amount(value)?.1)),
+            _ => kind
+                .coerce_str(&text)
+                .ok()
+                .and_then(|it| Some(it.as_word()?.0)),
+        };
+        word.map_or_else(
+            || wrong(value, format!("{text:?} is not a valid {kind}")),
+            Ok,
+        )
+    }
+
+    /// One value or several. An address can also be the name of a list.
+    pub(super) fn words(&mut self, kind: &DynSolType, value: &Any) -> Read<BTreeSet<Word>> {
+        let one = [value.as_ref().clone()];
+        let mut words = BTreeSet::new();
+        for each in value
+            .as_ref()
+            .as_array()
+            .filter(|it| !it.is_empty())
+            .map_or(&one[..], Vec::as_slice)
+        {
+            let list = each.as_str().and_then(|name| self.lists.get(name));
+            match list.filter(|_| *kind == DynSolType::Address) {
+                Some(list) => words.extend(list.iter().map(abi::address)),
+                None => words.extend([self.word(kind, &Spanned::new(value.span(), each.clone()))?]),
+            }
+        }
+        Ok(words)
+    }
+}

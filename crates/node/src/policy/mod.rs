@@ -1,0 +1,17 @@
+//! Gives the engine its trustee's policy, and runs the programs that approve for the trustee.
+//!
+//! `file` reads `policy.toml`, and `keeper` reads it again when it changes. `watcher` and `callback`
+//! are clients of the engine like any person, so the policy applies to them too. `oversight` reports
+//! on all of this. The engine evaluates the policy.
+
+mod callback;
+mod file;
+pub(crate) mod keeper;
+pub(crate) mod oversight;
+pub(crate) mod program;
+mod watcher;
+
+pub use file::{Loaded, PolicyError, load};
+
+/// The commented starting point that `quorate policy init` writes.
+pub const TEMPLATE: &str = include_str!("../../config/policy.toml");

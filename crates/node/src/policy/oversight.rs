@@ -1,0 +1,311 @@
+//! Reports what the policy, its programs and the anomaly signals have found: in log output, metrics,
+//! alerts, `/ready` and the audit record.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
+use quorate_engine::{Engine, Ruled};
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{
+    BallotState, BoardEntry, GetPolicyResponse, PolicyRuling, ProgramState, RequestChange,
+};
+use quorate_protocol::{NodeId, TxId, Value};
+
+use super::file::Loaded;
+use super::program::Waiting;
+use crate::record::requests::VoteRequests;
+use crate::shared::clock::wall_ms;
+use crate::shared::mailbox::Mailbox;
+use crate::watch::alerts::{Alerts, Found, Lasting, Name};
+use crate::watch::metrics::Meter;
+
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The lasting conditions, and how many seconds each must last before it raises its alert.
+const TROUBLES: [(Name, u64); 3] = [
+    (Name::Paused, 0),
+    (Name::PolicyInvalid, 0),
+    (Name::AutomationStopped, 60),
+];
+
+/// The signals for payments that raise an alert. The others are common in ordinary business.
+const ALARMING: [&str; 2] = ["LOOKALIKE_PAYEE", "UNUSUAL_AMOUNT"];
+
+/// Others can cause refusals and signals at will, so each such alert is sent only this often. A flood
+/// of them would otherwise push graver alerts out of the queue.
+const QUIET: Duration = Duration::from_secs(10);
+
+pub(crate) struct Oversight {
+    pub(crate) own: NodeId,
+    pub(crate) path: PathBuf,
+    pub(crate) meter: Arc<Meter>,
+    pub(crate) alerts: Arc<Alerts>,
+    pub(crate) record: Arc<VoteRequests>,
+    pub(crate) state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(crate) struct State {
+    fingerprint: String,
+    error: Option<String>,
+    programs: BTreeMap<String, ProgramState>,
+    patterns: Patterns,
+    warnings: Vec<(&'static str, String)>,
+    raised: BTreeMap<Name, Instant>,
+}
+
+impl Oversight {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn raise(&self, name: Name, detail: String) {
+        let mut state = self.state();
+        if state
+            .raised
+            .get(&name)
+            .is_none_or(|at| at.elapsed() >= QUIET)
+        {
+            state.raised.insert(name, Instant::now());
+            self.alerts.raise(name, self.alerts.this_node(), detail);
+        }
+    }
+
+    pub(super) fn loaded(&self, loaded: &Result<Option<Loaded>, String>) {
+        let mut state = self.state();
+        match loaded {
+            Ok(Some(Loaded {
+                fingerprint,
+                policy,
+                ..
+            })) => {
+                tracing::info!(
+                    fingerprint,
+                    enforced = !policy.only_reports,
+                    "policy.loaded"
+                );
+                state.fingerprint.clone_from(fingerprint);
+                state.programs.clear();
+            }
+            Err(why) if state.error.as_ref() != Some(why) => tracing::error!(why, "policy.invalid"),
+            _ => {}
+        }
+        state.error = loaded.as_ref().err().cloned();
+    }
+
+    pub(super) fn has_error(&self) -> bool {
+        self.state().error.is_some()
+    }
+
+    pub(super) fn program(&self, name: &str, block: u64, trouble: Option<String>) {
+        let (name, trouble) = (name.to_owned(), trouble.unwrap_or_default());
+        let mut state = self.state();
+        if !trouble.is_empty()
+            && state
+                .programs
+                .get(&name)
+                .is_none_or(|it| it.trouble.is_empty())
+        {
+            tracing::warn!(program = name, why = trouble, "policy.program_stopped");
+        }
+        state.programs.insert(
+            name.clone(),
+            ProgramState {
+                name,
+                trouble,
+                block,
+            },
+        );
+    }
+
+    /// A watcher has found an event that it cannot request a payment for.
+    pub(super) fn unpaid(&self, watcher: &str, tx_id: &TxId, why: &str) {
+        tracing::warn!(watcher, %tx_id, why, "watcher.unpaid");
+        self.raise(
+            Name::EventUnpaid,
+            format!("{watcher} cannot pay the event {tx_id}: {why}"),
+        );
+    }
+
+    /// A callback has answered.
+    pub(super) fn answered(
+        &self,
+        callback: &str,
+        (tx_id, request): &Waiting,
+        result: String,
+        reason: &str,
+    ) {
+        self.ruled(Ruled {
+            tx_id: tx_id.clone(),
+            value: request.value.clone(),
+            occasion: "callback",
+            client: callback.to_owned(),
+            ruling: PolicyRuling {
+                result,
+                rule: String::new(),
+                message: reason.to_owned(),
+                enforced: true,
+            },
+        });
+    }
+
+    pub(crate) fn ruled(&self, ruled: Ruled) {
+        let Ruled {
+            tx_id,
+            occasion,
+            client,
+            ruling,
+            ..
+        } = &ruled;
+        let PolicyRuling {
+            result,
+            rule,
+            message,
+            enforced,
+        } = ruling;
+        tracing::info!(%tx_id, occasion, client, result, rule, enforced, "policy.ruled");
+        self.meter
+            .policy_results
+            .of([(*occasion).to_owned(), result.clone()])
+            .inc();
+        if *enforced && result == "refuse" {
+            let client = if client.is_empty() {
+                "another trustee"
+            } else {
+                client
+            };
+            self.raise(
+                Name::PolicyRefused,
+                format!("{client} asked for {tx_id}, but {message}"),
+            );
+        }
+        let fingerprint = self.state().fingerprint.clone();
+        self.record
+            .note_ruling(&self.own, ruled, fingerprint, wall_ms());
+    }
+
+    /// Follows the replicated log for the anomaly signals.
+    pub(crate) fn applied(&self, engine: &Engine, entries: &[BoardEntry]) {
+        let (rules, mut state) = (engine.state().rules(), self.state());
+        entries
+            .iter()
+            .for_each(|entry| state.patterns.note(entry, rules));
+        drop(state);
+        if !engine.is_in_service() || !rules.settlement().shares_markers() {
+            return;
+        }
+        for event in entries.iter().flat_map(|entry| &entry.events) {
+            let Some((tx_id, value)) = proposed(engine, event) else {
+                continue;
+            };
+            for signal in engine.signals(&tx_id, &value) {
+                self.meter.payment_signals.of([signal.reason]).inc();
+                if ALARMING.contains(&signal.reason) {
+                    tracing::warn!(%tx_id, signal = signal.reason, "payment.unusual");
+                    self.raise(Name::PaymentAnomaly, format!("{tx_id}: {}", signal.message));
+                }
+            }
+        }
+    }
+
+    /// The part of the policy's state that the engine does not know.
+    pub(crate) fn view(&self) -> GetPolicyResponse {
+        let state = self.state();
+        GetPolicyResponse {
+            path: self.path.display().to_string(),
+            fingerprint: state.fingerprint.clone(),
+            error: state.error.clone().unwrap_or_default(),
+            programs: state.programs.values().cloned().collect(),
+            signals: state.patterns.signals(),
+            ..GetPolicyResponse::default()
+        }
+    }
+
+    /// The warnings for `/ready`.
+    pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
+        self.state().warnings.clone()
+    }
+
+    /// Reports the lasting conditions for as long as the node runs.
+    pub(crate) async fn run(self: Arc<Self>, mailbox: Mailbox) {
+        let (mut lasting, meter) = (Lasting::new(self.alerts.clone()), &self.meter);
+        for signal in PAYMENT_SIGNALS {
+            meter.payment_signals.of([signal]);
+        }
+        let look = |engine: &Engine, _| (engine.paused().and(engine.shut()), engine.lacks_policy());
+        while let Ok((paused, lacks_policy)) = mailbox.look(look).await {
+            let view = self.view();
+            let consequence = match (lacks_policy, view.fingerprint.is_empty()) {
+                (true, _) => "this node refuses all approvals and votes",
+                (false, true) => "this node still has no policy",
+                (false, false) => "the previous policy stays in force",
+            };
+            let stopped = view.programs.iter().filter(|it| !it.trouble.is_empty());
+            let stopped: Vec<_> = stopped
+                .map(|it| format!("{} is held up, because {}", it.name, it.trouble))
+                .collect();
+            let details = [
+                paused.map(|it| it.to_string()),
+                (!view.error.is_empty())
+                    .then(|| format!("{consequence}, because of an error in {}", view.error)),
+                (!stopped.is_empty()).then(|| stopped.join(". ")),
+            ];
+            let mut found = Vec::new();
+            for ((name, seconds), detail) in TROUBLES.into_iter().zip(details) {
+                meter
+                    .policy_trouble
+                    .of([name.word()])
+                    .set(f64::from(u8::from(detail.is_some())));
+                let (about, after) = (self.alerts.this_node(), Duration::from_secs(seconds));
+                found.extend(detail.map(|detail| Found {
+                    name,
+                    about,
+                    detail,
+                    after,
+                }));
+            }
+            self.state().warnings = found
+                .iter()
+                .map(|it| (it.name.word(), it.detail.clone()))
+                .collect();
+            meter.trustee_signal.clear();
+            for signal in view.signals {
+                meter
+                    .trustee_signal
+                    .of([signal.node_id.clone(), signal.reason.clone()])
+                    .set(1.0);
+                let about = vec![("node_id", signal.node_id), ("signal", signal.reason)];
+                found.push(Found {
+                    name: Name::TrusteeAnomaly,
+                    about,
+                    detail: signal.message,
+                    after: Duration::ZERO,
+                });
+            }
+            lasting.now(Instant::now(), found);
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+}
+
+/// The value of a new request, or of a ballot that a direct vote has opened.
+fn proposed(engine: &Engine, event: &quorate_protocol::wire::BoardEvent) -> Option<(TxId, Value)> {
+    let tx_id = || TxId::new(&event.tx_id).ok();
+    let value = match event.event.as_ref()? {
+        Event::RequestChanged(it) if it.change() == RequestChange::Requested => {
+            Value::try_from(it.request.as_ref()?.value.as_ref()?).ok()?
+        }
+        Event::StateChanged(it) if it.from() == BallotState::Unspecified => {
+            let ballot = engine
+                .state()
+                .ballot(&tx_id()?)
+                .filter(|it| it.requested.is_none())?;
+            ballot.leading()?.0.clone()
+        }
+        _ => return None,
+    };
+    Some((tx_id()?, value))
+}

@@ -1,0 +1,79 @@
+//! Stores what the trustee's policy must not forget: the pause, which clients have approved, when
+//! payments were learned of, and that the node has had a policy.
+
+use prost::Message;
+use quorate_engine::PolicyRecords;
+use quorate_protocol::TxId;
+use rusqlite::types::FromSqlError;
+use rusqlite::{Row, ToSql, Transaction, params};
+
+use super::{Journal, JournalError};
+
+/// What version 8 adds. Each table maps a key to one value.
+pub(super) const V8: &str = "
+CREATE TABLE consent (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+CREATE TABLE learned (key INTEGER PRIMARY KEY, value INTEGER NOT NULL);
+CREATE TABLE pause (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT NULL);
+CREATE TABLE had_policy (key INTEGER PRIMARY KEY CHECK (key = 1));
+";
+
+/// Fills or empties one slot of such a table.
+pub(super) fn set(
+    transaction: &Transaction<'_>,
+    table: &str,
+    key: impl ToSql,
+    value: Option<impl ToSql>,
+) -> Result<(), JournalError> {
+    let prepare = |sql: String| transaction.prepare_cached(&sql);
+    match value {
+        Some(value) => prepare(format!("REPLACE INTO {table} VALUES (?1, ?2)"))?
+            .execute(params![key, value])?,
+        None => prepare(format!("DELETE FROM {table} WHERE key = ?1"))?.execute([key])?,
+    };
+    Ok(())
+}
+
+fn message<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<M> {
+    Ok(M::decode(row.get_ref(1)?.as_blob()?).map_err(FromSqlError::other)?)
+}
+
+impl Journal {
+    fn rows<T, C: FromIterator<T>>(
+        &self,
+        table: &str,
+        read: fn(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<C, JournalError> {
+        let mut all = self.connection.prepare(&format!("SELECT * FROM {table}"))?;
+        Ok(all.query_map([], read)?.collect::<Result<_, _>>()?)
+    }
+
+    /// What the engine starts from.
+    pub(crate) fn policy_records(&self) -> Result<PolicyRecords, JournalError> {
+        Ok(PolicyRecords {
+            paused: self.rows::<_, Vec<_>>("pause", message)?.pop(),
+            consents: self.rows("consent", |row| {
+                let tx_id = TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?;
+                Ok((tx_id, message(row)?))
+            })?,
+            learned: self.rows("learned", |row| {
+                Ok((
+                    row.get(0).map(i64::cast_unsigned)?,
+                    row.get(1).map(i64::cast_unsigned)?,
+                ))
+            })?,
+        })
+    }
+
+    pub(crate) fn has_had_policy(&self) -> Result<bool, JournalError> {
+        Ok(self
+            .connection
+            .prepare("SELECT 1 FROM had_policy")?
+            .exists([])?)
+    }
+
+    pub(crate) fn note_policy(&self) -> Result<(), JournalError> {
+        Ok(self
+            .connection
+            .execute_batch("REPLACE INTO had_policy VALUES (1)")?)
+    }
+}

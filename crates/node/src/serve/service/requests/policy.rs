@@ -1,0 +1,170 @@
+//! Implements `PolicyService`, which shows the trustee's policy and pauses the trustee.
+
+use quorate_engine::policy::{Asset, Usage};
+use quorate_engine::{Engine, OperatorAct};
+use quorate_grpc::v1::policy_service_server::PolicyService;
+use quorate_protocol::statement::check_memo;
+use quorate_protocol::wire::{
+    ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest, GetPolicyResponse, LimitUse,
+    PauseRequest, PauseResponse, Paused, PolicyMode, ResumeRequest, ResumeResponse,
+};
+use tonic::{Request, Response, Status};
+
+use super::facts::Viewer;
+use super::review::read_item;
+use crate::serve::service::{Api, in_time, name_of};
+use crate::shared::book::{Book, amount, warning};
+use crate::shared::status::ApiError;
+
+fn limit_use(usage: &Usage, book: &Book, now_ms: u64) -> LimitUse {
+    let (limit, paid) = (&usage.limit, usage.paid(now_ms));
+    let asset = match limit.scope.asset {
+        Some(Asset::Ether) => Some(book.asset_of(None)),
+        Some(Asset::Token(token)) => Some(book.asset_of(Some(token))),
+        Some(Asset::Number) | None => None,
+    };
+    let (asset, decimals) = asset.map(|it| (it.symbol, it.decimals)).unwrap_or_default();
+    let write = |units| amount::write(units, decimals);
+    LimitUse {
+        name: limit.name.clone(),
+        asset,
+        amount: write(limit.most),
+        window_ms: limit.window_ms,
+        paid: write(paid),
+        pending: write(usage.pending()),
+        left: write(
+            limit
+                .most
+                .saturating_sub(paid)
+                .saturating_sub(usage.pending()),
+        ),
+    }
+}
+
+impl Api {
+    async fn paused(&self) -> Result<Option<Paused>, ApiError> {
+        self.look(|engine| engine.paused().cloned()).await
+    }
+
+    async fn set_paused(&self, paused: Option<Paused>) -> Result<(), ApiError> {
+        let acts = vec![OperatorAct::Pause(paused)];
+        let results = in_time(self.mailbox.operate(&self.next_request, acts)).await??;
+        Ok(results.into_iter().collect::<Result<(), _>>()?)
+    }
+}
+
+#[tonic::async_trait]
+impl PolicyService for Api {
+    async fn get_policy(
+        &self,
+        _: Request<GetPolicyRequest>,
+    ) -> Result<Response<GetPolicyResponse>, Status> {
+        let (book, now_ms) = (
+            self.book.current().unwrap_or_default(),
+            self.clock.wall_ms(),
+        );
+        let mut view = self.oversight.view();
+        let look = move |engine: &Engine| {
+            view.set_mode(match engine.policy() {
+                Some(policy) if policy.only_reports => PolicyMode::Report,
+                Some(_) => PolicyMode::Enforce,
+                None if engine.lacks_policy() => PolicyMode::Unusable,
+                None => PolicyMode::Unspecified,
+            });
+            view.paused = engine.paused().cloned();
+            view.limits = engine
+                .usages()
+                .iter()
+                .map(|it| limit_use(it, &book, now_ms))
+                .collect();
+            view
+        };
+        Ok(Response::new(self.look(look).await?))
+    }
+
+    async fn explain_policy(
+        &self,
+        request: Request<ExplainPolicyRequest>,
+    ) -> Result<Response<ExplainPolicyResponse>, Status> {
+        let (viewer, now_ms) = (Viewer::new(self)?, self.clock.wall_ms());
+        let caller = name_of(request.extensions().get());
+        let ExplainPolicyRequest { item, client } = request.into_inner();
+        let client = if client.is_empty() { caller } else { client };
+        let item = read_item(&viewer, &item.unwrap_or_default());
+        let item = item.map_err(|it| ApiError::Invalid {
+            field: "item",
+            detail: it.message,
+        })?;
+        let mut payment = viewer
+            .book
+            .describe(&viewer.rules, &item.tx_id, &item.value);
+        let look = move |engine: &Engine| {
+            engine.with_case(
+                now_ms,
+                (&item.tx_id, &item.value),
+                Some(&[&client]),
+                |case| {
+                    let mut answer = ExplainPolicyResponse::default();
+                    if let Some(policy) = engine.policy() {
+                        let limits = policy
+                            .limits
+                            .iter()
+                            .filter(|it| it.counts(case.action).is_some());
+                        answer.limits = limits.map(|it| it.name.clone()).collect();
+                        answer.skipped = policy.skipped(case);
+                        answer.direct_vote = Some(policy.view(policy.rule_direct(case)));
+                        payment.policy = Some(policy.view(policy.rule(case)));
+                    }
+                    payment.signals = (case.signals)()
+                        .into_iter()
+                        .map(|it| warning(it.reason, it.message))
+                        .collect();
+                    ExplainPolicyResponse {
+                        payment: Some(payment),
+                        ..answer
+                    }
+                },
+            )
+        };
+        Ok(Response::new(self.look(look).await?))
+    }
+
+    async fn pause(
+        &self,
+        request: Request<PauseRequest>,
+    ) -> Result<Response<PauseResponse>, Status> {
+        let (client, reason) = (
+            name_of(request.extensions().get()),
+            request.into_inner().reason,
+        );
+        check_memo(&reason).map_err(|detail| ApiError::Invalid {
+            field: "reason",
+            detail,
+        })?;
+        tracing::warn!(client, reason, "policy.paused");
+        self.set_paused(Some(Paused {
+            client,
+            reason,
+            since_ms: self.clock.wall_ms(),
+        }))
+        .await?;
+        Ok(Response::new(PauseResponse {
+            paused: self.paused().await?,
+        }))
+    }
+
+    async fn resume(
+        &self,
+        request: Request<ResumeRequest>,
+    ) -> Result<Response<ResumeResponse>, Status> {
+        let was_paused = self.paused().await?.is_some();
+        if was_paused {
+            tracing::warn!(
+                client = name_of(request.extensions().get()),
+                "policy.resumed"
+            );
+            self.set_paused(None).await?;
+        }
+        Ok(Response::new(ResumeResponse { was_paused }))
+    }
+}
