@@ -392,6 +392,11 @@ impl LogState {
             .keys()
             .chain(self.requests.by_id.keys());
         step.touched.extend(all.cloned());
+        // A try's id decides when its request moves, and that must not depend on whether a snapshot
+        // has archived the try.
+        let requested = self.requests.by_id.keys();
+        step.touched
+            .extend(requested.flat_map(|tx_id| self.ballots_of(tx_id)));
     }
 
     /// Makes the moves that follow: first of the ballots whose time is up, by that time,
