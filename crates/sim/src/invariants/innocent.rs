@@ -11,10 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::{Alert, Effect};
 use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{SilencePolicy, ViolationType};
+use quorate_protocol::wire::{RequestAct, SilencePolicy, ViolationType};
 use quorate_protocol::{NodeId, TxId, Value};
 
 use super::honest_store;
+use crate::calls;
+use crate::plan::Act;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -111,7 +113,7 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
     let Ok(tx_id) = TxId::new(tx_id) else {
         return Err("there is no such transaction");
     };
-    if !are_split(world, &tx_id) {
+    if !are_split(world, &tx_id) && !opposes_a_request(world, &tx_id, node_id) {
         return Err("all honest clients asked for one value");
     }
     if !honest_store(world) {
@@ -138,6 +140,30 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
         true => Ok(()),
         false => Err("the log does not show its vote against t others"),
     }
+}
+
+/// A client of this trustee voted directly for another value than an honest trustee has approved.
+/// Its node refuses such a vote, unless a forked log hides the release from it.
+fn opposes_a_request(world: &World, tx_id: &TxId, node_id: &NodeId) -> bool {
+    let member = world.cluster().index(node_id);
+    let own = world
+        .clients()
+        .iter()
+        .filter(|it| Some(it.node) == member && it.tx.id() == *tx_id);
+    !honest_store(world)
+        && world.plan().steps.iter().any(|step| match step.act {
+            Act::Request {
+                node,
+                act: RequestAct::Approve,
+                tx,
+                of,
+                ..
+            } if tx.id() == *tx_id && !world.is_liar_member(node) => {
+                let approved = calls::choice(world.rules(), tx_id, Value::Number(of).into());
+                own.clone().any(|it| it.choice != approved)
+            }
+            _ => false,
+        })
 }
 
 /// Clients of honest trustees asked for different values.

@@ -62,8 +62,14 @@ impl Limited {
                 self.amounts.insert(payload.clone(), amount);
                 self.is_void |= enforced(world).is_none();
             }
-            // The chain has broken its finality, and revived a payment that had failed.
-            Event::StateChanged(changed) => self.is_void |= changed.from() == BallotState::Failed,
+            Event::StateChanged(changed) if !self.is_void => {
+                self.is_void = match changed.from() {
+                    // A ballot keeps the N and t under which it opened.
+                    BallotState::Unspecified => enforced(world).is_none(),
+                    // The chain has broken its finality, and revived a payment that had failed.
+                    from => from == BallotState::Failed,
+                };
+            }
             _ => {}
         }
         None
@@ -81,6 +87,10 @@ impl Limited {
             .paid
             .iter()
             .filter(|(_, at_ms)| **at_ms + window_ms > world.now_ms());
+        // A payment that a reorganisation has dropped may be cancelled instead of repeated.
+        let recent = recent.filter(|(paid, _)| {
+            *paid == payload || world.mined().any(|it| it.succeeded && it.payload == **paid)
+        });
         match recent
             .map(|(payload, _)| self.amounts[payload])
             .sum::<u64>()

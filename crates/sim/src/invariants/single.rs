@@ -11,6 +11,7 @@ use quorate_protocol::{NodeId, TxId};
 use super::is_binding;
 use super::liveness::is_asked;
 use crate::calls;
+use crate::plan::Act;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -76,13 +77,24 @@ impl Invariant for Single {
     }
 }
 
+/// Whether another value under the same id can have t approvals too, which needs 2t ≤ N. Only one of
+/// the two is released, so a liar among its approvers can hold up both.
+fn may_have_rival(world: &World, request: &Request) -> bool {
+    let values = world.plan().steps.iter().filter_map(|step| match step.act {
+        Act::Request { tx, of, .. } if tx.id().as_str() == request.tx_id => Some(of),
+        _ => None,
+    });
+    2 * world.rules().threshold() <= world.rules().total()
+        && values.collect::<BTreeSet<_>>().len() > 1
+}
+
 fn in_time(world: &World, request: &Request) -> Result<(), String> {
     let is_honest = |name: &&String| NodeId::new(name).is_ok_and(|it| !world.is_liar_id(&it));
     let is_neglected = request.state() == RequestState::Expired
         && world.now_ms() > world.plan().calm_ms + PAID_WITHIN_MS
         && request.tries.len() < SLOW_TRY
         && request.approved_by.iter().filter(is_honest).count() >= world.rules().threshold();
-    match is_neglected && is_asked(world) {
+    match is_neglected && is_asked(world) && !may_have_rival(world, request) {
         true => Err(format!(
             "{} expires unpaid, although t honest trustees approve it",
             request.tx_id
