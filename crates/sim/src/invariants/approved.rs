@@ -111,7 +111,8 @@ impl Approved {
         let (member, tx_id) = (world.places()[place].member(), vote.tx_id.user_id());
         let engine = world.places()[place].engine();
         let release = engine.and_then(|engine| engine.state().requested(&tx_id));
-        let Some(requested) = release else {
+        // A policy may abstain, which is not a vote for the request.
+        let Some(requested) = release.filter(|_| vote.choice.value().is_some()) else {
             return Ok(());
         };
         let mut clients = world.clients().iter();
