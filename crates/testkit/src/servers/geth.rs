@@ -114,7 +114,7 @@ impl Geth {
         loop {
             // geth refuses this request for as long as it indexes transactions.
             match self.try_ask("eth_getTransactionReceipt", json!([hash])) {
-                Ok(receipt) if receipt.is_object() => return receipt,
+                Ok(receipt) if self.has_reached(&receipt["blockNumber"]) => return receipt,
                 _ => assert!(
                     begun.elapsed() < PATIENCE,
                     "{hash} is in no block:\n{}",
@@ -123,6 +123,13 @@ impl Geth {
             }
             thread::sleep(Duration::from_millis(2));
         }
+    }
+
+    /// Whether the latest block is at least this high. geth serves a receipt a moment before its
+    /// block becomes the latest, and would estimate the next transaction's gas on the older state.
+    fn has_reached(&self, block: &Value) -> bool {
+        let height = |it: &Value| u64::from_str_radix(it.as_str()?.strip_prefix("0x")?, 16).ok();
+        height(block).is_some() && height(&self.ask("eth_blockNumber", json!([]))) >= height(block)
     }
 
     /// Sends money and data to an address, and waits until that has succeeded in a block.
