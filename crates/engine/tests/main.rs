@@ -14,6 +14,7 @@ mod operator;
 mod policy;
 mod pressure;
 mod recorded;
+mod settings;
 mod slow;
 
 use quorate_engine::Effect;

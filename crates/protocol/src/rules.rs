@@ -5,6 +5,7 @@
 
 mod change;
 mod read;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::wire::{self, ChainKind, DissentPolicy, RulesDocument, SignatureScheme
 
 pub use change::{Change, MAX_CHANGES};
 use read::{read_chain, read_members};
+pub use settings::Settings;
 
 /// The gas that the rules can promise to each payee.
 pub const CALL_GAS: std::ops::RangeInclusive<u64> = 100_000..=10_000_000;

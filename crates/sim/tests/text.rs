@@ -123,6 +123,7 @@ fn examples() -> Vec<(&'static str, Act)> {
         (
             "rules 2 remove node1,node3 renew nobody",
             Act::Rules {
+                settings: None,
                 remove: vec![0, 2],
                 renew: vec![],
                 threshold: 2,

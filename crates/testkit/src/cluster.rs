@@ -217,6 +217,17 @@ impl Cluster {
     /// The next epoch's document: without some members, and with new keys for others, who may
     /// have left before.
     pub fn amended(&self, remove: &[usize], renew: &[usize], t: usize) -> Vec<u8> {
+        self.amended_with(remove, renew, t, self.rules.settings())
+    }
+
+    /// Like [`Cluster::amended`], with other timeouts and policies.
+    pub fn amended_with(
+        &self,
+        remove: &[usize],
+        renew: &[usize],
+        t: usize,
+        settings: rules::Settings,
+    ) -> Vec<u8> {
         let (name, mut records) = (self.rules.cluster_name(), self.rules.records());
         for i in remove {
             records.remove(&self.node_id(*i));
@@ -230,7 +241,7 @@ impl Cluster {
             );
             records.insert(self.node_id(*i), keys.record(name));
         }
-        self.rules.amended(records, t)
+        self.rules.amended(records, t, settings)
     }
 
     /// The same trustees under other rules; who is no member there keeps its index and its keys.

@@ -252,6 +252,12 @@ impl Ethereum {
         })
     }
 
+    /// The account with the `call_gas` that applies to a nonce.
+    fn safe_at(&self, nonce: u64) -> Safe {
+        let owners = self.owners.borrow();
+        owners.rules.safe_at(nonce).unwrap_or(&self.safe).clone()
+    }
+
     /// Reads the view, as soon as the chain was looked at.
     async fn view<T>(&self, read: impl FnOnce(&View) -> T) -> Result<T, ChainError> {
         let mut view = self.view.clone();
@@ -262,6 +268,8 @@ impl Ethereum {
 
     async fn look(&self, reservation: Reservation, hint: LookHint) -> Result<Sighting, String> {
         let nonce = reservation.nonce;
+        let safe = self.safe_at(nonce);
+        let hash = safe.hash(&safe.payment(&reservation));
         let question = self.view(|view| {
             let is_open = view.last.is_none_or(|last| nonce >= last.nonce);
             if is_open {
@@ -279,6 +287,7 @@ impl Ethereum {
                 .ok_or("no final block is known yet")?;
             Ok(Question {
                 reservation,
+                hash,
                 hint,
                 last,
                 is_arbitrum: Network::of(self.safe.chain_id, &latest).is_arbitrum,
@@ -454,7 +463,7 @@ impl Chain for Ethereum {
     }
 
     async fn simulate(&self, call: &Call) -> Result<Option<Doubt>, ChainError> {
-        let simulated = simulate_call(&self.endpoints, &self.safe, call).await;
+        let simulated = simulate_call(&self.endpoints, &self.safe_at(u64::MAX), call).await;
         simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
     }
 

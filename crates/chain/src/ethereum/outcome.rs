@@ -62,6 +62,8 @@ const REPORTED: Duration = Duration::from_secs(660);
 /// A reservation, and what is known about where its nonce was used.
 pub(super) struct Question {
     pub(super) reservation: Reservation,
+    /// The Safe's hash of the payment.
+    pub(super) hash: Word,
     pub(super) hint: LookHint,
     pub(super) last: Reading,
     pub(super) is_arbitrum: bool,
@@ -151,8 +153,7 @@ impl Outcomes {
 
     /// Returns where the answer is or will be, and starts to read it if that is necessary.
     fn begin(&self, question: Question) -> watch::Receiver<Answer> {
-        let safe = &self.reader.safe;
-        let hash = safe.hash(&safe.payment(&question.reservation));
+        let hash = question.hash;
         let (now, at) = (Instant::now(), question.last.number);
         let mut all = locked(&self.known);
         let (mut again, mut pause) = (0, Duration::from_millis(100));

@@ -13,7 +13,6 @@ use clap::{Args, Subcommand};
 use quorate_crypto::genesis::read_rules;
 use quorate_protocol::Settlement;
 use quorate_protocol::evm::{ChainAddress, Safe};
-use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{ClusterId, Rules};
 use serde_json::{Value, json};
 
@@ -269,8 +268,8 @@ fn print_text(out: Out, rules: &Rules) {
          silence: {}",
         n - t,
         n - t.max(quorate_pbft::quorum(n)),
-        dissent_word(rules.dissent()),
-        silence_word(rules.silence())
+        rules.settings().dissent_word(),
+        rules.settings().silence_word()
     ));
     out.line(format!(
         "times       vote timeout {} ms, settle window {} ms, clock skew {} ms",
@@ -352,8 +351,8 @@ fn rules_json(rules: &Rules) -> Value {
         "threshold": rules.threshold(),
         "total_nodes": rules.total(),
         "tolerated": rules.tolerated(),
-        "dissent": dissent_word(rules.dissent()),
-        "silence": silence_word(rules.silence()),
+        "dissent": rules.settings().dissent_word(),
+        "silence": rules.settings().silence_word(),
         "vote_timeout_ms": rules.vote_timeout_ms(),
         "settle_window_ms": rules.settle_window_ms(),
         "clock_skew_ms": rules.clock_skew_ms(),
@@ -365,20 +364,6 @@ fn rules_json(rules: &Rules) -> Value {
         ),
         "members": members,
     })
-}
-
-fn dissent_word(policy: DissentPolicy) -> &'static str {
-    match policy {
-        DissentPolicy::Outvote => "outvote",
-        _ => "abort",
-    }
-}
-
-fn silence_word(policy: SilencePolicy) -> &'static str {
-    match policy {
-        SilencePolicy::Ban => "ban",
-        _ => "mark",
-    }
 }
 
 #[cfg(test)]

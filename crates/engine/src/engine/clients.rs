@@ -356,7 +356,7 @@ impl Engine {
     /// again.
     pub(super) fn follow_own_vote(&mut self, now: Now, tx_id: &TxId) -> Option<u64> {
         let recorded = self.own_recorded(tx_id).is_some();
-        let lifetime = self.state.rules().vote_lifetime_ms();
+        let lifetime = self.rules_of(tx_id).vote_lifetime_ms();
         let local = self.locals.get_mut(tx_id)?;
         let vote = local.own_vote.as_ref()?;
         if recorded {

@@ -85,6 +85,7 @@ impl Engine {
             .wall_ms
             .max(last.map_or(0, |(_, last)| last.time_ms.saturating_add(1)));
         let allowed = self.state.may_propose(own, time_ms);
+        let allowed = allowed.and_then(|()| self.state.check_understood(&next));
         allowed.map_err(|refusal| invalid(refusal.to_string()))?;
         let body = OperatorActBody {
             kind: OperatorActKind::Propose,
@@ -111,6 +112,7 @@ impl Engine {
         let Some(before) = rules.previous() else {
             return;
         };
+        self.extend_quarantine(before);
         let detail = format!("epoch {} has begun", rules.epoch());
         for id in self.streams.keys().copied().collect::<Vec<_>>() {
             self.close(id, GoodbyeReason::OtherRules, &detail);

@@ -175,8 +175,8 @@ impl Engine {
     /// nodes on a different log can learn of it only from peers.
     fn is_recorded(&self, now: Now, vote: &Vote) -> bool {
         let body = &vote.body;
-        let lifetime_ms = self.state.rules().vote_lifetime_ms();
         let ballot = self.state.ballot(&body.tx_id);
+        let lifetime_ms = ballot.map_or(0, |ballot| ballot.rules.vote_lifetime_ms());
         let recorded = ballot.and_then(|ballot| ballot.votes.get(&vote.node_id));
         recorded.is_some_and(|recorded| recorded.vote.signed == vote.signed)
             && now.wall_ms <= body.time_ms.saturating_add(lifetime_ms)

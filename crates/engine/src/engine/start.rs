@@ -4,13 +4,15 @@
 //! | finding | meaning | action |
 //! |---|---|---|
 //! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
-//! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
+//! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for the longest vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
 //! | Neither. | This is a normal restart. | Start without waiting. |
+
+use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::statement::BootBody;
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::{Domain, TxId, wire};
+use quorate_protocol::{Domain, Rules, TxId, wire};
 
 use super::local::Journal;
 use super::{Engine, Pending, Signing, Timer, WATCHED_AFTERWARDS};
@@ -159,11 +161,11 @@ impl Engine {
     }
 
     /// Stops signing votes and outcomes until a second choice could no longer count as double
-    /// voting. The wait is one vote lifetime, plus twice the skew for votes that were signed
-    /// elsewhere, plus one millisecond.
+    /// voting. The wait is the longest vote lifetime, plus twice the skew for votes that were
+    /// signed elsewhere, plus one millisecond.
     fn quarantine(&mut self, now: Now) {
         let rules = self.state.rules();
-        let wait = rules.vote_lifetime_ms() + 2 * rules.clock_skew_ms() + 1;
+        let wait = self.longest_lifetime_ms(rules) + 2 * rules.clock_skew_ms() + 1;
         // With a clock that was ahead it may have dated a vote ahead.
         let own = self.state.member(&self.config.node_id);
         let ahead = own.map_or(0, |own| own.latest_vote_ms.saturating_sub(now.wall_ms));
@@ -174,6 +176,23 @@ impl Engine {
         self.forget_approvals(now);
         self.alert(Alert::Quarantine { until_ms: wall_ms });
         self.wake_at(Timer::Quarantine, mono_ms);
+    }
+
+    /// The rules that the node started with count too, because the log may have been rolled back.
+    fn longest_lifetime_ms(&self, in_log: &Arc<Rules>) -> u64 {
+        let longest = |rules: &Arc<Rules>| rules.longest_vote_lifetime_ms(&self.config.node_id);
+        longest(in_log).max(longest(&self.config.rules))
+    }
+
+    /// Extends a quarantine if the epoch after `before` has a longer vote lifetime. The store may
+    /// have withheld that epoch at the start, so the lost journal may have held votes from it.
+    pub(super) fn extend_quarantine(&mut self, before: &Arc<Rules>) {
+        let longest_ms = self.longest_lifetime_ms(self.state.rules());
+        let more_ms = longest_ms.saturating_sub(self.longest_lifetime_ms(before));
+        if let Signing::Quarantined { wall_ms, mono_ms } = &mut self.signing {
+            *wall_ms += more_ms;
+            *mono_ms += more_ms;
+        }
     }
 
     /// Handles a boot of this trustee in the log. Two machines with the same keys may ask for the
@@ -320,7 +339,7 @@ impl Engine {
             return;
         };
         let age_ms = now.wall_ms.saturating_sub(vote.body.time_ms);
-        let young = age_ms <= self.state.rules().vote_lifetime_ms();
+        let young = age_ms <= self.longest_lifetime_ms(self.state.rules());
         if !guarded && young && self.signing == Signing::Open {
             self.quarantine(now);
         }

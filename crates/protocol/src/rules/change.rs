@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::{Member, Rules, RulesError, wrong};
+use super::{Member, Rules, RulesError, Settings, wrong};
 use crate::evm::{ChainAddress, Owners};
 use crate::ids::NodeId;
 use crate::verifier::Verifier;
@@ -29,6 +29,15 @@ pub enum Change {
     Rekeyed(NodeId),
     /// t: before, and after.
     Threshold(usize, usize),
+    /// One of the [`Settings`].
+    Setting {
+        /// Which one.
+        name: &'static str,
+        /// The old value.
+        from: String,
+        /// The new value.
+        to: String,
+    },
 }
 
 impl fmt::Display for Change {
@@ -38,6 +47,7 @@ impl fmt::Display for Change {
             Self::Removed(node_id) => write!(f, "{node_id} leaves"),
             Self::Rekeyed(node_id) => write!(f, "{node_id} gets new keys"),
             Self::Threshold(from, to) => write!(f, "t goes from {from} to {to}"),
+            Self::Setting { name, from, to } => write!(f, "{name} goes from {from} to {to}"),
         }
     }
 }
@@ -66,27 +76,29 @@ impl Rules {
             .collect()
     }
 
-    /// The next epoch's document, with these members and this t. Nothing is checked.
+    /// The next epoch's document, with these members, this t and these settings. Nothing is checked.
     pub fn amended(
         &self,
         records: BTreeMap<NodeId, SignedMemberRecord>,
         threshold: usize,
+        settings: Settings,
     ) -> Vec<u8> {
-        RulesDocument {
+        let mut document = RulesDocument {
             epoch: self.epoch + 1,
             predecessor: self.digest.0.to_vec(),
             members: records.into_values().collect(),
             threshold: u32::try_from(threshold).unwrap_or(u32::MAX),
             ..self.decoded()
-        }
-        .encode_to_vec()
+        };
+        settings.write_to(&mut document);
+        document.encode_to_vec()
     }
 
     /// Reads a document that is proposed for the next epoch.
     ///
     /// # Errors
     /// [`RulesError`] as for [`Rules::successor`]. Also if the document changes nothing, has too
-    /// many changes, changes anything but members and t, or reuses an earlier key.
+    /// many changes, changes anything but members, t and [`Settings`], or reuses an earlier key.
     pub fn proposed(
         self: &Arc<Self>,
         document: &[u8],
@@ -94,8 +106,11 @@ impl Rules {
     ) -> Result<Self, RulesError> {
         let next = self.successor(document, verifier)?;
         // This guarantees that `rules diff` shows every change.
-        if self.amended(next.records(), next.threshold) != document {
-            return wrong("document", "only members and threshold can change");
+        if self.amended(next.records(), next.threshold, next.settings()) != document {
+            return wrong(
+                "document",
+                "the clock skew, the chain and the paying account cannot change",
+            );
         }
         match next.changes().len() {
             0 => return wrong("document", "changes nothing"),
@@ -149,6 +164,7 @@ impl Rules {
         let threshold = (from != to).then_some(Change::Threshold(from, to));
         came.chain(went.cloned().map(Change::Removed))
             .chain(threshold)
+            .chain(before.settings().changes_to(self.settings()))
             .collect()
     }
 

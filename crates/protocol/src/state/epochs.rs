@@ -19,7 +19,7 @@ use crate::proof::rules_value;
 use crate::rules::{Rules, digest_of};
 use crate::state::step::{Effect, OpContext, malformed, tx_id, unproven};
 use crate::state::votes::release_unstarted;
-use crate::state::{LogState, MemberState, Refusal};
+use crate::state::{LogState, MemberState, Refusal, WITH_SETTINGS};
 use crate::statement::{Body, Header, OperatorAct, open_field};
 use crate::wire::board_event::Event;
 use crate::wire::{
@@ -139,6 +139,26 @@ impl LogState {
         }
     }
 
+    /// Checks that every member's node understands these proposed rules. An older node ignores a
+    /// proposal that changes a setting, and would then derive a different state.
+    ///
+    /// # Errors
+    /// [`Refusal::Malformed`], which names the members that have not upgraded.
+    pub fn check_understood(&self, next: &Rules) -> Result<(), Refusal> {
+        if self.protocol >= WITH_SETTINGS || next.settings() == self.rules.settings() {
+            return Ok(());
+        }
+        let older: Vec<_> = self
+            .holding_back(WITH_SETTINGS)
+            .map(NodeId::as_str)
+            .collect();
+        malformed(format!(
+            "timeouts, policies and call_gas can change only after every member has started a \
+             node with protocol version {WITH_SETTINGS}. These members have not: {}",
+            older.join(", ")
+        ))
+    }
+
     pub(super) fn propose(
         &mut self,
         op: &SignedProposal,
@@ -152,6 +172,7 @@ impl LogState {
         self.may_propose(&act.node_id, act.body.time_ms)?;
         let rules = self.rules.proposed(&op.document, step.verifier);
         let rules = rules.or_else(|error| malformed(error.to_string()))?;
+        self.check_understood(&rules)?;
         let tries = self
             .proposals
             .values()

@@ -18,6 +18,9 @@ pub const WITH_REPORTS: u32 = 4;
 /// The version from which the log accepts requests.
 pub const WITH_REQUESTS: u32 = 5;
 
+/// The version from which a change of rules can replace timeouts, policies and `call_gas`.
+pub const WITH_SETTINGS: u32 = 6;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

@@ -58,7 +58,13 @@ impl Invariant for Guard {
                 // A restored backup is a disk again, and its boot generation shows how old it is.
                 self.quiet_until.remove(place);
                 if *disk == Disk::Lost && known.is_some_and(|member| member.generation > 0) {
-                    let until = world.now_ms() + world.rules().vote_lifetime_ms();
+                    // Every ballot that the log still has can record a vote of its members.
+                    let own = state
+                        .ballots()
+                        .filter(|it| !state.has_left(it, world.node_id(*place)));
+                    let lifetimes = own.map(|it| it.rules.vote_lifetime_ms());
+                    let until =
+                        world.now_ms() + lifetimes.fold(world.rules().vote_lifetime_ms(), u64::max);
                     self.quiet_until
                         .insert(*place, (until, state.rules().clone()));
                 }
@@ -121,7 +127,11 @@ impl Guard {
         if world.is_liar_id(&header.node_id) || (forgot && !honest_store(world)) {
             return Ok(());
         }
-        let window = world.rules().vote_lifetime_ms();
+        let rules = world.cluster().rules();
+        let window = rules
+            .find(&header.rules_digest)
+            .unwrap_or(rules)
+            .vote_lifetime_ms();
         let key = (header.node_id, body.tx_id);
         let uttered = self.uttered.entry(key.clone()).or_default();
         let other = uttered.iter().find(|before| {

@@ -258,6 +258,8 @@ pub enum Act {
         renew: Vec<usize>,
         /// t from then on.
         threshold: usize,
+        /// New timeouts and policies. `call_gas` is ignored on a chain without a Safe.
+        settings: Option<quorate_protocol::rules::Settings>,
     },
     /// A copy of a node's disk is put away.
     Backup {

@@ -35,6 +35,7 @@
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
 //! at 1500 partition node1,node2 for 1000
 //! at 2000 rules 3 remove node4 renew nobody   # t = 3; renewed members get new keys or rejoin
+//! at 2500 rules 3 remove nobody renew nobody timeout 2000 settle 0 dissent abort silence mark gas 200000
 //! ```
 //!
 //! The other steps have a similar form. See how [`Act`] is printed below, and the examples in
@@ -373,12 +374,18 @@ impl fmt::Display for ActText<'_> {
                 remove,
                 renew,
                 threshold,
-            } => write!(
-                f,
-                "rules {threshold} remove {} renew {}",
-                self.side(remove),
-                self.side(renew)
-            ),
+                settings,
+            } => {
+                let (remove, renew) = (self.side(remove), self.side(renew));
+                write!(f, "rules {threshold} remove {remove} renew {renew}")?;
+                let Some(it) = settings else { return Ok(()) };
+                let (dissent, silence) = (it.dissent_word(), it.silence_word());
+                write!(
+                    f,
+                    " timeout {} settle {} dissent {dissent} silence {silence} gas {}",
+                    it.vote_timeout_ms, it.settle_window_ms, it.call_gas
+                )
+            }
             Act::Backup { node } => write!(f, "backup {}", id(*node)),
             Act::Pause { node, for_ms } => write!(f, "pause {} for {for_ms}", id(*node)),
             Act::Twin { node, copied } => {

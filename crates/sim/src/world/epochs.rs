@@ -8,6 +8,7 @@ use std::sync::Arc;
 use quorate_engine::{Engine, Event, OperatorAct};
 use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
 use quorate_protocol::proof::rules_value;
+use quorate_protocol::state::WITH_SETTINGS;
 use quorate_protocol::wire::board_event::Event as Happened;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{Choice, NodeId, Rules};
@@ -105,11 +106,21 @@ impl World {
             remove,
             renew,
             threshold,
-        }) = self.epochs.wanted.front()
+            settings,
+        }) = self.epochs.wanted.front_mut()
         else {
             return;
         };
-        let document = self.cluster.amended(remove, renew, *threshold);
+        // The trustees do not wait for a member that has never started its node.
+        if self.store.views[0].state().protocol() < WITH_SETTINGS {
+            *settings = None;
+        }
+        let rules = self.cluster.rules();
+        let mut settings = settings.unwrap_or(rules.settings());
+        settings.call_gas = rules.safe().map_or(0, |_| settings.call_gas);
+        let document = self
+            .cluster
+            .amended_with(remove, renew, *threshold, settings);
         self.schedule(LOOK_MS, Due::Rules);
         let Ok(next) = self.cluster.rules().proposed(&document, &FakeVerifier) else {
             self.epochs.wanted.pop_front();

@@ -299,7 +299,10 @@ impl World {
                     hides: astray(Way::Hides),
                     lies: astray(Way::Lies),
                 };
-                let answer = safe.look((place, endpoint), &reservation);
+                let then = self.cluster.rules().safe_at(reservation.nonce);
+                let payment = then.map(|it| it.hash(&it.payment(&reservation)));
+                let answer =
+                    safe.look((place, endpoint), &reservation, payment.unwrap_or_default());
                 if let Some(believed) = safe.believed.get_mut(&place)
                     && believed.is_broken
                     && !std::mem::replace(&mut believed.is_told, true)
@@ -329,9 +332,11 @@ impl World {
     ) {
         let Some(safe) = &mut self.safe else { return };
         let tx = match domain {
-            Domain::Decision => parse::<DecisionBody>(statement)
-                .ok()
-                .and_then(|(_, body)| Some(safe.account.safe.payment(&body.reservation?))),
+            Domain::Decision => parse::<DecisionBody>(statement).ok().and_then(|(_, body)| {
+                let reservation = body.reservation?;
+                let then = self.cluster.rules().safe_at(reservation.nonce)?;
+                Some(then.payment(&reservation))
+            }),
             _ => parse::<OperatorActBody>(statement)
                 .ok()
                 .map(|(_, body)| safe.account.safe.cancellation(body.nonce)),

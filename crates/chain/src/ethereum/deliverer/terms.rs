@@ -69,7 +69,8 @@ impl Terms {
             .saturating_mul(gas.into())
             .saturating_add(l1_fee);
         // The wallet must hold the whole gas limit of the last one, although it uses far less.
-        let limit = least_for(signed_gas(&self.safe)).saturating_add(gas);
+        let signed = signed_gas(self.owners.borrow().rules.safe().unwrap_or(&self.safe));
+        let limit = least_for(signed).saturating_add(gas);
         let last = wallet.market.up_to(self.ceiling).cost(limit);
         let rest = wallet.balance.checked_sub(last.saturating_add(l1_fee));
         let payments = rest.map_or(0, |rest| 1 + rest / cost.max(1));

@@ -1,5 +1,6 @@
-//! `quorate rules propose`, `diff` and `vote` change the trustees, their keys or the threshold t.
-//! One trustee proposes new rules, the others review them, and t trustees vote for them.
+//! `quorate rules propose`, `diff` and `vote` change the trustees, their keys, the threshold t, or
+//! the timeouts and policies. One trustee proposes new rules, the others review them, and t
+//! trustees vote for them.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use clap::{ArgGroup, Args};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
+use quorate_protocol::rules::Settings;
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
@@ -15,6 +17,7 @@ use quorate_wire::v1::{
 };
 use serde_json::json;
 
+use super::init::{Dissent, Silence};
 use super::review::Review;
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
@@ -24,12 +27,14 @@ use crate::output::Out;
 use crate::remote::RemoteArgs;
 use crate::waiting::until_some;
 
-/// Propose a change of the trustees, their keys or t. Nothing changes until t trustees vote for it
+/// Propose a change of the trustees, their keys, t, a timeout or a policy. Nothing changes until t
+/// trustees vote for it
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   quorate rules propose --add node6.member --threshold 5
   quorate rules propose --remove node2 --threshold 3
   quorate rules propose --replace-key node3 new/node3.member
+  quorate rules propose --vote-timeout-ms 600000 --dissent outvote
 
 A trustee creates its member record with `quorate certs request`. This command needs an operator
 certificate, and it replaces this trustee's previous proposal. A proposal does not count as a
@@ -52,6 +57,26 @@ pub(super) struct ProposeArgs {
     /// The new threshold: the number of equal votes that decide a ballot [default: unchanged]
     #[arg(long, value_name = "T", group = "what")]
     threshold: Option<usize>,
+
+    /// The new vote timeout in milliseconds, from 100 to 86400000
+    #[arg(long, value_name = "MS", group = "what")]
+    vote_timeout_ms: Option<u64>,
+
+    /// The new settle window in milliseconds, from 0 to 60000
+    #[arg(long, value_name = "MS", group = "what")]
+    settle_window_ms: Option<u64>,
+
+    /// The new policy for a trustee that votes against a value with t votes
+    #[arg(long, value_enum, group = "what")]
+    dissent: Option<Dissent>,
+
+    /// The new policy for a trustee that keeps missing votes
+    #[arg(long, value_enum, group = "what")]
+    silence: Option<Silence>,
+
+    /// On Ethereum, the new gas that each call is guaranteed to get, from 100000 to 10000000
+    #[arg(long, value_name = "GAS", group = "what")]
+    call_gas: Option<u64>,
 
     #[command(flatten)]
     remote: RemoteArgs,
@@ -149,7 +174,20 @@ impl ProposeArgs {
                     .hint(format!("give a --threshold from 1 to {n}")),
             );
         }
-        let document = now.amended(records, t);
+        if self.call_gas.is_some() && now.safe().is_none() {
+            return Err(Failure::usage(
+                "--call-gas applies only to a cluster that pays on Ethereum",
+            ));
+        }
+        let old = now.settings();
+        let settings = Settings {
+            vote_timeout_ms: self.vote_timeout_ms.unwrap_or(old.vote_timeout_ms),
+            settle_window_ms: self.settle_window_ms.unwrap_or(old.settle_window_ms),
+            dissent: self.dissent.map_or(old.dissent, Into::into),
+            silence: self.silence.map_or(old.silence, Into::into),
+            call_gas: self.call_gas.unwrap_or(old.call_gas),
+        };
+        let document = now.amended(records, t, settings);
         now.proposed(&document, &Ed25519Verifier)
             .map_err(Failure::usage)?;
         Ok(document)

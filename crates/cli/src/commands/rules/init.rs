@@ -103,7 +103,7 @@ struct PolicyArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Dissent {
+pub(crate) enum Dissent {
     /// The ballot is aborted. The dissenter is banned if t is above N/2
     Abort,
     /// The ballot continues without the dissenting vote. The dissenter is still banned
@@ -111,11 +111,29 @@ enum Dissent {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Silence {
+pub(crate) enum Silence {
     /// The missed votes are recorded and lower its reputation, but it is not banned
     Mark,
     /// The trustee is banned
     Ban,
+}
+
+impl From<Dissent> for DissentPolicy {
+    fn from(dissent: Dissent) -> Self {
+        match dissent {
+            Dissent::Abort => Self::Abort,
+            Dissent::Outvote => Self::Outvote,
+        }
+    }
+}
+
+impl From<Silence> for SilencePolicy {
+    fn from(silence: Silence) -> Self {
+        match silence {
+            Silence::Mark => Self::Mark,
+            Silence::Ban => Self::Ban,
+        }
+    }
 }
 
 /// Where the embedded ledger pays.
@@ -313,14 +331,8 @@ fn records(members: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
 fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
     let (policy, ledger) = (&args.policy, &args.ledger);
     let mut params = GenesisParams::new(&args.cluster, args.threshold);
-    params.dissent = match policy.dissent {
-        Dissent::Abort => DissentPolicy::Abort,
-        Dissent::Outvote => DissentPolicy::Outvote,
-    };
-    params.silence = match policy.silence {
-        Silence::Mark => SilencePolicy::Mark,
-        Silence::Ban => SilencePolicy::Ban,
-    };
+    params.dissent = policy.dissent.into();
+    params.silence = policy.silence.into();
     params.vote_timeout_ms = policy.vote_timeout_ms;
     params.settle_window_ms = policy.settle_window_ms;
     params.clock_skew_ms = policy.clock_skew_ms;

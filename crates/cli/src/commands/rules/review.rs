@@ -8,7 +8,7 @@ use quorate_pbft::quorum;
 use quorate_protocol::Rules;
 use quorate_protocol::ballot::state_name;
 use quorate_wire::v1::{BallotCount, InfoResponse};
-use quorate_wire::v1::{BallotState, RulesProposal};
+use quorate_wire::v1::{BallotState, RulesProposal, SilencePolicy};
 use serde_json::{Value, json};
 
 use super::rules_json;
@@ -102,7 +102,44 @@ pub(super) fn warnings(next: &Rules) -> Vec<String> {
     ];
     all.into_iter()
         .filter_map(|(is_so, text)| is_so.then_some(text))
+        .chain(settings_warnings(next))
         .collect()
+}
+
+/// Consequences of new timeouts and policies that a trustee may not expect.
+fn settings_warnings(next: &Rules) -> impl Iterator<Item = String> {
+    let new = next.settings();
+    let old = next.previous().map_or(new, |now| now.settings());
+    let all = [
+        (
+            new.vote_timeout_ms > old.vote_timeout_ms,
+            "a node that loses its disk will be unable to vote for the longer timeout, even if \
+             the timeout is shortened again later",
+        ),
+        (
+            new.vote_timeout_ms < old.vote_timeout_ms.min(60_000),
+            "later changes of the rules also need t votes within the shorter timeout, so this \
+             change may be hard to undo",
+        ),
+        (
+            new.silence != old.silence && new.silence == SilencePolicy::Ban,
+            "every trustee whose reputation is already below 0.3 will be banned. Check `quorate \
+             reputation` first",
+        ),
+        (
+            new.call_gas < old.call_gas,
+            "a call that needs more than the new call_gas can fail. Run `quorate chain check` \
+             after the change",
+        ),
+        (
+            new.call_gas > old.call_gas,
+            "gas wallets must hold more, and an endpoint or network with a low gas limit would \
+             refuse every payment and every later change of the rules",
+        ),
+    ];
+    all.into_iter()
+        .filter(|(is_so, _)| *is_so)
+        .map(|(_, text)| text.to_owned())
 }
 
 impl Review {

@@ -126,9 +126,11 @@ fn a_proposal_hides_nothing_and_brings_no_old_key_back() {
     log.certify(&log.cluster.amended(&[4], &[], 3));
     let fair = log.cluster.amended(&[], &[], 4);
     let mut sly = RulesDocument::decode(&*fair).unwrap();
-    sly.vote_timeout_ms = 100;
+    sly.clock_skew_ms = 100;
     for document in [
-        log.state.rules().amended(founders, 3),
+        log.state
+            .rules()
+            .amended(founders, 3, log.state.rules().settings()),
         sly.encode_to_vec(),
         log.cluster.amended(&[], &[], 3),
     ] {
@@ -149,4 +151,49 @@ fn a_proposal_hides_nothing_and_brings_no_old_key_back() {
         log.now,
     );
     assert!(log.write([again, Said::Vote(other)]).is_empty());
+}
+
+#[test]
+fn settings_change_only_after_the_switch_and_only_for_new_ballots() {
+    let mut log = log(Options::default());
+    log.write(log.votes(0..2, 7));
+    let mut settings = log.state.rules().settings();
+    (settings.vote_timeout_ms, settings.settle_window_ms) = (90_000, 1_500);
+    let document = log.cluster.amended_with(&[], &[], 3, settings);
+    for i in 0..5 {
+        log.start(i, 1, Some(if i == 4 { 5 } else { 6 }));
+    }
+    assert!(
+        log.propose(&document).is_empty(),
+        "one node would ignore it"
+    );
+    log.start(4, 2, Some(6));
+    let third = log.votes([2], 7);
+    log.certify(&document);
+    assert_eq!(
+        log.state.rules().changes_in_words(),
+        "the vote timeout goes from 5 min to 90 s, the settle window goes from 0 ms to 1500 ms"
+    );
+    log.write(third);
+    assert_eq!(
+        log.state(),
+        BallotState::Submitted,
+        "it has no settle window"
+    );
+}
+
+#[test]
+fn each_nonce_keeps_the_call_gas_of_its_epoch() {
+    let mut log = log(Options::default().ethereum());
+    (0..5).for_each(|i| log.start(i, 1, Some(6)));
+    let mut settings = log.state.rules().settings();
+    let first = settings.call_gas;
+    for call_gas in [700_001, 700_002] {
+        settings.call_gas = call_gas;
+        let change = log.certify(&log.cluster.amended_with(&[], &[], 3, settings));
+        log.conclude(&change, ChainOutcome::Confirmed);
+        log.cluster = log.cluster.under(log.state.rules());
+    }
+    let gas = [0, 1, 2, 3].map(|nonce| log.state.rules().safe_at(nonce).unwrap().call_gas);
+    assert_eq!(gas, [first, 700_001, 700_002, 700_002]);
 }

@@ -3,9 +3,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_protocol::rules::Settings;
+use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
+
 use super::Draw;
 use crate::liars::LiarKind;
 use crate::plan::{Act, Disk, Shape, TimedAct};
+
+/// New timeouts and policies for half of the changes.
+fn settings(seed: u64, shape: &Shape) -> Option<Settings> {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let settings = Settings {
+        vote_timeout_ms: rng.choice([2_000, 5_000, 10_000])?,
+        settle_window_ms: rng.choice([0, 50, 500])?,
+        dissent: rng.choice([DissentPolicy::Abort, DissentPolicy::Outvote])?,
+        silence: rng.choice([shape.silence, SilencePolicy::Mark, SilencePolicy::Ban])?,
+        call_gas: rng.choice([200_000, 2_000_000])?,
+    };
+    rng.bool().then_some(settings)
+}
 
 impl Draw {
     pub(super) fn changes(
@@ -61,6 +77,7 @@ impl Draw {
                     remove,
                     renew,
                     threshold,
+                    settings: settings(at_ms, shape),
                 },
             });
         }

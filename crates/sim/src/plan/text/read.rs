@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::{FromStr, SplitWhitespace};
 
+use quorate_protocol::rules::Settings;
 use quorate_protocol::wire::{DissentPolicy, RequestAct, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 
@@ -135,6 +136,28 @@ impl<'a> Words<'a> {
         let ends = word.split_once("..");
         let ends = ends.and_then(|(least, most)| Some((least.parse().ok()?, most.parse().ok()?)));
         ends.ok_or_else(|| unexpected(word, right))
+    }
+
+    /// The timeouts and policies that may follow a change of rules.
+    fn settings(&mut self) -> Result<Option<Settings>, Problem> {
+        if !self.takes("timeout") {
+            return Ok(None);
+        }
+        let dissents = [DissentPolicy::Abort, DissentPolicy::Outvote];
+        let silences = [SilencePolicy::Mark, SilencePolicy::Ban];
+        Ok(Some(Settings {
+            vote_timeout_ms: self.ms()?,
+            settle_window_ms: self.word("settle").and_then(|()| self.ms())?,
+            dissent: self
+                .word("dissent")
+                .and_then(|()| self.one_of(&dissents, super::dissent_name))?,
+            silence: self
+                .word("silence")
+                .and_then(|()| self.one_of(&silences, super::silence_name))?,
+            call_gas: self
+                .word("gas")
+                .and_then(|()| self.parse("an amount of gas"))?,
+        }))
     }
 
     fn end(mut self) -> Result<(), Problem> {
@@ -341,6 +364,7 @@ impl Reader {
                 threshold: words.parse("a threshold")?,
                 remove: words.word("remove").and_then(|()| self.side(words))?,
                 renew: words.word("renew").and_then(|()| self.side(words))?,
+                settings: words.settings()?,
             },
             "backup" => Act::Backup {
                 node: self.member(words)?,

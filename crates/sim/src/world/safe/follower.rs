@@ -3,7 +3,7 @@
 //! missing.
 
 use quorate_engine::{ChainAnswer, Sighting};
-use quorate_protocol::evm::{Mark, keccak};
+use quorate_protocol::evm::{Mark, Word};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
 
 use super::{SafeChain, final_at};
@@ -42,6 +42,7 @@ impl SafeChain {
         &mut self,
         (place, endpoint): (usize, Endpoint),
         reservation: &Reservation,
+        payment: Word,
     ) -> ChainAnswer {
         let head = self.blocks.head;
         let block = final_at(head.saturating_sub(if endpoint.lags { BEHIND } else { 0 }));
@@ -63,18 +64,17 @@ impl SafeChain {
         self.believed.insert(place, believed);
         ChainAnswer::Seen(match endpoint.lies {
             true => made_up(reservation.nonce, block),
-            false => self.seen(reservation, block, endpoint.hides),
+            false => self.seen(reservation, payment, block, endpoint.hides),
         })
     }
 
-    fn seen(&self, reservation: &Reservation, block: u64, hides: bool) -> Sighting {
+    fn seen(&self, reservation: &Reservation, payment: Word, block: u64, hides: bool) -> Sighting {
         let account = &self.account;
         let used = usize::try_from(reservation.nonce).ok();
         let used = used.and_then(|nonce| account.done.get(nonce));
         let Some(used) = used.filter(|used| used.block <= block) else {
             return Sighting::Unused { final_block: block };
         };
-        let payment = keccak(&[&account.safe.approval(reservation)]);
         let cancellation = || {
             let tx = account.safe.cancellation(reservation.nonce);
             account.safe.hash(&tx)

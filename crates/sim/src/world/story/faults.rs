@@ -40,6 +40,7 @@ impl Story {
                 remove,
                 renew,
                 threshold,
+                ..
             } => (
                 format!(
                     "the trustees want t = {threshold}, the removal of {}, and new keys for {}",

@@ -1,0 +1,112 @@
+//! The timeouts and policies that a change of rules may replace.
+
+use std::sync::Arc;
+
+use super::{Change, Rules};
+use crate::evm::Safe;
+use crate::ids::NodeId;
+use crate::statement::{DecisionBody, parse};
+use crate::wire::{DissentPolicy, RulesDocument, SilencePolicy};
+
+/// The values that may differ between epochs, other than the members and t. A ballot keeps those of
+/// the epoch in which it opened. The clock skew is not among them, because the log's time depends
+/// on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// Milliseconds from the vote that starts a ballot to its deadline.
+    pub vote_timeout_ms: u64,
+    /// Milliseconds between reaching the threshold and reserving a nonce.
+    pub settle_window_ms: u64,
+    /// The policy for dissenting votes.
+    pub dissent: DissentPolicy,
+    /// The policy for members that do not vote.
+    pub silence: SilencePolicy,
+    /// The gas that each call is guaranteed to get on Ethereum. It is 0 on other chains.
+    pub call_gas: u64,
+}
+
+impl Settings {
+    pub(super) fn write_to(self, document: &mut RulesDocument) {
+        document.vote_timeout_ms = self.vote_timeout_ms;
+        document.settle_window_ms = self.settle_window_ms;
+        document.set_dissent(self.dissent);
+        document.set_silence(self.silence);
+        document.chain.get_or_insert_default().call_gas = self.call_gas;
+    }
+
+    /// The dissent policy, as the command line spells it.
+    pub fn dissent_word(self) -> &'static str {
+        match self.dissent {
+            DissentPolicy::Outvote => "outvote",
+            DissentPolicy::Abort | DissentPolicy::Unspecified => "abort",
+        }
+    }
+
+    /// The silence policy, as the command line spells it.
+    pub fn silence_word(self) -> &'static str {
+        match self.silence {
+            SilencePolicy::Ban => "ban",
+            SilencePolicy::Mark | SilencePolicy::Unspecified => "mark",
+        }
+    }
+
+    fn in_words(self) -> [(&'static str, String); 5] {
+        [
+            ("the vote timeout", exactly(self.vote_timeout_ms)),
+            ("the settle window", exactly(self.settle_window_ms)),
+            ("the dissent policy", self.dissent_word().into()),
+            ("the silence policy", self.silence_word().into()),
+            ("call_gas", self.call_gas.to_string()),
+        ]
+    }
+
+    pub(super) fn changes_to(self, next: Self) -> impl Iterator<Item = Change> {
+        let pairs = self.in_words().into_iter().zip(next.in_words());
+        pairs.filter_map(|((name, from), (_, to))| {
+            (from != to).then_some(Change::Setting { name, from, to })
+        })
+    }
+}
+
+/// A duration in the largest unit that needs no rounding, because rounding could hide a change.
+fn exactly(ms: u64) -> String {
+    let units = [(3_600_000, "h"), (60_000, "min"), (1_000, "s")];
+    let fits = |(size, _): &(u64, &str)| ms > 0 && ms.is_multiple_of(*size);
+    let (size, unit) = units.into_iter().find(fits).unwrap_or((1, "ms"));
+    format!("{} {unit}", ms / size)
+}
+
+impl Rules {
+    /// The timeouts and policies of this epoch.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            vote_timeout_ms: self.vote_timeout_ms,
+            settle_window_ms: self.settle_window_ms,
+            dissent: self.dissent,
+            silence: self.silence,
+            call_gas: self.chain.call_gas,
+        }
+    }
+
+    /// The longest vote lifetime of all epochs in which a member had the keys that it has now.
+    /// Ballots of those epochs can still record its votes, even after they have ended.
+    pub fn longest_vote_lifetime_ms(self: &Arc<Self>, node_id: &NodeId) -> u64 {
+        let own = self.history().filter(|it| it.keeps(self, node_id));
+        own.map(|it| it.vote_lifetime_ms())
+            .fold(self.vote_lifetime_ms(), u64::max)
+    }
+
+    /// The paying account as it was in the epoch that reserved `nonce`. The hash of a payment
+    /// depends on that epoch's `call_gas`. The handover has the last nonce of each epoch.
+    pub fn safe_at(self: &Arc<Self>, nonce: u64) -> Option<&Safe> {
+        let handover_nonce = |rules: &Self| {
+            let decision = rules.link.justification.as_ref()?.decisions.first()?;
+            let (_, body) = parse::<DecisionBody>(&decision.statement).ok()?;
+            Some(body.reservation?.nonce)
+        };
+        let mut epochs = self.history();
+        epochs
+            .find(|rules| handover_nonce(rules).is_none_or(|last| last < nonce))?
+            .safe()
+    }
+}
