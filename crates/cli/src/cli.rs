@@ -7,8 +7,8 @@ use crate::commands::requests::{addresses, answer, export, inbox, request};
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
     drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, pause,
-    peers, policy, reconcile, reputation, rules, run, safe, send, status, surface, trace, ui,
-    unban, verify, version, violations, vote, watch,
+    peers, policy, reconcile, reputation, rules, run, safe, send, setup, status, surface, trace,
+    ui, unban, verify, version, violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
@@ -53,6 +53,7 @@ enum Command {
     #[cfg(feature = "lab")]
     #[command(flatten)]
     Lab(crate::lab::Command),
+    Setup(setup::SetupArgs),
     Run(run::RunArgs),
     Request(request::RequestArgs),
     Inbox(inbox::InboxArgs),
@@ -111,6 +112,7 @@ impl Cli {
         match self.command {
             #[cfg(feature = "lab")]
             Command::Lab(command) => command.run(out).await,
+            Command::Setup(args) => setup::run(args, out).await,
             Command::Run(args) => run::run(args, out).await,
             Command::Request(args) => request::run(args, out).await,
             Command::Inbox(args) => inbox::run(args, out).await,
@@ -154,7 +156,7 @@ impl Cli {
             Command::Certs(args) => certs::run(args, out).await,
             Command::Safe(args) => safe::run(args, out).await,
             Command::Chain(args) => chain::run(args, out).await,
-            Command::Keygen(args) => keygen::run(args, out),
+            Command::Keygen(args) => keygen::run(args, out).await,
             Command::Config(args) => config::run(args, out),
             Command::Completions(args) => completions::run(args, Self::command(), out),
             Command::Man(args) => man::run(args, Self::command(), out),

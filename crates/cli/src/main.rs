@@ -11,20 +11,25 @@ mod calls;
 mod cli;
 mod client;
 mod commands;
+mod config_file;
 mod contexts;
 mod doctor;
 mod failure;
 mod files;
+mod keys;
 #[cfg(feature = "lab")]
 mod lab;
 #[cfg(feature = "lab")]
 mod network_line;
 mod operator;
 mod output;
+mod prompt;
 mod remote;
 mod rounds;
 mod screen;
+mod setup_files;
 mod signals;
+mod systemd;
 mod waiting;
 
 use std::process::ExitCode;

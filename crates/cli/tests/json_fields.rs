@@ -102,11 +102,32 @@ fn fields_keep_their_names() {
     let mut seen = Seen::default();
     offline(&home, &mut seen);
     with_a_cluster(&home, &mut seen);
+    guided_setup(&mut seen);
     with_operators(&mut seen);
     with_ethereum(&mut seen);
     with_rules_and_pages(&mut seen);
     none_is_missing(&home, &seen);
     compare(&seen);
+}
+
+fn guided_setup(seen: &mut Seen) {
+    let home = &Home::new();
+    let mut step =
+        |command, words: &str| seen.run(home, command, &Vec::from_iter(words.split(' ')));
+    step(
+        "setup invite",
+        "--cluster solo --trustees me -t 1 --chain-id none",
+    );
+    step(
+        "setup join",
+        "solo.invitation --name me --address me:1 --dir own",
+    );
+    let finished = step("setup finish", "me.enrolment");
+    let id = finished["cluster_id"].as_str().expect("an id");
+    step(
+        "setup accept",
+        &format!("solo.cluster --dir own --cluster-id {id}"),
+    );
 }
 
 /// What needs no cluster.

@@ -8,7 +8,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
-use crate::key::SigningKey;
 use crate::verify::{Ed25519Verifier, ItemRef, VerifyItem, verify_refs};
 
 /// How many good signatures are remembered unless told otherwise.
@@ -94,14 +93,6 @@ impl CachedVerifier {
             }
         }
         answers
-    }
-
-    /// Signs, and remembers that the signature is good for that key's public half.
-    pub fn sign(&self, key: &SigningKey, domain: Domain, statement: &[u8]) -> Vec<u8> {
-        let signature = key.sign(domain, statement);
-        self.remember(digest(&key.public_key(), domain, statement, &signature));
-        self.note_seen(&signature);
-        signature
     }
 
     /// How many signatures are remembered now.

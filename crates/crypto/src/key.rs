@@ -100,10 +100,14 @@ impl SigningKey {
 
     /// The signature over `domain.tag() || statement`.
     pub fn sign(&self, domain: Domain, statement: &[u8]) -> Vec<u8> {
-        let message = [domain.tag(), statement].concat();
-        let mut signature = self.first.sign(&message).to_bytes().to_vec();
+        self.sign_tagged(&[domain.tag(), statement].concat())
+    }
+
+    /// The signature over a message that already begins with its domain's tag.
+    pub fn sign_tagged(&self, message: &[u8]) -> Vec<u8> {
+        let mut signature = self.first.sign(message).to_bytes().to_vec();
         if let Some(second) = &self.second {
-            signature.extend(second.sign(&message));
+            signature.extend(second.sign(message));
         }
         signature
     }

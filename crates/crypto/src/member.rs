@@ -8,7 +8,7 @@ use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::ids::{NameError, check_cluster_name};
 use quorate_protocol::rules::{self, Member, RulesError};
 use quorate_protocol::wire::{MemberRecord, SignedMemberRecord};
-use quorate_protocol::{Domain, NodeId};
+use quorate_protocol::{Domain, NodeId, PublicKey};
 
 use crate::ethereum::EthereumKey;
 use crate::file::{self, FileError};
@@ -53,27 +53,30 @@ pub fn make_member_record(
     chain_key: Option<&EthereumKey>,
 ) -> Result<SignedMemberRecord, MemberError> {
     let address = chain_key.map(EthereumKey::address);
-    let mut signed = begin_member_record(cluster_name, node_id, vote_key, node_key, address)?;
-    if let Some(key) = chain_key {
-        signed.chain_signature = key.sign(&chain_message(&signed)).into();
-    }
-    Ok(signed)
+    let (vote, node) = (vote_key.public_key(), node_key.public_key());
+    let record = unsigned_record(cluster_name, node_id, vote, node, address)?;
+    Ok(SignedMemberRecord {
+        vote_signature: vote_key.sign(Domain::Member, &record),
+        node_signature: node_key.sign(Domain::Member, &record),
+        chain_signature: chain_key
+            .map_or_else(Vec::new, |key| key.sign(&chain_message(&record)).into()),
+        record,
+    })
 }
 
-/// Like [`make_member_record`], for a chain key that is held elsewhere. The caller must add that
-/// key's signature of [`chain_message`] as `chain_signature`.
+/// The bytes of a member record, for keys that are held elsewhere. The vote key and the node key
+/// must sign these bytes, and the chain key must sign their [`chain_message`].
 ///
 /// # Errors
 /// As [`make_member_record`].
-pub fn begin_member_record(
+pub fn unsigned_record(
     cluster_name: &str,
     node_id: &NodeId,
-    vote_key: &SigningKey,
-    node_key: &SigningKey,
+    vote: PublicKey,
+    node: PublicKey,
     chain_address: Option<ChainAddress>,
-) -> Result<SignedMemberRecord, MemberError> {
+) -> Result<Vec<u8>, MemberError> {
     check_cluster_name(cluster_name)?;
-    let (vote, node) = (vote_key.public_key(), node_key.public_key());
     if vote == node {
         return Err(MemberError::SameKey(node_id.clone()));
     }
@@ -84,19 +87,13 @@ pub fn begin_member_record(
         vote_key: vote.bytes.into(),
         node_key: node.bytes.into(),
         chain_address: chain_address.map_or_else(Vec::new, |address| address.0.into()),
-    }
-    .encode_to_vec();
-    Ok(SignedMemberRecord {
-        vote_signature: vote_key.sign(Domain::Member, &record),
-        node_signature: node_key.sign(Domain::Member, &record),
-        chain_signature: Vec::new(),
-        record,
-    })
+    };
+    Ok(record.encode_to_vec())
 }
 
 /// The message whose Keccak-256 the chain key signs to prove that it owns the record's address.
-pub fn chain_message(signed: &SignedMemberRecord) -> Vec<u8> {
-    [Domain::Member.tag(), &signed.record].concat()
+pub fn chain_message(record: &[u8]) -> Vec<u8> {
+    [Domain::Member.tag(), record].concat()
 }
 
 /// `<dir>/<node_id>.member`.

@@ -80,7 +80,7 @@ pub fn signer_of(message: &[u8], signature: &[u8]) -> Option<ChainAddress> {
 }
 
 /// The address of a chain key: the end of its point's Keccak-256.
-pub(crate) fn address_of(key: &k256::ecdsa::VerifyingKey) -> ChainAddress {
+pub fn address_of(key: &k256::ecdsa::VerifyingKey) -> ChainAddress {
     let point = key.to_sec1_point(false);
     let hash = keccak(&[point.as_bytes().get(1..).unwrap_or_default()]);
     let mut address = ChainAddress::ZERO;

@@ -33,7 +33,9 @@ impl Members {
             Arc::new(Pbft::new(Options {
                 dir: dir.path().join(i.to_string()),
                 own: cluster.node_id(i),
-                signer: Arc::new(move |domain, statement| fake_signature(&key, domain, statement)),
+                signer: Arc::new(move |domain, statement| {
+                    Some(fake_signature(&key, domain, statement))
+                }),
                 verifier: Arc::new(FakeVerifier),
                 view_timeout_ms: 500,
                 observer: Arc::new(|_, _| ()),

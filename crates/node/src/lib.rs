@@ -30,6 +30,7 @@ pub use run::parts::{Parts, StartError};
 pub use serve::limits::Limits;
 pub use shared::beats::Loop;
 pub use shared::faults::{Fate, Faults, Freezer, OnEffect};
+pub use shared::keys::Keys;
 pub use shared::network::{Hurt, Network};
 pub use watch::health::{Cause, HealthLimits, Readiness};
 pub use watch::metrics::Counts;

@@ -42,7 +42,9 @@ async fn confirm(cluster: &Cluster, nodes: &[NodeHandle], tx_id: &str) {
 }
 
 async fn lower_threshold(cluster: &Cluster, nodes: &[NodeHandle]) {
-    let document = cluster.rules.amended(cluster.rules.records(), 2);
+    let document = cluster
+        .rules
+        .amended(cluster.rules.records(), 2, cluster.rules.settings());
     let vote = SubmitRequest {
         vote: Some(Vote::Data(digest_of(&document).0.to_vec())),
         ..number("rules:2:1", 0)

@@ -106,7 +106,7 @@ async fn a_vote_signed_elsewhere_counts_like_one_that_the_node_signs() {
         // Node 1 does not hold its vote key at all.
         let node = cluster.start_with(i, |parts| {
             if i == 0 {
-                parts.vote_key = None;
+                parts.keys.vote = None;
             }
         });
         nodes.push(node.await);

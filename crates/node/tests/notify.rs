@@ -271,7 +271,7 @@ async fn a_webhook_hears_of_every_later_request_despite_failures_and_restarts() 
 async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
     let (mut cluster, receiver) = (Cluster::new(3, 2).without_pbft(), Receiver::start().await);
     let others = [cluster.start(1).await, cluster.start(2).await];
-    let keyless = |parts: &mut Parts| parts.vote_key = None;
+    let keyless = |parts: &mut Parts| parts.keys.vote = None;
     let node = receiver.node(&mut cluster, "slack", keyless).await;
     takes_requests(&[&node, &others[0], &others[1]]).await;
     let at = |i| requests(&cluster, i, "client");

@@ -134,12 +134,12 @@ async fn parts_that_do_not_belong_together_do_not_start() {
         change(&mut parts);
         Node::start(parts).await.err().expect("refused").to_string()
     };
-    let other_key = start(&|parts| parts.node_key = cluster.node_key(1).into()).await;
+    let other_key = start(&|parts| parts.keys.node = cluster.node_key(1).into()).await;
     assert!(
         other_key.contains("the node key does not match the one"),
         "{other_key}"
     );
-    let other_key = start(&|parts| parts.vote_key = Some(cluster.vote_key(1))).await;
+    let other_key = start(&|parts| parts.keys.vote = Some(cluster.vote_key(1).into())).await;
     assert!(
         other_key.contains("the vote key does not match the one"),
         "{other_key}"

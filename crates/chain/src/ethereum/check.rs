@@ -5,8 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_crypto::EthereumKey;
+use quorate_http::Endpoint;
 use quorate_protocol::evm::contracts::{FACTORY, FALLBACK, MULTI_SEND, SAFE};
 use quorate_protocol::evm::{Amount, Safe};
+use quorate_signer::AccountKey;
 use serde_json::{Value, json};
 
 use super::Options;
@@ -14,14 +16,12 @@ use super::account::{self, Finding, number_in};
 use super::blocks::{self, Header, LeftOut, by_hash};
 use super::deliverer::terms::{Terms, low};
 use super::encoding::{Quantity, data, quantity};
-use super::endpoint::Endpoint;
 use super::events::{self, RANGES};
 use super::fees::{Fees, words};
 use super::gas::{self, GasError};
 use super::network::{Network, network_name, unsupported};
 use super::refusal::Refusal;
 use super::rpc::{Endpoints, RpcError};
-use super::signer::Signer;
 use super::simulation::{self, FirstPayment, signed_gas, too_little_gas};
 use super::wallet::{Call, GasWallet};
 use crate::api::ChainError;
@@ -311,7 +311,7 @@ async fn delivery(
 /// Sends a transaction with the size, the gas and the fees of a real one, from a throwaway key
 /// that has no money. An endpoint that would take the real one objects only to the balance.
 async fn sending(wallet: &GasWallet, fees: Fees, gas: u64, input: &[u8]) -> Result<String, String> {
-    let key: Arc<dyn Signer> = Arc::new(EthereumKey::generate().map_err(|e| e.to_string())?);
+    let key = AccountKey::from(EthereumKey::generate().map_err(|e| e.to_string())?);
     let call = Call {
         to: key.address(),
         data: input,

@@ -352,7 +352,7 @@ mod tests {
             ca_path: None,
             data_dir: None,
             approver: None,
-            wallet: Some(Arc::new(key.unwrap())),
+            wallet: Some(key.unwrap().into()),
             max_fee_gwei: 100,
             requests: Default::default(),
         }

@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |-|-|
-//! | `endpoint`, `http`, `rpc` | talk to Ethereum nodes, within their rate limits |
+//! | `rpc` | talk to Ethereum nodes, within their rate limits |
 //! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
 //! | `balance` | read what the account holds |
 //! | `outcome`, `events` | find out what became of a payment |
@@ -10,7 +10,6 @@
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
 //! | `source`, `signature` | read the events of another chain for a watcher |
-//! | `signer` | keys in files and in Web3Signer |
 
 mod account;
 mod balance;
@@ -20,18 +19,15 @@ mod courier;
 mod creation;
 mod deliverer;
 pub mod encoding;
-mod endpoint;
 mod events;
 mod fees;
 mod follower;
 mod gas;
-mod http;
 mod network;
 mod outcome;
 mod refusal;
 mod rpc;
 mod signature;
-mod signer;
 mod simulation;
 mod source;
 #[cfg(test)]
@@ -47,21 +43,20 @@ use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_protocol::evm::{Call, ChainAddress, Safe, Word};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{NodeId, Rules};
+use quorate_signer::AccountKey;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub use self::http::{Answer as HttpAnswer, Http};
 pub use account::Finding;
 pub use check::{check_chain, check_network};
 pub use creation::{CreateError, Created, CreationOutcome, create_account, creation_calls};
-pub use endpoint::{BadEndpoint, Endpoint};
 pub use follower::forget_final_block;
 pub use gas::GasError;
 pub use network::{network_name, unsupported};
+pub use quorate_http::{BadEndpoint, Endpoint};
 pub use rpc::{Endpoints, RpcError};
 pub use signature::{Parameter, Signature};
-pub use signer::{Signer, Web3Signer};
 pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
 pub use source::{Source, SourceBlock, SourceError, SourceEvent};
 
@@ -133,9 +128,9 @@ pub struct Options {
     /// Where the last accepted final block is stored. A command that only looks has none.
     pub data_dir: Option<PathBuf>,
     /// This trustee's chain key; without one nothing is approved.
-    pub approver: Option<Arc<dyn Signer>>,
+    pub approver: Option<AccountKey>,
     /// What pays for gas; without one nothing is delivered.
-    pub wallet: Option<Arc<dyn Signer>>,
+    pub wallet: Option<AccountKey>,
     /// The most that a unit of gas may cost, in gwei.
     pub max_fee_gwei: u64,
     /// How many requests the node may make.
@@ -160,7 +155,7 @@ struct Head {
 pub struct Ethereum {
     endpoints: Arc<Endpoints>,
     safe: Safe,
-    approver: Option<Arc<dyn Signer>>,
+    approver: Option<AccountKey>,
     outcomes: Outcomes,
     demand: Arc<Demand>,
     /// It was opened by a command that only looks, and not by a node.
@@ -189,8 +184,8 @@ impl Ethereum {
         check_keys(
             &rules,
             &options.node_id,
-            options.approver.as_deref(),
-            options.wallet.as_deref(),
+            options.approver.as_ref(),
+            options.wallet.as_ref(),
         )?;
         let endpoints = Endpoints::new(options.endpoints, options.ca_path.as_deref())?;
         let endpoints = endpoints.with_budget(options.requests.max_per_day);
@@ -313,13 +308,13 @@ impl Ethereum {
 pub fn check_keys(
     rules: &Rules,
     node_id: &NodeId,
-    approver: Option<&dyn Signer>,
-    wallet: Option<&dyn Signer>,
+    approver: Option<&AccountKey>,
+    wallet: Option<&AccountKey>,
 ) -> Result<(), ChainError> {
     let own = rules
         .member(node_id)
         .and_then(|member| member.chain_address);
-    let key = approver.map(Signer::address);
+    let key = approver.map(AccountKey::address);
     if let (Some(key), Some(own)) = (key, own)
         && key != own
     {
@@ -329,7 +324,7 @@ pub fn check_keys(
         );
         return Err(ChainError::Key(why));
     }
-    let wallet = wallet.map(Signer::address);
+    let wallet = wallet.map(AccountKey::address);
     let owner = rules
         .members()
         .find(|member| wallet.is_some() && member.chain_address == wallet);
@@ -399,7 +394,10 @@ impl Chain for Ethereum {
                 Err(ChainError::Unavailable(why.detail))
             }
             (_, Some(Ok(()))) => {
-                let signed = approver.sign(message).await.map_err(ChainError::Key)?;
+                let signed = approver
+                    .sign(message)
+                    .await
+                    .map_err(|e| ChainError::Key(e.to_string()))?;
                 Ok(signed.to_vec())
             }
             (_, Some(Err(why))) => Err(ChainError::Account(why)),

@@ -17,6 +17,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use quorate_http::Endpoint;
+use quorate_http::Http;
 use quorate_protocol::evm::{ChainAddress, Word};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -26,10 +28,11 @@ use self::reply::Reply;
 pub(super) use self::reply::mentions;
 use self::throttle::{Budget, Throttle};
 use super::encoding::{Bytes, Data, Quantity, data};
-use super::endpoint::Endpoint;
-use super::http::Http;
 use super::locked;
 use crate::api::ChainError;
+
+/// How long one answer may take. The engine waits 10 s, and there may be a second endpoint to ask.
+const ANSWER: Duration = Duration::from_secs(4);
 
 /// How long an endpoint that failed is asked after the others.
 const LAST: Duration = Duration::from_secs(30);
@@ -150,7 +153,8 @@ impl Endpoints {
             standing: Mutex::default(),
         };
         Ok(Self {
-            http: Http::new(ca_path)?,
+            http: Http::trusting(ca_path, "chain.ca_path or --rpc-ca-path", ANSWER)
+                .map_err(ChainError::Settings)?,
             all: all.into_iter().map(asked).collect(),
             chain_id: None,
             turns: Semaphore::new(AT_ONCE),

@@ -10,13 +10,13 @@ use std::path::Path;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use quorate_http::Endpoint;
 use quorate_protocol::evm::{ChainAddress, Word};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
-use super::endpoint::Endpoint;
 use super::events::RANGES;
 use super::rpc::{Endpoints, RpcError};
 use crate::api::ChainError;

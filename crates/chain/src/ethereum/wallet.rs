@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use alloy_rlp::{Encodable, encode_list};
 use quorate_protocol::evm::abi::{self, Arg};
 use quorate_protocol::evm::{ChainAddress, Word, keccak};
+use quorate_signer::AccountKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::fees::{self, Fees};
 use super::rpc::{Endpoints, RpcError};
-use super::signer::Signer;
 
 /// What makes a transaction one of EIP-1559.
 const KIND: u8 = 2;
@@ -94,14 +94,14 @@ struct History {
 /// One key's account on the chain.
 pub(super) struct GasWallet {
     pub(super) endpoints: Arc<Endpoints>,
-    pub(super) signer: Arc<dyn Signer>,
+    pub(super) signer: AccountKey,
     pub(super) chain_id: u64,
     /// The network has shown that it charges no L1 fee.
     has_no_oracle: AtomicBool,
 }
 
 impl GasWallet {
-    pub(super) fn new(endpoints: Arc<Endpoints>, signer: Arc<dyn Signer>, chain_id: u64) -> Self {
+    pub(super) fn new(endpoints: Arc<Endpoints>, signer: AccountKey, chain_id: u64) -> Self {
         Self {
             endpoints,
             signer,
@@ -189,7 +189,11 @@ impl GasWallet {
     ) -> Result<Signed, String> {
         let id = self.chain_id;
         let message = encode(id, nonce, fees, gas, call, None);
-        let signature = self.signer.sign(&message).await?;
+        let signature = self
+            .signer
+            .sign(&message)
+            .await
+            .map_err(|e| e.to_string())?;
         let raw = encode(id, nonce, fees, gas, call, Some(&signature));
         let hash = keccak(&[&raw]);
         Ok(Signed { raw, hash })

@@ -61,13 +61,9 @@ pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
     for doubt in doubts {
         out.note(format!("  {}", doubt.text));
     }
-    out.note("Vote for it anyway? [y/N]");
-    let mut answer = String::new();
-    // The end of the input counts as a no.
-    let _ = stdin().read_line(&mut answer);
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::failed(
+    match crate::prompt::agrees(out, "Vote for it anyway?") {
+        true => Ok(()),
+        false => Err(Failure::failed(
             "the vote was cancelled, and nothing was signed",
         )),
     }

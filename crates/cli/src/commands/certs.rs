@@ -50,7 +50,7 @@ pub(crate) struct CertsArgs {
 #[derive(Debug, Subcommand)]
 enum CertsCommand {
     Init(InitArgs),
-    Request(request::RequestArgs),
+    Request(Box<request::RequestArgs>),
     Sign(SignArgs),
     Issue(IssueArgs),
     Renew(renew::RenewArgs),
@@ -186,7 +186,7 @@ struct VerifyArgs {
 pub(crate) async fn run(args: CertsArgs, out: Out) -> Outcome {
     match args.command {
         CertsCommand::Init(args) => init(args, out),
-        CertsCommand::Request(args) => request::request(args, out).await,
+        CertsCommand::Request(args) => request::request(*args, out).await,
         CertsCommand::Sign(args) => sign(args, out),
         CertsCommand::Issue(args) => issue(args, out),
         CertsCommand::Renew(args) => renew::renew(args, out),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use quorate_chain::ChainKey;
 use quorate_crypto::{EthereumKey, key};
+use quorate_signer::{Curve, KeySource};
 use serde_json::json;
 
 use crate::failure::{Failure, Outcome};
@@ -17,18 +18,25 @@ Examples:
   quorate keygen -o node.key --json
   quorate keygen --kind chain -o chain.key       the ledger key for [chain] key_path
   quorate keygen --kind ethereum -o gas.json --password-file gas.pass    a wallet that pays for gas
+  quorate keygen --kind ethereum \\
+    --uri 'pkcs11:token=quorate;object=gas?module-path=/usr/lib/hsm.so&pin-source=/etc/quorate/pin'
 
 To set up a trustee, use `quorate certs request` instead. It creates both signing keys, the
 certificate request and the member record in one step. Use this command for keys that are kept
 elsewhere, for example on a client that signs its own votes.";
 
-/// Create a key, in a file that only its owner can read
+/// Create a key, in a file that only its owner can read or in a PKCS#11 token
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct KeygenArgs {
     /// The file to write the key to. An existing file is never overwritten
-    #[arg(short, long, value_name = "FILE")]
-    output: PathBuf,
+    #[arg(short, long, value_name = "FILE", required_unless_present = "uri")]
+    output: Option<PathBuf>,
+
+    /// Generate the key in a PKCS#11 token instead. For a key that exists there or in AWS KMS, only
+    /// show its public key or address
+    #[arg(long, value_name = "URI", conflicts_with_all = ["output", "password_file"])]
+    uri: Option<String>,
 
     /// The kind of key
     #[arg(long, value_enum, default_value_t = Kind::Signing)]
@@ -50,7 +58,45 @@ enum Kind {
     Ethereum,
 }
 
-pub(crate) fn run(args: KeygenArgs, out: Out) -> Outcome {
+async fn in_hardware(source: &KeySource, kind: Kind, out: Out) -> Outcome {
+    let curve = match kind {
+        Kind::Signing => Curve::Ed25519,
+        Kind::Ethereum => Curve::Secp256k1,
+        Kind::Chain => {
+            return Err(
+                Failure::usage("the key of the embedded ledger must be in a file")
+                    .hint("for a trustee's chain key, use --kind ethereum"),
+            );
+        }
+    };
+    let is_new = source.generate_if_missing(curve).await?;
+    let (field, public) = match curve {
+        Curve::Ed25519 => (
+            "public_key",
+            hex::encode(&source.find_statement_key().await?.public_key().bytes),
+        ),
+        Curve::Secp256k1 => (
+            "address",
+            source.find_account_key(None).await?.address().to_string(),
+        ),
+    };
+    out.json_pretty(&json!({ "uri": source.to_string(), "generated": is_new, field: public }));
+    out.line(format!(
+        "private key  {source} ({})",
+        if is_new { "new" } else { "existed already" }
+    ));
+    out.line(format!("{:<12} {public}", field.replace('_', " ")));
+    Ok(())
+}
+
+pub(crate) async fn run(args: KeygenArgs, out: Out) -> Outcome {
+    if let Some(source) = crate::keys::uri("--uri", args.uri.as_ref())? {
+        return in_hardware(&source, args.kind, out).await;
+    }
+    let output = args.output.unwrap_or_default();
+    if quorate_signer::KeyUri::is_meant(&output.to_string_lossy()) {
+        return Err(Failure::usage("--output must name a file").hint("use --uri"));
+    }
     if args.password_file.is_some() && args.kind != Kind::Ethereum {
         return Err(Failure::usage("only an Ethereum key can have a password")
             .hint("add --kind ethereum, or remove --password-file"));
@@ -58,30 +104,30 @@ pub(crate) fn run(args: KeygenArgs, out: Out) -> Outcome {
     let kept = format!(
         "private key  {} (mode 0600; keep it secret, because anyone who has the file can use the \
          key)",
-        args.output.display()
+        output.display()
     );
     if args.kind == Kind::Chain {
         ChainKey::generate()
-            .and_then(|key| key.write_new(&args.output))
+            .and_then(|key| key.write_new(&output))
             .map_err(Failure::failed)?;
-        out.json_pretty(&json!({ "file": args.output, "kind": "chain" }));
+        out.json_pretty(&json!({ "file": output, "kind": "chain" }));
         out.line(kept);
         return Ok(());
     }
     if args.kind == Kind::Ethereum {
         let key = EthereumKey::generate().map_err(Failure::failed)?;
-        key.write_new(&args.output, args.password_file.as_deref())
+        key.write_new(&output, args.password_file.as_deref())
             .map_err(Failure::failed)?;
         let address = key.address().to_string();
-        out.json_pretty(&json!({ "file": args.output, "kind": "ethereum", "address": address }));
+        out.json_pretty(&json!({ "file": output, "kind": "ethereum", "address": address }));
         out.line(kept);
         out.line(format!("address      {address}"));
         return Ok(());
     }
-    let public = key::keygen(&args.output).map_err(Failure::failed)?;
+    let public = key::keygen(&output).map_err(Failure::failed)?;
     let (key, peer_id) = (hex::encode(&public.bytes), public.peer_id());
     out.json_pretty(&json!({
-        "file": args.output,
+        "file": output,
         "kind": "signing",
         "scheme": "ED25519",
         "public_key": key,

@@ -34,6 +34,7 @@ pub(crate) mod rules;
 pub(crate) mod run;
 pub(crate) mod safe;
 pub(crate) mod send;
+pub(crate) mod setup;
 pub(crate) mod status;
 pub(crate) mod surface;
 pub(crate) mod trace;

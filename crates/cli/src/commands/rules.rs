@@ -3,7 +3,7 @@
 
 mod change;
 mod history;
-mod init;
+pub(super) mod init;
 mod review;
 
 use std::path::{Path, PathBuf};
@@ -17,8 +17,8 @@ use quorate_protocol::{ClusterId, Rules};
 use serde_json::{Value, json};
 
 use crate::client::{Client, current};
+use crate::config_file;
 use crate::failure::{Failure, Outcome};
-use crate::files;
 use crate::output::{Out, Tone, message_json, short_hex};
 use crate::remote::RemoteArgs;
 
@@ -121,7 +121,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     }
 }
 
-fn read(file: &Path) -> Outcome<Arc<Rules>> {
+pub(super) fn read(file: &Path) -> Outcome<Arc<Rules>> {
     read_rules(file).map_err(|why| Failure::usage(format!("{}: {why}", file.display())))
 }
 
@@ -140,19 +140,16 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
         ));
     }
     print_rules(out, &rules);
-    let rules_path = files::absolute(&args.file);
+    let settings = [
+        config_file::text("consensus.cluster_id", rules.cluster_id()),
+        config_file::path("consensus.rules_path", &args.file),
+    ];
     let Some(config) = &args.config else {
-        out.line(format!(
-            "the cluster id matches. Put this into the node's configuration:\n\n\
-             [consensus]\n\
-             cluster_id = \"{}\"\n\
-             rules_path = {}",
-            rules.cluster_id(),
-            toml_string(&rules_path)
-        ));
+        out.line("the cluster id matches. Put this into the node's configuration:");
+        out.line(config_file::with("", &settings).trim_end());
         return Ok(());
     };
-    pin(config, rules.cluster_id(), &rules_path)?;
+    config_file::set(config, &settings)?;
     let config = config.display();
     out.line(match rules.safe().filter(|_| rules.epoch() == 1) {
         None => format!("pinned in {config}. Next: quorate run --config {config}"),
@@ -168,61 +165,6 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
         ),
     });
     Ok(())
-}
-
-fn pin(config: &Path, cluster_id: ClusterId, rules_path: &Path) -> Outcome {
-    let text = files::read_text(config)?;
-    let lines = [
-        ("cluster_id", format!("\"{cluster_id}\"")),
-        ("rules_path", toml_string(rules_path)),
-    ];
-    let text = with_keys(&text, "consensus", &lines);
-    toml::from_str::<toml::Table>(&text).map_err(|e| {
-        Failure::usage(format!(
-            "{} was not changed, because the result would not be valid TOML: {e}",
-            config.display()
-        ))
-        .hint("set cluster_id and rules_path in the [consensus] section by hand")
-    })?;
-    files::write_atomically(config, text.as_bytes())
-}
-
-/// Sets keys of one section of a TOML text and leaves every other line, comments
-/// included, as it is.
-fn with_keys(text: &str, section: &str, keys: &[(&str, String)]) -> String {
-    let heading = format!("[{section}]");
-    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    let is_heading = |line: &str| line.split('#').next().unwrap_or_default().trim() == heading;
-    let start = match lines.iter().position(|line| is_heading(line)) {
-        Some(index) => index + 1,
-        None => {
-            lines.push(heading);
-            lines.len()
-        }
-    };
-    let rest = lines[start..]
-        .iter()
-        .position(|line| line.trim_start().starts_with('['));
-    let mut end = rest.map_or(lines.len(), |length| start + length);
-    for (key, value) in keys {
-        let line = format!("{key} = {value}");
-        let is_key = |line: &String| {
-            line.split_once('=')
-                .is_some_and(|(name, _)| name.trim() == *key)
-        };
-        match lines[start..end].iter().position(is_key) {
-            Some(index) => lines[start + index] = line,
-            None => {
-                lines.insert(start, line);
-                end += 1;
-            }
-        }
-    }
-    lines.join("\n") + "\n"
-}
-
-fn toml_string(path: &Path) -> String {
-    toml::Value::String(path.display().to_string()).to_string()
 }
 
 async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
@@ -254,7 +196,7 @@ fn print_rules(out: Out, rules: &Rules) {
     print_text(out, rules);
 }
 
-fn print_text(out: Out, rules: &Rules) {
+pub(super) fn print_text(out: Out, rules: &Rules) {
     out.line(format!("cluster id  {}", out.bold(rules.cluster_id())));
     out.line(format!(
         "cluster     {}, epoch {}, digest {}",
@@ -364,32 +306,4 @@ fn rules_json(rules: &Rules) -> Value {
         ),
         "members": members,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pinning_leaves_other_lines_alone() {
-        let text = "# mine\n[node]\nnode_id = \"a\"\n\n[consensus] # who\nthreshold = 4\ncluster_id = \"old\"\n[chain]\ncluster_id = \"not this\"\n";
-        let keys = [
-            ("cluster_id", "\"new\"".to_owned()),
-            ("rules_path", "\"r\"".to_owned()),
-        ];
-        let table: toml::Table = toml::from_str(&with_keys(text, "consensus", &keys)).unwrap();
-        assert_eq!(table["consensus"]["cluster_id"].as_str(), Some("new"));
-        assert_eq!(table["consensus"]["rules_path"].as_str(), Some("r"));
-        assert_eq!(table["consensus"]["threshold"].as_integer(), Some(4));
-        assert_eq!(table["chain"]["cluster_id"].as_str(), Some("not this"));
-        assert!(with_keys(text, "consensus", &keys).starts_with("# mine\n"));
-    }
-
-    #[test]
-    fn pinning_makes_the_section() {
-        let keys = [("cluster_id", "\"new\"".to_owned())];
-        let text = with_keys("[node]\nnode_id = \"a\"\n", "consensus", &keys);
-        let table: toml::Table = toml::from_str(&text).unwrap();
-        assert_eq!(table["consensus"]["cluster_id"].as_str(), Some("new"));
-    }
 }

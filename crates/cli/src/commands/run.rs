@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::future::{self, Either};
 use quorate_node::{Config, Network, Node, Parts, StartError, Stopped};
+use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
 
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
-use crate::signals;
+use crate::{signals, systemd};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -120,6 +121,7 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
         signal = told_to_stop => out.note(format!("{node_id}: {signal}, draining")),
         () = until_stdin_ends(lines, network), if args.until_stdin_ends => {}
         () = rereading => {}
+        () = systemd::report(&node) => {}
         stopped = node.stopped() => {
             let why = match stopped {
                 Stopped::Shutdown => None,
@@ -134,6 +136,7 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
             out.note(format!("{node_id}: an operator asked the node to drain"));
         }
     }
+    systemd::stopping();
     node.shutdown().await;
     out.note(format!("{node_id} has shut down"));
     Ok(())
@@ -162,7 +165,7 @@ fn not_started(error: &StartError) -> Failure {
     match error {
         StartError::Config(_)
         | StartError::Rules { .. }
-        | StartError::Key(_)
+        | StartError::Signer(OpenError::Key(_) | OpenError::Settings(_))
         | StartError::WrongKey { .. }
         | StartError::NotAMember(_)
         | StartError::Tls(_)

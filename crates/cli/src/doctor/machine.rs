@@ -10,6 +10,7 @@ use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_node::offline::audit::{look_at_log, open_record};
+use quorate_node::run::keys::open_keys;
 use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::configured_rules;
 use quorate_protocol::Rules;
@@ -60,6 +61,9 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
                 "correct this, or the node will not start",
             );
         }
+    }
+    if let Some(rules) = &usable {
+        signers(&config, rules, findings).await;
     }
     data_dir(&config, findings);
     let runs = ports(&config, findings).await;
@@ -112,11 +116,11 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
         );
     }
     let signing = [
-        ("vote", config.keys.vote_key_path.as_deref()),
-        ("node", Some(&*config.keys.node_key_path)),
+        ("vote", config.keys.vote.as_ref()),
+        ("node", Some(&config.keys.node)),
     ];
-    for (name, path) in signing {
-        let Some(path) = path else {
+    for (name, source) in signing {
+        let Some(source) = source else {
             findings.good(
                 "keys",
                 name,
@@ -124,6 +128,7 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
             );
             continue;
         };
+        let Some(path) = source.path() else { continue };
         let ruled = member.map(|m| match name {
             "vote" => &m.vote_key,
             _ => &m.node_key,
@@ -153,6 +158,25 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     ];
     for path in others.into_iter().flatten() {
         secret(path, findings);
+    }
+}
+
+/// Has each key make a test signature. A PIN that the token has refused is not tried again.
+async fn signers(config: &Config, rules: &Rules, findings: &mut Findings) {
+    // The rehearsal has reported keys that cannot be opened.
+    let Ok(keys) = open_keys(config, rules) else {
+        return;
+    };
+    for (name, checked) in keys.check().await {
+        match checked {
+            Ok(place) => findings.good("signer", name, format!("signs in {place}")),
+            Err(why) => findings.bad(
+                "signer",
+                (name, why),
+                "repair the signer or the access to it. Run this command with the user and the \
+                 environment of the node, because a signer's credentials may depend on them",
+            ),
+        }
     }
 }
 

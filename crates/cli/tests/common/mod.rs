@@ -3,6 +3,7 @@
 #![allow(dead_code)]
 
 pub(crate) mod chain;
+pub(crate) mod trustee;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
@@ -67,12 +68,17 @@ impl Run {
 /// A home directory of a user who has never run the binary.
 pub(crate) struct Home {
     dir: tempfile::TempDir,
+    /// Variables for every command.
+    pub(crate) env: Vec<(String, String)>,
 }
 
 impl Home {
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        Self { dir }
+        Self {
+            dir,
+            env: Vec::new(),
+        }
     }
 
     /// One with what [`enrol`] makes in it.
@@ -106,11 +112,15 @@ impl Home {
             if name == "QUORATE_TOOLS_DIR" {
                 continue;
             }
-            if name.starts_with("QUORATE_") || name.starts_with("XDG_") || name == "RUST_LOG" {
+            if ["QUORATE_", "XDG_", "AWS_", "RUST_LOG"]
+                .iter()
+                .any(|it| name.starts_with(it))
+            {
                 command.env_remove(name);
             }
         }
         command
+            .envs(self.env.clone())
             .env("HOME", self.path())
             .current_dir(self.path())
             .stdin(Stdio::null());

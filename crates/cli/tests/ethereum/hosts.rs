@@ -1,8 +1,7 @@
 //! Trustees that share nothing but the network. Each has a home directory of its own, and only
 //! public files travel between the homes. Nodes are started from `/`, as systemd starts them.
 
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::process::Stdio;
 
 use quorate_protocol::evm::ChainAddress;
@@ -10,6 +9,7 @@ use quorate_testkit::servers::{Anvil, Etcd, free_listener, free_port, stop_liste
 use serde_json::Value;
 
 use super::cluster::{ETHER, run};
+use crate::common::trustee::until_ready_says;
 use crate::common::{Home, Running, until};
 
 /// One trustee's machine.
@@ -129,15 +129,7 @@ impl Host {
     /// Waits until the node's `/ready` contains a word.
     #[track_caller]
     pub(super) fn until_ready_says(&self, word: &str) {
-        until(word, || {
-            let mut stream = TcpStream::connect(("127.0.0.1", self.health)).ok()?;
-            stream
-                .write_all(b"GET /ready HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")
-                .ok()?;
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).ok()?;
-            answer.contains(word).then_some(())
-        });
+        until_ready_says(&format!("127.0.0.1:{}", self.health), word);
     }
 
     /// Waits until the JSON of a command is as wanted.

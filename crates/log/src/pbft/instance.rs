@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -19,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::links::Links;
 use super::wal::{Reader, Writer};
-use super::{MAX_FRAME, Observer, lock};
+use super::{MAX_FRAME, Observer, Signer, lock};
 
 /// The most inputs before a step.
 const TOGETHER: usize = 256;
@@ -56,6 +57,7 @@ pub(super) struct Instance {
     pub(super) reader: Arc<Reader>,
     pub(super) shown: watch::Receiver<Shown>,
     inbox: mpsc::Sender<Input>,
+    stopping: Arc<AtomicBool>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -67,10 +69,31 @@ pub(super) struct Ports {
     pub(super) observer: Observer,
 }
 
+/// Makes the replica wait while the node key is unavailable, which its peers see as a slow member.
+/// If the instance stops meanwhile, the replica gets an empty signature, and the output of that
+/// step is discarded as in a crash.
+pub(super) fn patient(signer: Signer, stopping: Arc<AtomicBool>) -> quorate_pbft::Signer {
+    Arc::new(move |domain, statement| {
+        loop {
+            match signer(domain, statement) {
+                Some(signature) => return signature,
+                None if stopping.load(Ordering::SeqCst) => return Vec::new(),
+                None => std::thread::sleep(Duration::from_millis(250)),
+            }
+        }
+    })
+}
+
 impl Instance {
     /// Starts the replica. `held` is the last segment in the node's own copy of the log. If the
     /// PBFT files end before it, they are out of date and the replica does not trust them.
-    pub(super) fn start(dir: &Path, config: Config, held: u64, ports: Ports) -> io::Result<Self> {
+    pub(super) fn start(
+        dir: &Path,
+        config: Config,
+        held: u64,
+        ports: Ports,
+        stopping: Arc<AtomicBool>,
+    ) -> io::Result<Self> {
         let members: Vec<_> = config
             .rules
             .members()
@@ -94,6 +117,7 @@ impl Instance {
             ports,
             show,
             waiting: HashMap::new(),
+            stopping: stopping.clone(),
         };
         let thread = std::thread::Builder::new()
             .name("quorate-pbft".to_owned())
@@ -122,6 +146,7 @@ impl Instance {
             reader,
             shown,
             inbox,
+            stopping,
             thread: Mutex::new(Some(thread)),
         })
     }
@@ -137,6 +162,7 @@ impl Instance {
 
     /// Its files are free when this returns.
     pub(super) fn stop(&self) {
+        self.stopping.store(true, Ordering::SeqCst);
         self.tell(Input::Stop);
         let _ = lock(&self.thread).take().map(JoinHandle::join);
     }
@@ -156,6 +182,7 @@ struct Host {
     ports: Ports,
     show: watch::Sender<Shown>,
     waiting: HashMap<Digest, oneshot::Sender<u64>>,
+    stopping: Arc<AtomicBool>,
 }
 
 impl Host {
@@ -183,6 +210,9 @@ impl Host {
                 }
             }
             let output = self.replica.step(now_ms);
+            if self.stopping.load(Ordering::SeqCst) {
+                return Ok(());
+            }
             self.send(output.at_once);
             if !output.records.is_empty() {
                 self.wal.write(output.records, &self.replica)?;

@@ -16,14 +16,14 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use async_trait::async_trait;
 use prost::Message as _;
 use quorate_engine::Written;
-use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice, Signer};
+use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice};
 use quorate_protocol::segment::{Head, MAX_SEGMENT_LEN};
 use quorate_protocol::wire::{BoardEntry, PbftFetch, PbftFrame, PbftMessage, PbftStatus, Segment};
-use quorate_protocol::{NodeId, Rules, Verifier};
+use quorate_protocol::{Domain, NodeId, Rules, Verifier};
 use tokio::sync::{oneshot, watch};
 
 use crate::{Derived, LogStore, StoreError};
-use instance::{Input, Instance, Ports};
+use instance::{Input, Instance, Ports, patient};
 pub use links::Outbox;
 use wal::Reader;
 
@@ -36,6 +36,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A callback that runs on the replica's thread after each step. It receives an empty status when
 /// the replica has stopped.
 pub type Observer = Arc<dyn Fn(&[Notice], &PbftStatus) + Send + Sync>;
+
+/// Signs with the node key. It may block for some seconds, and returns `None` while the key is
+/// unavailable.
+pub type Signer = Arc<dyn Fn(Domain, &[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// The identity and settings of this member.
 pub struct Options {
@@ -129,11 +133,12 @@ impl Pbft {
         let mut challenge = [0; 32];
         getrandom::fill(&mut challenge)
             .map_err(|error| StoreError::Unavailable(error.to_string()))?;
+        let stopping = Arc::<AtomicBool>::default();
         let config = Config {
             rules: rules.clone(),
             base,
             own,
-            signer: options.signer.clone(),
+            signer: patient(options.signer.clone(), stopping.clone()),
             verifier: options.verifier.clone(),
             view_timeout_ms: options.view_timeout_ms,
             challenge,
@@ -145,7 +150,7 @@ impl Pbft {
             return Ok(());
         }
         *instance = Some(
-            Instance::start(&dir, config, held, self.ports.clone())
+            Instance::start(&dir, config, held, self.ports.clone(), stopping)
                 .map_err(|error| failed(&dir, &error))?
                 .into(),
         );

@@ -1,4 +1,4 @@
-//! Reads the `[chain]` section and the chain-related keys of `[keys]`.
+//! Reads the `[chain]` section.
 //!
 //! The rules document names the chain, so it decides which of these keys apply. A key that
 //! belongs to the other kind of chain is an error.
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_chain::ethereum::{Endpoint, Requests};
 use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::{Rules, Settlement};
+use quorate_signer::KeySource;
 
 use super::reader::{Reader, text_of};
 use super::source::Raw;
@@ -17,16 +18,21 @@ use super::{ConfigError, KeysSection, SettingLocation};
 const MAX_FEE_GWEI: u64 = 100;
 
 /// The keys that apply only to payments on Ethereum.
-const ETHEREUM: [(&str, &str); 14] = [
+const ETHEREUM: [(&str, &str); 19] = [
     ("keys", "chain_key_path"),
     ("keys", "chain_password_path"),
     ("keys", "chain_signer_url"),
+    ("keys", "chain_key_uri"),
+    ("keys", "signer_ca_path"),
+    ("keys", "signer_cert_path"),
+    ("keys", "signer_key_path"),
     ("chain", "endpoints"),
     ("chain", "endpoints_path"),
     ("chain", "ca_path"),
     ("chain", "wallet_key_path"),
     ("chain", "wallet_password_path"),
     ("chain", "wallet_signer_url"),
+    ("chain", "wallet_key_uri"),
     ("chain", "wallet"),
     ("chain", "max_fee_gwei"),
     ("chain", "max_requests_per_day"),
@@ -50,11 +56,9 @@ pub struct ChainSection {
     pub ca_path: Option<PathBuf>,
     /// The key of the wallet that pays for gas. Without a wallet, this node delivers no
     /// payments.
-    pub wallet_key_path: Option<PathBuf>,
-    /// The file that holds the password of the wallet's key file.
-    pub wallet_password_path: Option<PathBuf>,
-    /// A remote signer to use instead of a key file, and the wallet's address.
-    pub wallet_signer: Option<(Endpoint, ChainAddress)>,
+    pub wallet: Option<KeySource>,
+    /// The address of a wallet that is not in a file.
+    pub wallet_address: Option<ChainAddress>,
     /// The most that a unit of gas may cost, in gwei.
     pub max_fee_gwei: u64,
     /// How many requests the endpoints may be sent.
@@ -105,7 +109,7 @@ impl ChainSection {
         if !settlement.has_owners() {
             return Ok(());
         }
-        let approves = keys.chain_key_path.is_some() || keys.chain_signer_url.is_some();
+        let approves = keys.chain.is_some();
         for (is_there, section, key) in [
             (!self.endpoints.is_empty(), "chain", "endpoints"),
             (approves, "keys", "chain_key_path"),
@@ -125,20 +129,23 @@ fn is_site(url: &str) -> bool {
 impl Reader {
     pub(super) fn chain(&self) -> Result<ChainSection, ConfigError> {
         let key_path: Option<PathBuf> = self.text("chain", "key_path")?;
-        let wallet_key_path: Option<PathBuf> = self.text("chain", "wallet_key_path")?;
-        let wallet_signer = self.text("chain", "wallet_signer_url")?;
-        let wallet = self.text("chain", "wallet")?;
-        let wallet_signer = match (wallet_signer, wallet) {
-            (None, None) => None,
-            (url, address) => Some((
-                Self::need("chain", "wallet_signer_url", url)?,
-                Self::need("chain", "wallet", address)?,
-            )),
-        };
-        self.alone("chain", ["wallet_key_path", "wallet_signer_url"])?;
-        let wallet_password_path = self.text("chain", "wallet_password_path")?;
-        if wallet_password_path.is_some() {
-            Self::need("chain", "wallet_key_path", wallet_key_path.as_ref())?;
+        let names = [
+            "wallet_key_path",
+            "wallet_key_uri",
+            "wallet_password_path",
+            "wallet_signer_url",
+        ];
+        let (wallet, wallet_address) = (
+            self.ethereum_key("chain", names)?,
+            self.text("chain", "wallet")?,
+        );
+        match (
+            wallet.as_ref().is_some_and(|it| it.path().is_none()),
+            wallet_address,
+        ) {
+            (true, None) => Self::need("chain", "wallet", None)?,
+            (false, Some(_)) => Self::need("chain", "wallet_signer_url", None)?,
+            _ => {}
         }
         let flag = |key| {
             let read = self.take("chain", key, |raw| match raw {
@@ -149,7 +156,7 @@ impl Reader {
         };
         let submit = flag("submit")?;
         let of_ethereum = ETHEREUM.iter().find_map(|key| self.written(key));
-        let pays = wallet_key_path.is_some() || wallet_signer.is_some();
+        let pays = wallet.is_some();
         if submit == Some(true) && !pays {
             match of_ethereum {
                 Some(_) => Self::need("chain", "wallet_key_path", None)?,
@@ -187,27 +194,10 @@ impl Reader {
             key_path,
             endpoints: self.endpoints()?,
             ca_path: self.text("chain", "ca_path")?,
-            wallet_key_path,
-            wallet_password_path,
-            wallet_signer,
+            wallet,
+            wallet_address,
             max_fee_gwei: max_fee.map_or(MAX_FEE_GWEI, |(gwei, _)| gwei),
             of_ethereum,
-        })
-    }
-
-    pub(super) fn keys(&self) -> Result<KeysSection, ConfigError> {
-        self.alone("keys", ["chain_key_path", "chain_signer_url"])?;
-        let chain_key_path = self.text("keys", "chain_key_path")?;
-        let chain_password_path = self.text("keys", "chain_password_path")?;
-        if chain_password_path.is_some() {
-            Self::need("keys", "chain_key_path", chain_key_path.as_ref())?;
-        }
-        Ok(KeysSection {
-            vote_key_path: self.text("keys", "vote_key_path")?,
-            node_key_path: self.needed("keys", "node_key_path")?,
-            chain_key_path,
-            chain_password_path,
-            chain_signer_url: self.text("keys", "chain_signer_url")?,
         })
     }
 
@@ -242,7 +232,11 @@ impl Reader {
     }
 
     /// Fails if both of two alternative keys are set.
-    fn alone(&self, section: &'static str, keys: [&'static str; 2]) -> Result<(), ConfigError> {
+    pub(super) fn alone(
+        &self,
+        section: &'static str,
+        keys: [&'static str; 2],
+    ) -> Result<(), ConfigError> {
         let [one, other] = keys.map(|key| self.written(&(section, key)));
         match one.zip(other) {
             None => Ok(()),

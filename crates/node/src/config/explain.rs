@@ -76,7 +76,18 @@ impl Explained {
             let path = setting.value.as_ref()?;
             Some((format!("{}.{}", setting.section, setting.key), path.into()))
         };
-        written.filter_map(file).collect()
+        let (keys, wallet) = (&self.config.keys, &self.config.chain.wallet);
+        let sources = keys
+            .vote
+            .iter()
+            .chain([&keys.node])
+            .chain(&keys.chain)
+            .chain(wallet);
+        let pins: std::collections::BTreeSet<_> = sources.filter_map(|it| it.pin_file()).collect();
+        let pins = pins
+            .into_iter()
+            .map(|it| ("pin-source".into(), it.to_owned()));
+        written.filter_map(file).chain(pins).collect()
     }
 }
 

@@ -8,6 +8,7 @@ mod chain;
 mod error;
 mod etcd;
 mod explain;
+mod keys;
 pub(crate) mod lists;
 mod notify;
 mod paths;
@@ -24,7 +25,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use quorate_chain::ethereum::Endpoint;
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::{Address, ClusterId, NodeId, PeerId, Rules};
 use quorate_telemetry::LogSettings;
@@ -33,6 +33,7 @@ pub use chain::ChainSection;
 pub use error::ConfigError;
 pub use etcd::EtcdSection;
 pub use explain::{Explained, Origin, Setting};
+pub use keys::KeysSection;
 pub use peer_address::PeerAddress;
 pub use source::{Name, SettingLocation, keys};
 pub use telemetry::TelemetrySection;
@@ -72,21 +73,6 @@ pub struct PolicyFile {
     pub path: PathBuf,
     /// Whether the configuration names the file, so that the node signs nothing without it.
     pub is_required: bool,
-}
-
-/// `[keys]`: the files of the signing keys.
-#[derive(Clone, Debug)]
-pub struct KeysSection {
-    /// The key that signs votes. `None` if votes are signed elsewhere.
-    pub vote_key_path: Option<PathBuf>,
-    /// The key that signs all other statements of the node.
-    pub node_key_path: PathBuf,
-    /// The key that approves payments on Ethereum.
-    pub chain_key_path: Option<PathBuf>,
-    /// The file that holds the password of the chain key's file.
-    pub chain_password_path: Option<PathBuf>,
-    /// A remote signer that approves payments instead of a key file.
-    pub chain_signer_url: Option<Endpoint>,
 }
 
 /// `[mtls]`: certificates.

@@ -7,6 +7,8 @@
 
 use std::path::Path;
 
+use quorate_signer::KeyUri;
+
 use super::SettingLocation;
 use super::source::{Raw, Settings};
 
@@ -22,7 +24,7 @@ fn relative<'a>(key: &str, (raw, place): &'a (Raw, SettingLocation)) -> Option<&
     };
     let names_a_path =
         key.ends_with("_path") || key.ends_with("_dir") || matches!(key, "address_book" | "policy");
-    let is_path = names_a_path && !text.is_empty();
+    let is_path = names_a_path && !text.is_empty() && !KeyUri::is_meant(text);
     Some(Path::new(text)).filter(|path| is_path && path.is_relative())
 }
 

@@ -23,7 +23,7 @@ fn failure(result: Result<Config, ConfigError>) -> String {
 
 /// Whether the key is an alternative to another key, so that both cannot be set.
 fn stands_for_another(key: &str) -> bool {
-    if key.ends_with("signer_url") || key == "wallet" {
+    if key.ends_with("signer_url") || key.ends_with("_uri") || key == "wallet" {
         return true;
     }
     let secrets = SECRETS.iter().map(|(_, secret)| secret);
@@ -477,15 +477,12 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
     ] {
         assert!(with_environment(&[bad]).is_err(), "{bad:?}");
     }
-    let (key, password) = (&chain.wallet_key_path, &chain.wallet_password_path);
-    assert_eq!(key.as_deref(), Some(Path::new("gas.json")));
-    assert_eq!(password.as_deref(), Some(Path::new("gas.pass")));
-    let (key, password) = (
-        &config.keys.chain_key_path,
-        &config.keys.chain_password_path,
-    );
-    assert_eq!(key.as_deref(), Some(Path::new("chain.json")));
-    assert_eq!(password.as_deref(), Some(Path::new("chain.pass")));
+    let keystore = |name| quorate_signer::KeySource::File {
+        path: format!("{name}.json").into(),
+        password: Some(format!("{name}.pass").into()),
+    };
+    assert_eq!(chain.wallet, Some(keystore("gas")));
+    assert_eq!(config.keys.chain, Some(keystore("chain")));
     assert!(!format!("{config:?}").contains("S3CRET"));
 
     for (text, why) in [
@@ -517,8 +514,8 @@ fn two_ways_to_say_the_same_are_one_too_many() {
         ("QUORATE_CHAIN_WALLET", address),
     ]);
     let signers = signers.unwrap();
-    assert!(signers.keys.chain_signer_url.is_some() && signers.chain.submit);
-    let (_, wallet) = signers.chain.wallet_signer.unwrap();
+    assert!(signers.keys.chain.is_some() && signers.chain.submit);
+    let wallet = signers.chain.wallet_address.unwrap();
     assert_eq!(wallet.to_string(), address);
     for (pairs, why) in [
         (

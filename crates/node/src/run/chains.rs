@@ -1,23 +1,24 @@
 //! Opens the chain that the rules name, with the endpoints and keys of the configuration.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_chain::ethereum::{self, Endpoint, Ethereum, Signer, Web3Signer};
+use quorate_chain::ethereum::{self, Ethereum};
 use quorate_chain::{Chain, ChainError, ChainKey, Ledger, LedgerOptions, NoChain};
-use quorate_crypto::EthereumKey;
-use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::{Rules, Settlement};
 use tokio::runtime::Handle;
 
 use crate::config::Config;
+use crate::run::keys::{open_wallet, tolerate_outage};
 use crate::run::parts::StartError;
+use crate::shared::keys::Keys;
 
 /// Opens the chain for a running node. This blocks. For Ethereum it must be called within a
 /// tokio runtime.
 pub(crate) fn open_chain(
     config: &Config,
     rules: &Arc<Rules>,
+    keys: &Keys,
 ) -> Result<Arc<dyn Chain>, StartError> {
     Ok(match rules.settlement() {
         Settlement::Ledger => {
@@ -28,7 +29,12 @@ pub(crate) fn open_chain(
         }
         Settlement::Ethereum(_) => {
             let runtime = runtime()?;
-            let options = runtime.block_on(payments(config, rules))?;
+            let options = ethereum::Options {
+                data_dir: Some(config.node.data_dir.clone()),
+                approver: keys.chain.clone(),
+                wallet: keys.wallet.clone(),
+                ..looks(config, rules)
+            };
             Arc::new(runtime.block_on(Ethereum::open(options))?)
         }
         Settlement::Certificate => Arc::new(NoChain),
@@ -76,33 +82,6 @@ fn looks(config: &Config, rules: &Arc<Rules>) -> ethereum::Options {
     }
 }
 
-/// The options of a node that approves payments, and that delivers them if it has a wallet.
-///
-/// # Errors
-/// [`StartError::ChainKey`] for an unusable key file, and [`StartError::Chain`] for a
-/// signer that does not have the key. An unreachable signer is not an error, because it is
-/// asked again when there is something to sign.
-async fn payments(config: &Config, rules: &Arc<Rules>) -> Result<ethereum::Options, StartError> {
-    let (keys, chain) = (&config.keys, &config.chain);
-    let ca = chain.ca_path.as_deref();
-    let member = rules.member(&config.node.node_id);
-    let own = member.and_then(|member| member.chain_address);
-    let approver = match (&keys.chain_key_path, keys.chain_signer_url.clone().zip(own)) {
-        (Some(path), _) => Some(from_file(path, keys.chain_password_path.as_deref())?),
-        (None, Some(elsewhere)) => Some(signer(elsewhere, ca).await?),
-        (None, None) => None,
-    };
-    let paying = match chain.submit {
-        true => with_wallet(config, rules).await?,
-        false => looks(config, rules),
-    };
-    Ok(ethereum::Options {
-        data_dir: Some(config.node.data_dir.clone()),
-        approver,
-        ..paying
-    })
-}
-
 /// The options of a command that reads the chain or pays for gas on it.
 ///
 /// # Errors
@@ -111,37 +90,12 @@ pub async fn with_wallet(
     config: &Config,
     rules: &Arc<Rules>,
 ) -> Result<ethereum::Options, StartError> {
-    let chain = &config.chain;
-    let wallet = match (&chain.wallet_key_path, &chain.wallet_signer) {
-        (Some(path), _) => Some(from_file(path, chain.wallet_password_path.as_deref())?),
-        (None, Some(elsewhere)) => Some(signer(elsewhere.clone(), chain.ca_path.as_deref()).await?),
-        (None, None) => None,
-    };
+    let wallet = open_wallet(config)?;
+    if let Some(wallet) = &wallet {
+        tolerate_outage("the gas wallet", wallet.key().check().await)?;
+    }
     Ok(ethereum::Options {
         wallet,
         ..looks(config, rules)
     })
-}
-
-fn from_file(path: &Path, password: Option<&Path>) -> Result<Arc<dyn Signer>, StartError> {
-    Ok(Arc::new(EthereumKey::read(path, password)?))
-}
-
-async fn signer(
-    (at, address): (Endpoint, ChainAddress),
-    ca: Option<&Path>,
-) -> Result<Arc<dyn Signer>, StartError> {
-    let signer = Web3Signer::new(at.clone(), address, ca)?;
-    match signer.has_key().await {
-        Ok(true) => {}
-        Ok(false) => {
-            let why = format!(
-                "the signer at {at} has no key for {address}: load that key into the signer"
-            );
-            return Err(ChainError::Key(why).into());
-        }
-        Err(why) => tracing::warn!(%at, %why, "chain.signer_away: the node will ask the signer \
-             again when it needs a signature"),
-    }
-    Ok(Arc::new(signer))
 }

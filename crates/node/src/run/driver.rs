@@ -10,6 +10,7 @@ mod effects;
 pub(crate) mod log;
 mod questions;
 mod room;
+mod signing;
 mod snapshot;
 
 use std::collections::{HashMap, VecDeque};
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_chain::{Chain, Ownership};
-use quorate_crypto::{CachedVerifier, SigningKey};
+use quorate_crypto::CachedVerifier;
 use quorate_engine::{Answer, Effect, Engine, Event, Now, Reject, RequestId, StreamId};
 use quorate_log::LogStore;
 use quorate_protocol::wire::{Goodbye, GoodbyeReason, MessageReceived};
@@ -36,6 +37,7 @@ use crate::serve::service::Quota;
 use crate::shared::beats::Loop;
 use crate::shared::clock::Clock;
 use crate::shared::faults::Faults;
+use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Message, Pulse, Received};
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::queue::Queue;
@@ -61,8 +63,7 @@ pub(crate) struct Ports {
     pub(crate) audits_first: bool,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) payments: Arc<Payments>,
-    pub(crate) vote_key: Option<Arc<SigningKey>>,
-    pub(crate) node_key: Arc<SigningKey>,
+    pub(crate) keys: Keys,
     pub(crate) verifier: Arc<CachedVerifier>,
     pub(crate) kept: Arc<Replica>,
     pub(crate) feed: Arc<Feed>,
@@ -110,6 +111,7 @@ pub(crate) struct Driver {
     held: VecDeque<Message>,
     fed: Vec<oneshot::Sender<Pulse>>,
     questions: Questions,
+    unsigned: Vec<signing::Unsigned>,
     /// The number of entries plus segments at which the next snapshot is due.
     snapshot_due: Option<u64>,
     putting_back: PuttingBack,
@@ -145,6 +147,7 @@ impl Driver {
             held: VecDeque::new(),
             fed: Vec::new(),
             questions: Questions::default(),
+            unsigned: Vec::new(),
             snapshot_due: None,
             putting_back: PuttingBack::default(),
             pulse,

@@ -19,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use crate::record::journal::Journal;
 use crate::record::replica::Replica;
 use crate::run::driver::Stopped;
+use crate::run::keys::tolerate_outage;
 use crate::run::parts::{Parts, StartError};
 
 pub use handle::NodeHandle;
@@ -42,6 +43,9 @@ impl Node {
 
     async fn start_in_place(parts: Parts) -> Result<NodeHandle, StartError> {
         parts.check()?;
+        for (name, checked) in parts.keys.check().await {
+            tolerate_outage(name, checked)?;
+        }
         let rules = parts.rules.clone();
         let (dir, node_id) = (parts.data_dir.clone(), parts.node_id.clone());
         let (own, cluster_id) = (node_id.clone(), rules.cluster_id());
@@ -64,7 +68,7 @@ impl Node {
         let config = EngineConfig {
             node_id: node_id.clone(),
             rules,
-            signs_votes: parts.vote_key.is_some(),
+            signs_votes: parts.keys.vote.is_some(),
             submits: parts.submits,
         };
         let mut engine = Engine::restore(config, durable, parts.verifier.clone())

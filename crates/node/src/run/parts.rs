@@ -3,16 +3,16 @@
 
 use std::net::TcpListener;
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_audit::{AuditError, AuditStore};
 use quorate_chain::{Chain, ChainError};
-use quorate_crypto::{CachedVerifier, EthereumKeyError, KeyError, SigningKey};
+use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::state::StoreKind;
-use quorate_protocol::statement::KeyRole;
 use quorate_protocol::{Address, NodeId, Rules, Settlement};
+use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use quorate_tls::{OutwardTls, TlsError, TlsMaterial};
 
@@ -20,10 +20,12 @@ use crate::config::peer_address::default_address;
 use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetrySection};
 use crate::record::journal::JournalError;
 use crate::run::chains::open_chain;
+use crate::run::keys::{compare, open_keys};
 use crate::run::rules::configured_rules;
 use crate::run::stores::{Purpose, open_stores, prepare_shared_dir};
 use crate::serve::limits::Limits;
 use crate::shared::faults::Faults;
+use crate::shared::keys::Keys;
 use crate::watch::health::HealthLimits;
 use crate::watch::notify::Webhook;
 
@@ -41,12 +43,9 @@ pub enum StartError {
         /// What is wrong with it.
         reason: String,
     },
-    /// A signing key.
+    /// A key file or a signer.
     #[error(transparent)]
-    Key(#[from] KeyError),
-    /// A key file for Ethereum.
-    #[error(transparent)]
-    ChainKey(#[from] EthereumKeyError),
+    Signer(#[from] OpenError),
     /// A key that the rules do not know as this trustee's.
     #[error(
         "the {key} key does not match the one that the rules name for {node_id}: use the key \
@@ -148,10 +147,8 @@ pub struct Parts {
     pub policy: crate::config::PolicyFile,
     /// Rules that name its keys; the log may bring later ones.
     pub rules: Arc<Rules>,
-    /// Signs votes; none if they are signed elsewhere.
-    pub vote_key: Option<SigningKey>,
-    /// The key that signs all other statements of the node.
-    pub node_key: Arc<SigningKey>,
+    /// The keys that the node signs with.
+    pub keys: Keys,
     /// The node's certificates.
     pub tls: Arc<TlsMaterial>,
     /// The certificates for etcd, if there are any.
@@ -217,13 +214,11 @@ impl Parts {
         if embeds {
             prepare_shared_dir(storage)?;
         }
-        let read_key = |path: &Path| SigningKey::read(path);
+        let keys = open_keys(config, &rules)?;
         let (store, audit, outward) =
             open_stores(config, rules.first(), rules.clone().into(), Purpose::Follow)?;
-        let chain = open_chain(config, &rules)?;
+        let chain = open_chain(config, &rules, &keys)?;
         let tls = TlsMaterial::load(config.mtls.paths())?;
-        let vote_key = config.keys.vote_key_path.as_deref().map(read_key);
-        let node_key = read_key(&config.keys.node_key_path)?.into();
         let bind = |addr: std::net::SocketAddr, key: &str| {
             TcpListener::bind(addr).map_err(|e| StartError::Listen {
                 addr: format!("{addr} ({key})"),
@@ -249,8 +244,7 @@ impl Parts {
             policy: config.node.policy.clone(),
             audits_first: config.chain.audits_first(&rules),
             rules,
-            vote_key: vote_key.transpose()?,
-            node_key,
+            keys,
             tls,
             outward,
             listener,
@@ -293,10 +287,7 @@ impl Parts {
     /// [`StartError`] if a key, a certificate or the rules belong to another trustee.
     pub fn check(&self) -> Result<(), StartError> {
         let (rules, own) = (&self.rules, &self.node_id);
-        check_key(rules, own, KeyRole::Node, &self.node_key)?;
-        if let Some(key) = &self.vote_key {
-            check_key(rules, own, KeyRole::Vote, key)?;
-        }
+        compare(&self.keys, rules, own)?;
         check_identity(rules, own, &self.tls)?;
         let (n, t) = (rules.total(), rules.threshold());
         if 2 * t <= n {
@@ -324,28 +315,6 @@ pub(crate) fn open_webhook(config: &Config) -> Result<Option<Webhook>, StartErro
         .as_ref()
         .map(|it| Webhook::open(it, ["notify.secret_path", "notify.ca_path"]));
     webhook.transpose().map_err(StartError::Notify)
-}
-
-/// Checks that a key is the one that the rules name for this trustee.
-pub(crate) fn check_key(
-    rules: &Rules,
-    own: &NodeId,
-    role: KeyRole,
-    key: &SigningKey,
-) -> Result<(), StartError> {
-    let member = rules.member(own);
-    let member = member.ok_or_else(|| StartError::NotAMember(own.clone()))?;
-    let (ruled, name) = match role {
-        KeyRole::Node => (&member.node_key, "node"),
-        KeyRole::Vote => (&member.vote_key, "vote"),
-    };
-    match key.public_key() == *ruled {
-        true => Ok(()),
-        false => Err(StartError::WrongKey {
-            key: name,
-            node_id: own.clone(),
-        }),
-    }
 }
 
 /// Checks that the TLS certificate names this trustee in this cluster.

@@ -2,25 +2,23 @@
 //! `quorate config check` and `quorate doctor` use it, so that they cannot pass a configuration
 //! whose keys, passwords or TLS certificates `quorate run` would refuse.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use quorate_chain::ChainKey;
-use quorate_chain::ethereum::{Endpoints, Signer, check_keys};
-use quorate_crypto::{EthereumKey, SigningKey};
+use quorate_chain::ethereum::Endpoints;
 use quorate_protocol::Rules;
-use quorate_protocol::statement::KeyRole;
 use quorate_tls::TlsMaterial;
 
 use crate::config::Config;
-use crate::run::parts::{StartError, check_identity, check_key, open_webhook};
+use crate::run::keys::open_keys;
+use crate::run::parts::{StartError, check_identity, open_webhook};
 use crate::run::stores::{open_audit, outward};
 
 /// Tries each part of a start. Returns the part's name, and why it failed if it did. Opening a
 /// keystore takes about a second.
 pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Option<StartError>)> {
     let mut parts = vec![
-        ("the signing keys", signing_keys(config, rules).err()),
+        ("the signing keys", open_keys(config, rules).err()),
         ("the TLS certificates", certificates(config, rules).err()),
         ("the chain's keys and settings", chain(config, rules).err()),
         ("the stores' settings", stores(config, rules).err()),
@@ -36,45 +34,19 @@ pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Optio
     parts
 }
 
-fn signing_keys(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
-    let node = (KeyRole::Node, &config.keys.node_key_path);
-    let vote = config.keys.vote_key_path.as_ref();
-    for (role, path) in vote
-        .map(|path| (KeyRole::Vote, path))
-        .into_iter()
-        .chain([node])
-    {
-        check_key(rules, &config.node.node_id, role, &SigningKey::read(path)?)?;
-    }
-    Ok(())
-}
-
 fn certificates(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
     let tls = TlsMaterial::load(config.mtls.paths())?;
     check_identity(rules, &config.node.node_id, &tls)
 }
 
 fn chain(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
-    let (keys, chain) = (&config.keys, &config.chain);
+    let chain = &config.chain;
     if let Some(path) = chain.key_path.as_ref().filter(|_| chain.submit) {
         ChainKey::read(path)?;
     }
     if rules.safe().is_none() {
         return Ok(());
     }
-    let read = |path: Option<&Path>, password| {
-        path.map(|path| EthereumKey::read(path, password))
-            .transpose()
-    };
-    let approver = read(
-        keys.chain_key_path.as_deref(),
-        keys.chain_password_path.as_deref(),
-    )?;
-    let wallet = chain.wallet_key_path.as_deref().filter(|_| chain.submit);
-    let wallet = read(wallet, chain.wallet_password_path.as_deref())?;
-    let [approver, wallet] =
-        [&approver, &wallet].map(|key| key.as_ref().map(|key| key as &dyn Signer));
-    check_keys(rules, &config.node.node_id, approver, wallet)?;
     Endpoints::new(chain.endpoints.clone(), chain.ca_path.as_deref())?;
     Ok(())
 }

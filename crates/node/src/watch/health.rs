@@ -81,6 +81,9 @@ causes! {
     SigningStopped, "signing_stopped", "The detail says why the node does not sign. A \
          quarantine ends by itself. For any other reason, follow QuorateSigningStopped in \
          docs/alerts.md.";
+    SignerUnavailable, "signer_unavailable", "The detail names a key that does not sign, and \
+         why. Repair its token or service, or the access to it. The node keeps trying, except \
+         with a PIN that the token has refused. Meanwhile t other trustees can still decide.";
     TooFewTrustees, "too_few_trustees", "No new ballot is opened until a ban is lifted. Run \
          `quorate violations` to see why trustees were banned, and lift mistaken bans with \
          `quorate unban`. Do not unban a trustee whose key may be stolen.";

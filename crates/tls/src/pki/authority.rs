@@ -206,7 +206,7 @@ pub(super) fn write_key(path: &Path, key: &KeyPair) -> Result<(), PkiError> {
     Ok(file::write_new(path, pem.as_bytes(), file::SECRET)?)
 }
 
-fn read_key(path: &Path) -> Result<KeyPair, PkiError> {
+pub(super) fn read_key(path: &Path) -> Result<KeyPair, PkiError> {
     let pem = file::read_secret_text(path)?;
     KeyPair::from_pkcs8_pem_and_sign_algo(&pem, &PKCS_ECDSA_P256_SHA256)
         .ok()

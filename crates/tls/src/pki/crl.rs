@@ -155,6 +155,45 @@ pub fn revoke(params: &Revoke) -> Result<CrlFacts, PkiError> {
     Ok(facts(&parsed(made.der(), &params.crl)?))
 }
 
+/// Copies a CA's list from the file `from` into the file `into`, whose lists of other CAs stay.
+/// A newer list of the same CA stays too, because an old list would restore a revoked certificate.
+///
+/// # Errors
+/// [`PkiError::OtherIssuer`] if `from` has no list of this CA.
+pub fn adopt_crl(from: &Path, ca_cert: &Path, into: &Path) -> Result<(), PkiError> {
+    let ca = read_certificate(ca_cert)?;
+    let ca = identity::parse(&ca)?;
+    let number = |list: &CertificateRevocationListDer<'_>| {
+        let list = parsed(list, from)
+            .ok()
+            .filter(|it| it.issuer() == ca.subject())?;
+        let key = &ca.public_key().subject_public_key.data;
+        has_signed(key, list.tbs_cert_list.as_ref(), &list.signature_value.data)
+            .then(|| facts(&list).number)
+    };
+    let offered = pem::revocation_lists(from)?
+        .into_iter()
+        .find(|it| number(it).is_some());
+    let offered = offered.ok_or_else(|| PkiError::OtherIssuer {
+        cert: from.to_owned(),
+        ca: ca_cert.to_owned(),
+    })?;
+    let (known, mut lists): (Vec<_>, Vec<_>) = pem::revocation_lists(into)?
+        .into_iter()
+        .partition(|it| number(it).is_some());
+    lists.extend(
+        [offered]
+            .into_iter()
+            .chain(known)
+            .max_by_key(|it| number(it)),
+    );
+    let text: String = lists
+        .iter()
+        .map(|it| ::pem::encode(&::pem::Pem::new("X509 CRL", it.to_vec())))
+        .collect();
+    Ok(file::write_atomic(into, text.as_bytes(), file::PUBLIC)?)
+}
+
 /// The serial number of a certificate that this CA has made.
 ///
 /// # Errors

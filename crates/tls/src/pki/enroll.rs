@@ -14,8 +14,8 @@ use rcgen::{
 use rustls::pki_types::DnsName;
 
 use super::authority::{
-    Authority, AuthorityKind, AuthorityName, base, ia5, make_authority, new_key, refuse_existing,
-    write_key,
+    Authority, AuthorityKind, AuthorityName, base, ia5, make_authority, new_key, read_key,
+    refuse_existing, write_key,
 };
 use super::{NodeFiles, PersonFiles, PkiError, Validity, cluster_ca_cert, cluster_ca_key};
 use crate::identity::{Identity, PersonRole, Role};
@@ -76,6 +76,21 @@ pub fn request_with(
     node_key: &SigningKey,
     member: &SignedMemberRecord,
 ) -> Result<Requested, PkiError> {
+    let files = NodeFiles::in_dir(&params.dir, &params.node_id);
+    refuse_existing(files.of_request())?;
+    let requested = request_certificate(params)?;
+    vote_key.write_new(&files.vote_key)?;
+    node_key.write_new(&files.node_key)?;
+    write_member(&params.dir, &params.node_id, member)?;
+    Ok(requested)
+}
+
+/// Writes the node's certificate request. Creates its TLS key and the trustee's own CA, unless they
+/// exist.
+///
+/// # Errors
+/// [`PkiError`]. Nothing is written if a name is invalid.
+pub fn request_certificate(params: &Request) -> Result<Requested, PkiError> {
     let Request {
         dir,
         cluster_name,
@@ -89,35 +104,25 @@ pub fn request_with(
     for name in &sans {
         csr.subject_alt_names.push(san(name)?);
     }
-    let tls_key = new_key()?;
-    let csr = csr.serialize_request(&tls_key)?.pem()?;
-
     file::create_private_dir(dir)?;
     let files = NodeFiles::in_dir(dir, node_id);
-    refuse_existing([
-        &files.key,
-        &files.csr,
-        &files.member,
-        &files.vote_key,
-        &files.node_key,
-        &files.clients_ca_cert,
-        &files.clients_ca_key,
-    ])?;
-    vote_key.write_new(&files.vote_key)?;
-    node_key.write_new(&files.node_key)?;
-    write_key(&files.key, &tls_key)?;
-    file::write_new(&files.csr, csr.as_bytes(), file::PUBLIC)?;
-    write_member(dir, node_id, member)?;
-    let name = AuthorityName {
-        cluster: cluster_name.clone(),
-        kind: AuthorityKind::Clients(node_id.clone()),
-    };
-    make_authority(
-        &name,
-        params.authority_validity,
-        &files.clients_ca_cert,
-        &files.clients_ca_key,
-    )?;
+    if !files.key.exists() {
+        write_key(&files.key, &new_key()?)?;
+    }
+    let csr = csr.serialize_request(&read_key(&files.key)?)?.pem()?;
+    file::write_atomic(&files.csr, csr.as_bytes(), file::PUBLIC)?;
+    if !files.clients_ca_cert.exists() {
+        let name = AuthorityName {
+            cluster: cluster_name.clone(),
+            kind: AuthorityKind::Clients(node_id.clone()),
+        };
+        make_authority(
+            &name,
+            params.authority_validity,
+            &files.clients_ca_cert,
+            &files.clients_ca_key,
+        )?;
+    }
     Ok(Requested { files, sans })
 }
 

@@ -19,10 +19,12 @@ pub(crate) mod inspect;
 mod renew;
 
 pub use authority::{AuthorityKind, InitCa, init_cluster_ca};
-pub use crl::{CRL_DAYS, CrlFacts, MakeCrl, Revoke, make_crl, revoke, serial_issued_by, show_crls};
+pub use crl::{
+    CRL_DAYS, CrlFacts, MakeCrl, Revoke, adopt_crl, make_crl, revoke, serial_issued_by, show_crls,
+};
 pub use enroll::{
-    Issue, Request, Requested, SignRequest, default_sans, issue, request, request_with,
-    sign_request,
+    Issue, Request, Requested, SignRequest, default_sans, issue, request, request_certificate,
+    request_with, sign_request,
 };
 pub use inspect::{CertFacts, Verify, VerifyError, show, verify};
 pub use renew::{Renew, RequestAgain, renew, request_again};
@@ -213,6 +215,19 @@ pub struct NodeFiles {
 }
 
 impl NodeFiles {
+    /// The files that [`request`] creates.
+    pub fn of_request(&self) -> [&PathBuf; 7] {
+        [
+            &self.key,
+            &self.csr,
+            &self.member,
+            &self.vote_key,
+            &self.node_key,
+            &self.clients_ca_cert,
+            &self.clients_ca_key,
+        ]
+    }
+
     /// The names in this directory.
     pub fn in_dir(dir: &Path, node_id: &NodeId) -> Self {
         let file = |end: &str| dir.join(format!("{node_id}{end}"));

@@ -81,7 +81,7 @@ impl Bench {
             safe: self.safe.clone(),
             owners: watch::channel(quorate_testkit::Cluster::new(T, T).rules().clone().into()).1,
             place,
-            wallet: GasWallet::new(Arc::new(endpoints), Arc::new(key), self.safe.chain_id),
+            wallet: GasWallet::new(Arc::new(endpoints), key.into(), self.safe.chain_id),
             ceiling: CEILING,
         };
         Deliverer::spawn(terms, self.heads.subscribe())

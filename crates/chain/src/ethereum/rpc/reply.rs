@@ -6,12 +6,11 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use quorate_http::{Answer, Endpoint};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::RpcError;
-use crate::ethereum::endpoint::Endpoint;
-use crate::ethereum::http::Answer;
 
 /// The most characters of an endpoint's message that are repeated, and of the data with it.
 const WORDS: usize = 300;

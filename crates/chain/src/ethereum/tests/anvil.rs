@@ -78,7 +78,7 @@ impl Chained {
             endpoints: endpoints.iter().map(|url| url.parse().unwrap()).collect(),
             ca_path: None,
             data_dir: Some(self.dir.path().to_owned()),
-            approver: Some(Arc::new(owner(0))),
+            approver: Some(owner(0).into()),
             wallet: None,
             max_fee_gwei: 100,
             requests: EAGER,
@@ -174,9 +174,11 @@ async fn payments_are_observed_as_they_ended() {
         "{account:?}"
     );
     chained.settle(&ethereum).await;
-    options.wallet = Some(Arc::new(
-        EthereumKey::from_bytes(&Anvil::wallet(1).key).unwrap(),
-    ));
+    options.wallet = Some(
+        EthereumKey::from_bytes(&Anvil::wallet(1).key)
+            .unwrap()
+            .into(),
+    );
     let findings = check_chain(&options).await.unwrap();
     assert!(
         findings.iter().all(|finding| finding.is.is_ok()),
@@ -367,7 +369,7 @@ async fn a_node_with_a_wallet_pays_by_itself() {
         ca_path: None,
         data_dir: Some(chained.dir.path().to_owned()),
         approver: None,
-        wallet: Some(Arc::new(EthereumKey::from_bytes(&wallet.key).unwrap())),
+        wallet: Some(EthereumKey::from_bytes(&wallet.key).unwrap().into()),
         max_fee_gwei: 100,
         requests: EAGER,
     });

@@ -21,7 +21,7 @@ pub(super) const ETHER: u128 = 10_u128.pow(18);
 
 pub(super) struct Rig {
     pub(super) rules: Arc<Rules>,
-    pub(super) wallet: Arc<EthereumKey>,
+    pub(super) wallet: quorate_signer::AccountKey,
     pub(super) requests: Requests,
     dir: TempDir,
 }
@@ -72,7 +72,7 @@ impl Rig {
     pub(super) fn new(chain_id: u64, call_gas: u64) -> Self {
         Self {
             rules: rules(chain_id, call_gas),
-            wallet: Arc::new(EthereumKey::generate().unwrap()),
+            wallet: EthereumKey::generate().unwrap().into(),
             requests: Requests::default(),
             dir: tempfile::tempdir().unwrap(),
         }
@@ -89,7 +89,7 @@ impl Rig {
             endpoints: vec![url.parse().unwrap()],
             ca_path: None,
             data_dir: Some(self.dir.path().to_owned()),
-            approver: Some(Arc::new(owner(0))),
+            approver: Some(owner(0).into()),
             wallet: Some(self.wallet.clone()),
             max_fee_gwei: 100,
             requests: self.requests,

@@ -9,7 +9,7 @@ use super::*;
 async fn transactions_are_as_ethers_signs_them() {
     let key = EthereumKey::from_bytes(&[1; 32]).unwrap();
     let endpoints = Endpoints::new(vec!["http://127.0.0.1:1".parse().unwrap()], None).unwrap();
-    let wallet = GasWallet::new(Arc::new(endpoints), Arc::new(key), 11_155_111);
+    let wallet = GasWallet::new(Arc::new(endpoints), key.into(), 11_155_111);
     let fees = Fees {
         max: 21_000_000_000,
         tip: 1_000_000,

@@ -152,13 +152,9 @@ pub(super) fn confirm(out: Out, question: &str, yes: bool) -> Outcome {
              --yes. Nothing was signed",
         ));
     }
-    out.note(format!("{question} [y/N]"));
-    let mut answer = String::new();
-    // The end of the input counts as a no.
-    let _ = stdin().read_line(&mut answer);
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::failed(
+    match crate::prompt::agrees(out, question) {
+        true => Ok(()),
+        false => Err(Failure::failed(
             "the command was cancelled, and nothing was signed",
         )),
     }

@@ -3,17 +3,18 @@
 //! trustees vote for them.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
-use quorate_protocol::rules::Settings;
+use quorate_protocol::rules::{Member, Settings};
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
-    Abstention, InfoRequest, PeersRequest, ProposeRulesRequest, SubmitRequest, WaitFor,
+    Abstention, InfoRequest, PeersRequest, ProposeRulesRequest, SignedMemberRecord, SubmitRequest,
+    WaitFor,
 };
 use serde_json::json;
 
@@ -25,6 +26,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::{Operator, as_operator};
 use crate::output::Out;
 use crate::remote::RemoteArgs;
+use crate::setup_files::{Enrolment, SetupFile as _};
 use crate::waiting::until_some;
 
 /// Propose a change of the trustees, their keys, t, a timeout or a policy. Nothing changes until t
@@ -36,12 +38,13 @@ use crate::waiting::until_some;
   quorate rules propose --replace-key node3 new/node3.member
   quorate rules propose --vote-timeout-ms 600000 --dissent outvote
 
-A trustee creates its member record with `quorate certs request`. This command needs an operator
+A new trustee creates its file with `quorate setup join` or `quorate certs request`.
+This command needs an operator
 certificate, and it replaces this trustee's previous proposal. A proposal does not count as a
 vote, so also run `quorate rules vote`.")]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct ProposeArgs {
-    /// Add the trustee with this member record. May be repeated
+    /// Add the trustee with this enrolment or member record. May be repeated
     #[arg(long, value_name = "FILE", group = "what")]
     add: Vec<PathBuf>,
 
@@ -116,6 +119,15 @@ pub(super) struct VoteArgs {
     remote: RemoteArgs,
 }
 
+/// Reads a member record, or the one in an enrolment.
+fn member_in(file: &Path, now: &Rules) -> Outcome<(SignedMemberRecord, Member)> {
+    match Enrolment::read(file) {
+        Ok(enrolment) => enrolment.open(now.cluster_name(), file),
+        Err(failure) if file.extension().is_some_and(|it| it == "enrolment") => Err(failure),
+        Err(_) => read_member(file).map_err(Failure::usage),
+    }
+}
+
 impl ProposeArgs {
     /// Applies these flags to the current rules, and returns the new rules document.
     fn document(&self, now: &Arc<Rules>) -> Outcome<Vec<u8>> {
@@ -146,12 +158,12 @@ impl ProposeArgs {
             records.remove(node_id);
         }
         for file in &self.add {
-            let (record, member) = read_member(file).map_err(Failure::usage)?;
+            let (record, member) = member_in(file, now)?;
             name(&member.node_id, false)?;
             records.insert(member.node_id, record);
         }
         for [node_id, file] in self.replace_key.as_chunks().0 {
-            let (record, member) = read_member(file.as_ref()).map_err(Failure::usage)?;
+            let (record, member) = member_in(file.as_ref(), now)?;
             if member.node_id.as_str() != node_id {
                 return Err(Failure::usage(format!(
                     "{file} is the member record of {}, not of {node_id}",

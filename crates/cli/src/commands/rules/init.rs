@@ -79,27 +79,27 @@ enum Chain {
 
 /// The policies of a genesis, with the defaults of the protocol.
 #[derive(Clone, Debug, Args)]
-struct PolicyArgs {
+pub(crate) struct PolicyArgs {
     /// What happens when one value has t votes and a trustee has voted for another value
     #[arg(long, value_enum, default_value_t = Dissent::Abort)]
-    dissent: Dissent,
+    pub(crate) dissent: Dissent,
 
     /// What happens to a trustee that misses votes until its reputation falls below 0.3
     #[arg(long, value_enum, default_value_t = Silence::Mark)]
-    silence: Silence,
+    pub(crate) silence: Silence,
 
     /// Milliseconds from the vote that starts a ballot to its deadline
     #[arg(long, value_name = "MS", default_value_t = 300_000)]
-    vote_timeout_ms: u64,
+    pub(crate) vote_timeout_ms: u64,
 
     /// Milliseconds between reaching the threshold and reserving a nonce. A dissenting vote can
     /// still stop the ballot during this time
     #[arg(long, value_name = "MS", default_value_t = 100)]
-    settle_window_ms: u64,
+    pub(crate) settle_window_ms: u64,
 
     /// The largest allowed difference between two clocks, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
-    clock_skew_ms: u64,
+    pub(crate) clock_skew_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -221,54 +221,58 @@ impl EthereumArgs {
             ..ChainTarget::default()
         })
     }
+}
 
-    /// Checks that payments can be made on this network. Money that is sent to an account
-    /// which cannot be created is lost.
-    async fn look(&self, chain_id: u64, threshold: usize, out: Out) -> Outcome {
-        if let Some(why) = unsupported(chain_id) {
-            return Err(Failure::failed(format!(
-                "{} is not supported: {why}",
-                network_name(chain_id)
-            )));
-        }
-        // Clap requires it. It may hold a key, so no error repeats it.
-        let url = self.endpoint.as_deref().unwrap_or_default();
-        if url == "none" {
-            out.note(format!(
-                "warning: no endpoint was asked whether the account can be created on chain \
+/// Checks that payments can be made on this network. Money that is sent to an account
+/// which cannot be created is lost.
+pub(crate) async fn check_payments(
+    (url, ca_path): (&str, Option<&Path>),
+    chain_id: u64,
+    call_gas: u64,
+    threshold: usize,
+    out: Out,
+) -> Outcome {
+    if let Some(why) = unsupported(chain_id) {
+        return Err(Failure::failed(format!(
+            "{} is not supported: {why}",
+            network_name(chain_id)
+        )));
+    }
+    if url == "none" {
+        out.note(format!(
+            "warning: no endpoint was asked whether the account can be created on chain \
                  {chain_id}. Do not send money to the account until `quorate chain check` has \
                  found it on the chain"
-            ));
-            return Ok(());
-        }
-        let endpoint = url.parse::<Endpoint>();
-        let endpoint =
-            endpoint.map_err(|e| Failure::named("BAD_ENDPOINT", format!("--endpoint: {e}")))?;
-        let safe = Safe {
-            chain_id,
-            account: ChainAddress::ZERO,
-            call_gas: self.call_gas,
-            template: None,
-        };
-        let checked = check_network(endpoint, self.rpc_ca_path.as_deref(), &safe, threshold).await;
-        let warnings = checked.map_err(|error| match &error {
-            ChainError::Unavailable(_) => Failure::new(Exit::Unavailable, &error)
-                .hint("use another endpoint, or repeat the command later"),
-            ChainError::OtherChain { found, .. } => {
-                let message =
-                    format!("the endpoint serves chain {found}, but --chain-id is {chain_id}");
-                Failure::named("WRONG_CHAIN", message).hint(format!(
-                    "give an endpoint of chain {chain_id}, or use --chain-id {found} if you \
-                     meant chain {found}"
-                ))
-            }
-            _ => Failure::failed(&error),
-        })?;
-        for warning in warnings {
-            out.note(format!("warning: {warning}"));
-        }
-        Ok(())
+        ));
+        return Ok(());
     }
+    // The URL may hold a key, so no error repeats it.
+    let endpoint = url.parse::<Endpoint>();
+    let endpoint = endpoint.map_err(|e| Failure::named("BAD_ENDPOINT", e))?;
+    let safe = Safe {
+        chain_id,
+        account: ChainAddress::ZERO,
+        call_gas,
+        template: None,
+    };
+    let checked = check_network(endpoint, ca_path, &safe, threshold).await;
+    let warnings = checked.map_err(|error| match &error {
+        ChainError::Unavailable(_) => Failure::new(Exit::Unavailable, &error)
+            .hint("use another endpoint, or repeat the command later"),
+        ChainError::OtherChain { found, .. } => {
+            let message =
+                format!("the endpoint serves chain {found}, but --chain-id is {chain_id}");
+            Failure::named("WRONG_CHAIN", message).hint(format!(
+                "give an endpoint of chain {chain_id}, or use --chain-id {found} if you \
+                     meant chain {found}"
+            ))
+        }
+        _ => Failure::failed(&error),
+    })?;
+    for warning in warnings {
+        out.note(format!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
@@ -289,7 +293,12 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     let is_valid =
         (1..=records.len()).contains(&threshold) && CALL_GAS.contains(&args.ethereum.call_gas);
     if let Some(chain_id) = args.ethereum.chain_id.filter(|_| is_valid) {
-        args.ethereum.look(chain_id, threshold, out).await?;
+        let given = &args.ethereum;
+        let endpoint = (
+            given.endpoint.as_deref().unwrap_or_default(),
+            given.rpc_ca_path.as_deref(),
+        );
+        check_payments(endpoint, chain_id, given.call_gas, threshold, out).await?;
     }
     let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
@@ -380,7 +389,7 @@ fn is_owner(record: &Path) -> bool {
 }
 
 /// A warning if the threshold is too low to be safe.
-fn weak_threshold(t: usize, n: usize) -> Option<String> {
+pub(crate) fn weak_threshold(t: usize, n: usize) -> Option<String> {
     if 2 * t <= n {
         return Some(format!(
             "with t = {t} of N = {n}, two halves of the cluster can each reach the threshold, so \

@@ -96,7 +96,7 @@ pub(super) async fn open_account(url: &str, rules: &Arc<Rules>, layout: &Layout)
         ca_path: None,
         data_dir: None,
         approver: None,
-        wallet: Some(Arc::new(wallet)),
+        wallet: Some(wallet.into()),
         max_fee_gwei: 100,
         requests: Default::default(),
     };

@@ -74,7 +74,7 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
     let pbft = Arc::new(Pbft::new(Options {
         dir: home.path(own, "data"),
         own: own.clone(),
-        signer: Arc::new(move |domain, statement| key.sign(domain, statement)),
+        signer: Arc::new(move |domain, statement| Some(key.sign(domain, statement))),
         verifier: Arc::new(Ed25519Verifier),
         view_timeout_ms: 2_000,
         observer: Arc::new(|_, _| ()),

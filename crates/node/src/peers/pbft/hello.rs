@@ -13,6 +13,7 @@ use quorate_protocol::wire::{PbftFrame, PbftHello};
 use quorate_protocol::{Domain, Rules};
 use quorate_tls::PeerInfo;
 use std::sync::Arc;
+use tokio::task::spawn_blocking;
 use tonic::Streaming;
 
 use super::{Error, Say, Streams};
@@ -56,10 +57,12 @@ impl Streams {
         };
         let asked = exchange(first, incoming, say).await?;
 
-        let signature = (options.signer)(
-            Domain::PbftHello,
-            [cluster, ours, theirs, asked.challenge[..].try_into()?].as_flattened(),
+        let (signer, own) = (
+            options.signer.clone(),
+            [cluster, ours, theirs, asked.challenge[..].try_into()?],
         );
+        let signature = spawn_blocking(move || signer(Domain::PbftHello, own.as_flattened()));
+        let signature = signature.await?.ok_or("the node key is unavailable")?;
         let mut second = PbftHello {
             signature: signature.into(),
             ..PbftHello::default()

@@ -4,11 +4,12 @@
 use quorate_chain::Ownership;
 use quorate_engine::{Alert, Effect, Event, StreamId};
 use quorate_protocol::statement::KeyRole;
-use quorate_protocol::wire::{MessageReceived, SignedStatement};
+use quorate_protocol::wire::MessageReceived;
 use quorate_protocol::words::goodbye_word;
 use tracing::{Instrument as _, Span};
 
-use super::{Driver, Stopped, asked, log};
+use super::signing::Unsigned;
+use super::{Driver, Stopped, log};
 use crate::shared::queue::Enqueued;
 use crate::watch::events::tell;
 
@@ -46,6 +47,7 @@ impl Driver {
             }
             self.effect(effect, span)?;
         }
+        self.sign_all();
         self.ask_questions()
     }
 
@@ -64,32 +66,14 @@ impl Driver {
                 if key == KeyRole::Vote {
                     self.traces.guarded(&statement);
                 }
-                let key = match key {
-                    KeyRole::Vote => self.ports.vote_key.as_ref(),
-                    KeyRole::Node => Some(&self.ports.node_key),
-                };
-                let signed = key.map(|key| SignedStatement {
-                    signature: self.ports.verifier.sign(key, domain, &statement),
+                self.unsigned.push(Unsigned {
+                    ticket,
+                    key,
+                    domain,
                     statement,
-                    approval: Vec::new(),
+                    approves,
+                    span,
                 });
-                let result =
-                    signed.ok_or_else(|| "this node does not hold the vote key".to_owned());
-                match (approves, result) {
-                    // This runs in a task, because the chain key may be in a remote signer and
-                    // the account is checked first.
-                    (Some(message), Ok(signed)) => {
-                        let (chain, payments) =
-                            (self.ports.chain.clone(), self.ports.payments.clone());
-                        self.ask(span, async move {
-                            let result = asked::approved(chain.as_ref(), &message, signed).await;
-                            payments.approved(&result);
-                            let result = result.map_err(|error| error.to_string());
-                            Event::Signed { ticket, result }
-                        });
-                    }
-                    (_, result) => self.own.push_back((Event::Signed { ticket, result }, span)),
-                }
             }
             Effect::Write {
                 ticket,

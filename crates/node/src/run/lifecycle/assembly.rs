@@ -137,6 +137,7 @@ pub(super) async fn assemble(
     });
     let common = Common {
         node_id: parts.node_id,
+        keys: parts.keys,
         feed: Arc::new(Feed::new(rules.cluster_id(), kept.clone())),
         kept,
         data_dir: parts.data_dir,
@@ -184,7 +185,7 @@ pub(super) async fn assemble(
         let notifier = Notifier {
             webhook,
             own: common.node_id.clone(),
-            signs_votes: parts.vote_key.is_some(),
+            signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
             feed: common.feed.clone(),
             rules: in_force.clone(),
@@ -197,8 +198,7 @@ pub(super) async fn assemble(
     let records = journal.run(|journal| journal.policy_records()).await?;
     let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
     let engine = engine.governed(mandate, records);
-    let keys = (parts.vote_key, parts.node_key);
-    let driver = common.driver(engine, journal.clone(), inbox, keys, traces, beat);
+    let driver = common.driver(engine, journal.clone(), inbox, traces, beat);
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
     let readiness = common.look_after(parts.health_limits);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use quorate_chain::Chain;
-use quorate_crypto::{CachedVerifier, SigningKey};
+use quorate_crypto::CachedVerifier;
 use quorate_engine::Engine;
 use quorate_log::LogStore;
 use quorate_protocol::NodeId;
@@ -46,6 +46,7 @@ use crate::shared::beats::Beats;
 use crate::shared::book::AddressBook;
 use crate::shared::clock::{Clock, wall_ms};
 use crate::shared::faults::Faults;
+use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Message, Pulse};
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
@@ -60,6 +61,7 @@ use crate::watch::wanted::Wanted;
 /// What the parts of a node share.
 pub(super) struct Common {
     pub(super) node_id: NodeId,
+    pub(super) keys: Keys,
     pub(super) data_dir: PathBuf,
     pub(super) peers: Whereabouts,
     pub(super) lacks: watch::Sender<Option<String>>,
@@ -111,7 +113,6 @@ impl Common {
         engine: Engine,
         journal: SharedJournal,
         inbox: mpsc::Receiver<Message>,
-        (vote_key, node_key): (Option<SigningKey>, Arc<SigningKey>),
         traces: Traces,
         beat: watch::Sender<Pulse>,
     ) -> Driver {
@@ -124,8 +125,7 @@ impl Common {
             audits_first: self.audits_first,
             chain: self.chain.clone(),
             payments: self.payments.clone(),
-            vote_key: vote_key.map(Arc::new),
-            node_key,
+            keys: self.keys.clone(),
             kept: self.kept.clone(),
             verifier: self.verifier.clone(),
             feed: self.feed.clone(),
@@ -161,7 +161,11 @@ impl Common {
     /// Starts the health monitor and the other watchers, and returns the node's readiness.
     pub(super) fn look_after(&self, limits: HealthLimits) -> watch::Receiver<Readiness> {
         let (look, readiness) = watch::channel(Readiness::default());
+        for (_, key) in self.keys.all() {
+            tokio::spawn(key.clone().keep_checking());
+        }
         let monitor = Monitor {
+            keys: self.keys.clone(),
             limits,
             lacks: self.lacks.subscribe(),
             notify_trouble: self.notify_trouble.subscribe(),

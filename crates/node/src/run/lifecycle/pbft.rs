@@ -1,9 +1,12 @@
 //! Sets up the node's PBFT replica and the switch between log stores. Every node has a
 //! replica, because any cluster may move its log to PBFT.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
-use quorate_log::pbft::{Options, Pbft};
+use quorate_log::pbft::{Options, Pbft, Signer};
+use quorate_protocol::Verifier as _;
+use tokio::runtime::Handle;
 
 use crate::config::PeerAddress;
 use crate::peers::clocks::Whereabouts;
@@ -14,11 +17,11 @@ use crate::run::stores::open_for_move;
 use crate::watch::metrics::Meter;
 
 pub(super) fn switch(parts: &Parts, meter: &Arc<Meter>) -> (Arc<Switch>, Arc<Pbft>) {
-    let (key, meter) = (parts.node_key.clone(), meter.clone());
+    let meter = meter.clone();
     let pbft = Arc::new(Pbft::new(Options {
         dir: parts.data_dir.join("pbft"),
         own: parts.node_id.clone(),
-        signer: Arc::new(move |domain, statement| key.sign(domain, statement)),
+        signer: blocking_signer(parts),
         verifier: parts.verifier.clone(),
         view_timeout_ms: parts.storage.pbft.view_timeout_ms,
         observer: Arc::new(move |notices, status| meter.pbft(notices, status)),
@@ -37,6 +40,26 @@ pub(super) fn switch(parts: &Parts, meter: &Arc<Meter>) -> (Arc<Switch>, Arc<Pbf
         .into(),
         pbft,
     )
+}
+
+/// Lets the replica's own thread wait for the node key.
+fn blocking_signer(parts: &Parts) -> Signer {
+    let (key, verifier, runtime) = (
+        parts.keys.node.clone(),
+        parts.verifier.clone(),
+        Handle::current(),
+    );
+    Arc::new(move |domain, statement| {
+        if let Some(private) = key.in_memory() {
+            let signature = Some(private.sign(domain, statement));
+            return signature.filter(|it| verifier.verify(key.public_key(), domain, statement, it));
+        }
+        let (key, verifier, statement) = (key.clone(), verifier.clone(), statement.to_vec());
+        let (answer, answered) = mpsc::channel();
+        runtime.spawn(async move { answer.send(key.sign(&*verifier, domain, &statement).await) });
+        // The key limits its own wait. This limit applies only while the runtime shuts down.
+        answered.recv_timeout(Duration::from_secs(15)).ok()?.ok()
+    })
 }
 
 pub(super) fn addresses(

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorate_chain::Chain;
 use quorate_log::{LogStore, MemberStatus};
+use quorate_signer::Condition;
 use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use crate::shared::beats::{Beats, Loop};
 use crate::shared::book::AddressBook;
 use crate::shared::clock::wall_ms;
 use crate::shared::human;
+use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::health::{Cause, Finding, HealthLimits, Readiness};
@@ -35,6 +37,7 @@ const COUNT_EVERY: Duration = Duration::from_secs(60);
 /// The parts of the node that the monitor checks.
 pub(crate) struct Monitor {
     pub(crate) limits: HealthLimits,
+    pub(crate) keys: Keys,
     /// What the node waits for from its peers.
     pub(crate) lacks: watch::Receiver<Option<String>>,
     /// Why notifications are delayed.
@@ -179,6 +182,22 @@ impl Monitor {
         findings.extend(stores);
         findings.extend(self.certificates());
         let mut warnings = self.payments.warnings();
+        for (name, key) in self.keys.all() {
+            match key.condition() {
+                Condition::Working => {}
+                Condition::Slow(took) => {
+                    let (place, took) = (key.place(), took.as_millis());
+                    warnings.push((
+                        "signer_slow",
+                        format!("{name}: {place}: a signature takes {took} ms"),
+                    ));
+                }
+                Condition::Failing(why) => findings.push(Finding::new(
+                    Cause::SignerUnavailable,
+                    format!("{name}: {why}"),
+                )),
+            }
+        }
         warnings.extend(self.requests.warning());
         let ignored = self.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));

@@ -11,8 +11,8 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue};
-use quorate_chain::ethereum::{Endpoint, Http, HttpAnswer};
 use quorate_crypto::file;
+use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 
 pub(crate) use message::{Batch, Kind, Message};
 

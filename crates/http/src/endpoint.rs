@@ -119,18 +119,18 @@ impl Endpoint {
     }
 
     /// The URL, with whatever key is in its path.
-    pub(super) fn uri(&self) -> &Uri {
+    pub fn uri(&self) -> &Uri {
         &self.uri
     }
 
     /// The headers that authenticate a request.
-    pub(super) fn headers(&self) -> &HeaderMap {
+    pub fn headers(&self) -> &HeaderMap {
         &self.headers
     }
 
     /// The first `most` characters of the endpoint's message, without any of its secrets and
     /// without characters that a terminal would obey.
-    pub(super) fn hide(&self, words: &str, most: usize) -> String {
+    pub fn hide(&self, words: &str, most: usize) -> String {
         let hide = |words: String, secret: &String| words.replace(secret, "…");
         let hidden = self.secrets.iter().fold(words.to_owned(), hide);
         let printable = hidden.chars().map(|c| if c.is_control() { ' ' } else { c });

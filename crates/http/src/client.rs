@@ -3,13 +3,13 @@
 
 use std::error::Error;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
-use http::{HeaderMap, Method, Request, StatusCode, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -21,24 +21,29 @@ use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use super::endpoint::Endpoint;
-use crate::api::ChainError;
 
 /// Some firewalls answer 403 to a request without a `User-Agent`.
 const AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
-
-/// How long one answer may take. The engine waits 10 s, and there may be a second endpoint
-/// to ask.
-const ANSWER: Duration = Duration::from_secs(4);
 
 /// The most bytes in an answer: a block with many transactions has some 100,000.
 const MOST: usize = 8 << 20;
 
 /// An HTTP client that verifies the TLS certificates of servers. It follows no redirects.
+#[derive(Debug)]
 pub struct Http {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     /// The setting that names the CA certificates, for error messages.
     setting: &'static str,
     patience: Duration,
+}
+
+/// The PEM files with which a client authenticates itself in the TLS handshake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientCertificate {
+    /// The TLS certificate.
+    pub cert: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
 }
 
 /// What came back.
@@ -55,25 +60,33 @@ pub struct Answer {
 }
 
 impl Http {
-    /// Creates the client for Ethereum nodes and signers.
-    pub(super) fn new(ca_path: Option<&Path>) -> Result<Self, ChainError> {
-        Self::trusting(ca_path, "chain.ca_path or --rpc-ca-path", ANSWER)
-    }
-
     /// Trusts the CA certificates in a file, or the system's. Errors call that file `setting`. A
     /// request fails if its answer takes longer than `patience`.
     ///
     /// # Errors
-    /// [`ChainError::Settings`] if the file cannot be used.
+    /// A description of why the file cannot be used.
     pub fn trusting(
         ca_path: Option<&Path>,
         setting: &'static str,
         patience: Duration,
-    ) -> Result<Self, ChainError> {
+    ) -> Result<Self, String> {
+        Self::presenting(ca_path, None, setting, patience)
+    }
+
+    /// Like [`Http::trusting`], and presents `own` to a server that asks for a TLS certificate.
+    ///
+    /// # Errors
+    /// A description of why a file cannot be used.
+    pub fn presenting(
+        ca_path: Option<&Path>,
+        own: Option<&ClientCertificate>,
+        setting: &'static str,
+        patience: Duration,
+    ) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         match ca_path {
             Some(path) => {
-                let bad = |why: String| ChainError::Settings(format!("{setting}: {why}"));
+                let bad = |why: String| format!("{setting}: {why}");
                 for ca in pem::certificates(path).map_err(|error| bad(error.to_string()))? {
                     let added = roots.add(ca);
                     added
@@ -88,9 +101,23 @@ impl Http {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .map_err(|error| ChainError::Settings(error.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(roots);
+        let config = match own {
+            None => config.with_no_client_auth(),
+            Some(ClientCertificate { cert, key }) => {
+                let chain = pem::certificates(cert).map_err(|error| error.to_string())?;
+                let private = pem::private_key(key).map_err(|error| error.to_string())?;
+                let config = config.with_client_auth_cert(chain, private);
+                config.map_err(|why| {
+                    format!(
+                        "{} is not the key of {}: {why}",
+                        key.display(),
+                        cert.display()
+                    )
+                })?
+            }
+        };
         let connector = HttpsConnectorBuilder::new()
             .with_tls_config(config)
             .https_or_http()
@@ -108,12 +135,7 @@ impl Http {
 
     /// Posts JSON with an endpoint's credentials. An error never repeats the URL, because
     /// its path may hold a key.
-    pub(super) async fn post(
-        &self,
-        to: &Endpoint,
-        url: &Uri,
-        json: String,
-    ) -> Result<Answer, String> {
+    pub async fn post(&self, to: &Endpoint, url: &Uri, json: String) -> Result<Answer, String> {
         self.ask(Method::POST, to.headers().clone(), url, json)
             .await
     }
@@ -133,7 +155,7 @@ impl Http {
     }
 
     /// Gets what is at a URL, in the same way.
-    pub(super) async fn get(&self, from: &Endpoint, url: &Uri) -> Result<Answer, String> {
+    pub async fn get(&self, from: &Endpoint, url: &Uri) -> Result<Answer, String> {
         self.ask(Method::GET, from.headers().clone(), url, String::new())
             .await
     }
@@ -149,10 +171,22 @@ impl Http {
             .method(method)
             .uri(url)
             .header(CONTENT_TYPE, "application/json")
-            .header(USER_AGENT, AGENT)
-            .body(Full::from(json))
+            .body(Bytes::from(json))
             .map_err(|error| error.to_string())?;
         request.headers_mut().extend(headers);
+        self.send(request).await
+    }
+
+    /// Sends any request.
+    ///
+    /// # Errors
+    /// A description of why no answer came. It never repeats the URL.
+    pub async fn send(&self, request: Request<Bytes>) -> Result<Answer, String> {
+        let mut request = request.map(Full::new);
+        request
+            .headers_mut()
+            .entry(USER_AGENT)
+            .or_insert(HeaderValue::from_static(AGENT));
         let words = |error: &(dyn Error + 'static)| words(error, self.setting);
         let answered = async {
             let response = self.client.request(request).await.map_err(|e| words(&e))?;
@@ -203,6 +237,9 @@ fn tls_words(error: &rustls::Error, setting: &str) -> String {
         ),
         PeerIncompatible(_) | AlertReceived(rustls::AlertDescription::ProtocolVersion) => {
             format!("it does not support TLS 1.3, which is required ({error})")
+        }
+        AlertReceived(rustls::AlertDescription::CertificateRequired) => {
+            "it requires a TLS client certificate, and none was presented".into()
         }
         _ => error.to_string(),
     }

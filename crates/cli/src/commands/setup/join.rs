@@ -1,0 +1,426 @@
+//! `quorate setup join` creates a trustee's keys, TLS certificates, context and configuration.
+//! Whatever exists already is kept, so the command also continues after a failure.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+use clap::Args;
+use prost::Message as _;
+use quorate_crypto::{file, read_member};
+use quorate_http::Endpoint;
+use quorate_protocol::ids::check_cluster_name;
+use quorate_protocol::{Address, NodeId};
+use quorate_signer::{Curve, KeySource};
+use quorate_tls::identity::PersonRole;
+use quorate_tls::pki::{self, Issue, NodeFiles, PersonFiles, Request, Validity};
+use serde_json::json;
+
+use super::home::{Home, renew_crl};
+use crate::config_file::{self, Setting, path, text};
+use crate::contexts::{Context, Contexts};
+use crate::failure::{Failure, Outcome};
+use crate::files;
+use crate::keys::{self, KeyArgs};
+use crate::output::Out;
+use crate::prompt::or_ask;
+use crate::setup_files::{Enrolment, Invitation, SetupFile as _};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate setup join treasury.invitation --name bob --address bob.example.org:9000 \\
+    --rpc-url https://sepolia.example.org/KEY
+With the vote key and the chain key in a hardware security module, add:
+    --pkcs11 'pkcs11:token=quorate?module-path=/usr/lib/hsm.so&pin-source=/etc/quorate/pin'
+
+A repeated command keeps your keys and your changes to the configuration. Repeat it to correct the
+address or the endpoint.";
+
+const HEADER: &str = "# `quorate run --print-default-config` explains every key.";
+
+/// Step 2, for each trustee: create its keys and configuration, and the enrolment for the founder
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct JoinArgs {
+    /// The invitation from the founder
+    #[arg(value_name = "FILE")]
+    invitation: PathBuf,
+
+    /// Your name, as it is in the invitation
+    #[arg(long, value_name = "NAME")]
+    name: Option<NodeId>,
+
+    /// The address at which the other trustees reach your node
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<Address>,
+
+    /// The address that your node listens on [default: all interfaces, with the port of --address]
+    #[arg(long, value_name = "IP:PORT")]
+    listen_addr: Option<SocketAddr>,
+
+    /// Your own Ethereum endpoint. Trustees should use different providers
+    #[arg(long, value_name = "URL")]
+    rpc_url: Option<String>,
+
+    #[command(flatten)]
+    home: Home,
+
+    /// The node's data directory [default: /var/lib/quorate with /etc/quorate, otherwise DIR/data]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    keys: KeyArgs,
+
+    /// The pkcs11: URI of the gas wallet, which is generated if it does not exist, or awskms:ARN
+    #[arg(long, value_name = "URI")]
+    wallet_key_uri: Option<String>,
+}
+
+/// A join whose questions have been answered.
+struct Joining<'a> {
+    args: &'a JoinArgs,
+    home: &'a Home,
+    invitation: Invitation,
+    name: NodeId,
+    address: Address,
+    listen: SocketAddr,
+    files: NodeFiles,
+}
+
+pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
+    let joining = Joining::ask(&args, out)?;
+    let Joining {
+        home,
+        invitation,
+        name,
+        files,
+        ..
+    } = &joining;
+    let url = joining.ask_for_endpoint(out)?;
+    let is_new = !home.config().exists();
+    if !is_new {
+        joining.check_is_repeated()?;
+    }
+    file::create_private_dir(&home.dir).map_err(|error| {
+        Failure::failed(error).hint("run the command as root, or choose a directory with --dir")
+    })?;
+    let mut settings = vec![
+        text("node.node_id", name),
+        text("node.advertise_addr", &joining.address),
+        text("node.listen_addr", joining.listen),
+    ];
+    let contexts = joining.contexts()?;
+    let keys = if is_new {
+        joining.create_keys(out).await?
+    } else {
+        Vec::new()
+    };
+    let enrolment = joining.create_certificates()?;
+    if let Some(url) = url {
+        file::write_atomic(
+            &home.file("rpc.urls"),
+            format!("{url}\n").as_bytes(),
+            file::SECRET,
+        )
+        .map_err(Failure::failed)?;
+    }
+    invitation.write(&home.invitation())?;
+    if is_new {
+        settings.extend(keys.into_iter().chain(joining.defaults()));
+        files::write_atomically(
+            &home.config(),
+            config_file::with(HEADER, &settings).as_bytes(),
+        )?;
+    } else {
+        config_file::set(&home.config(), &settings)?;
+    }
+    contexts.save(&Contexts::path()?)?;
+    let file = format!("{name}.enrolment");
+    enrolment.write(file.as_ref())?;
+
+    let (_, member) = enrolment.open(&invitation.cluster, &files.member)?;
+    let chain_address = member.chain_address.map(|it| it.to_string());
+    out.json_pretty(&json!({
+        "enrolment": file, "config": home.config(), "context": joining.context_name(),
+        "peer_id": member.peer_id.to_string(), "chain_address": chain_address,
+    }));
+    out.line(format!("configuration  {}", home.config().display()));
+    out.line(format!("context        {}", joining.context_name()));
+    out.line(format!("peer id        {}", member.peer_id));
+    if let Some(address) = chain_address {
+        out.line(format!("chain address  {address}"));
+    }
+    if let Some(other) = contexts.current.filter(|it| *it != joining.context_name()) {
+        out.note(format!("warning: commands still use the context {other}. Switch with `quorate config use-context {}`", joining.context_name()));
+    }
+    let who = match invitation.terms {
+        Some(_) => format!("who runs `quorate setup finish {file} …`"),
+        None => format!("who runs `quorate rules propose --add {file}`"),
+    };
+    out.line(format!("Next, send {file} to the founder, {who}.\nYou will get {0}.cluster back. Then run:\n  quorate setup accept {0}.cluster{1}",
+        invitation.cluster,
+        if home.is_system() { String::new() } else { format!(" --dir {}", home.dir.display()) }));
+    Ok(())
+}
+
+impl<'a> Joining<'a> {
+    fn ask(args: &'a JoinArgs, out: Out) -> Outcome<Self> {
+        let (home, invitation) = (&args.home, Invitation::read(&args.invitation)?);
+        let invalid = |why: String| Failure::usage(format!("{}: {why}", args.invitation.display()));
+        check_cluster_name(&invitation.cluster).map_err(|why| invalid(why.to_string()))?;
+        pki::show(invitation.ca.as_bytes()).map_err(|why| invalid(format!("ca: {why}")))?;
+        out.line(invitation.summary());
+        let name = args
+            .name
+            .clone()
+            .or_else(|| home.setting("node.node_id")?.parse().ok());
+        let name = or_ask(out, name, "--name", "Which of these trustees are you?")?;
+        if !invitation.trustees.contains(name.as_str()) {
+            return Err(invalid(format!(
+                "the invitation is for {}, not for {name}",
+                invitation.names()
+            )));
+        }
+        let earlier = home
+            .setting("node.advertise_addr")
+            .and_then(|it| it.parse().ok());
+        let question = "At which host and port will the other trustees reach your node? An \
+             example is node.example.org:9000.";
+        let address = or_ask(
+            out,
+            args.address.clone().or(earlier.clone()),
+            "--address",
+            question,
+        )?;
+        let all: IpAddr = match address.host().contains(':') {
+            true => Ipv6Addr::UNSPECIFIED.into(),
+            false => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        let keeps_port = earlier.is_some_and(|it| it.port() == address.port());
+        let kept = home.setting("node.listen_addr").filter(|_| keeps_port);
+        let listen = args
+            .listen_addr
+            .or_else(|| kept?.parse().ok())
+            .unwrap_or((all, address.port()).into());
+        let files = NodeFiles::in_dir(&home.file(""), &name);
+        Ok(Self {
+            args,
+            home,
+            invitation,
+            name,
+            address,
+            listen,
+            files,
+        })
+    }
+
+    fn on_ethereum(&self) -> bool {
+        self.invitation.chain_id.is_some()
+    }
+
+    /// The URL to store, if there is a new one.
+    fn ask_for_endpoint(&self, out: Out) -> Outcome<Option<String>> {
+        let given = self.args.rpc_url.clone();
+        if !self.on_ethereum() && (given.is_some() || self.args.wallet_key_uri.is_some()) {
+            return Err(Failure::usage("this cluster pays on no chain")
+                .hint("remove --rpc-url and --wallet-key-uri"));
+        }
+        if !self.on_ethereum() || given.is_none() && self.home.config().exists() {
+            return Ok(None);
+        }
+        let url: String = or_ask(
+            out,
+            given,
+            "--rpc-url",
+            "What is the URL of your own Ethereum endpoint?",
+        )?;
+        url.parse::<Endpoint>()
+            .map_err(|why| Failure::named("BAD_ENDPOINT", format!("--rpc-url: {why}")))?;
+        Ok(Some(url))
+    }
+
+    fn keys(&self) -> Outcome<keys::TrusteeKeys<'_>> {
+        self.args.keys.locate(
+            &self.home.file(""),
+            (&self.invitation.cluster, &self.name),
+            self.on_ethereum(),
+        )
+    }
+
+    fn given_wallet(&self) -> Outcome<Option<KeySource>> {
+        keys::uri("--wallet-key-uri", self.args.wallet_key_uri.as_ref())
+    }
+
+    /// Checks that the directory holds the result of the same command, and not another node.
+    fn check_is_repeated(&self) -> Outcome {
+        let (home, now) = (self.home, &self.invitation);
+        let refuse = |what: &str| {
+            Err(Failure::usage(format!("{} is already set up with {what}, so nothing was changed", home.dir.display()))
+                .hint("use another --dir. Do not delete this one if its keys are in the rules of a cluster"))
+        };
+        let earlier = Invitation::read(&home.invitation()).ok();
+        let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
+        if !earlier.is_some_and(|it| {
+            (&it.cluster, ca(&it), it.chain_id) == (&now.cluster, ca(now), now.chain_id)
+        }) {
+            return refuse("another cluster");
+        }
+        let mut asked = vec![text("node.node_id", &self.name)];
+        if self.args.keys != KeyArgs::default() {
+            asked.extend(self.keys()?.settings());
+        }
+        asked.extend(
+            self.given_wallet()?
+                .iter()
+                .flat_map(|it| keys::settings_of("chain.wallet", it)),
+        );
+        asked.extend(
+            self.args
+                .data_dir
+                .iter()
+                .map(|dir| path("node.data_dir", dir)),
+        );
+        match asked
+            .iter()
+            .find(|(key, value)| home.setting(key).as_deref() != value.as_str())
+        {
+            Some((key, _)) => refuse(&format!("another {key}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Creates the keys and the member record, and returns the settings that name the keys.
+    async fn create_keys(&self, out: Out) -> Outcome<Vec<Setting>> {
+        let (keys, wallet) = (self.keys()?, self.given_wallet()?);
+        let (record, _) = keys.enrol().await?;
+        files::write_atomically(&self.files.member, &record.encode_to_vec())?;
+        let mut settings = keys.settings();
+        if self.on_ethereum() {
+            let wallet = wallet.unwrap_or_else(|| {
+                KeySource::file(self.home.file(&format!("{}-gas.key", self.name)))
+            });
+            wallet.generate_if_missing(Curve::Secp256k1).await?;
+            settings.extend(keys::settings_of("chain.wallet", &wallet));
+            if wallet.path().is_none() {
+                settings.push(text(
+                    "chain.wallet",
+                    wallet.find_account_key(None).await?.address(),
+                ));
+            }
+            settings.push(path("chain.endpoints_path", &self.home.file("rpc.urls")));
+        }
+        keys.backup_advice()
+            .into_iter()
+            .for_each(|advice| out.line(advice));
+        Ok(settings)
+    }
+
+    /// Creates the certificate request, and the trustee's own CA with its first two clients.
+    fn create_certificates(&self) -> Outcome<Enrolment> {
+        let Self {
+            home, name, files, ..
+        } = self;
+        let address = self.address.to_string();
+        if home.setting("node.advertise_addr").as_ref() != Some(&address) || !files.csr.exists() {
+            let request = Request {
+                dir: home.dir.clone(),
+                cluster_name: self.invitation.cluster.clone(),
+                node_id: name.clone(),
+                sans: vec![self.address.host().into()],
+                authority_validity: Validity::authority(),
+            };
+            pki::request_certificate(&request).map_err(Failure::failed)?;
+        }
+        if !home.config().exists() {
+            files::write_atomically(&home.file("ca.crt"), self.invitation.ca.as_bytes())?;
+        }
+        renew_crl(
+            files.clients_ca_cert.clone(),
+            files.clients_ca_key.clone(),
+            files.clients_ca_crl.clone(),
+        )?;
+        for (person, role) in [
+            ("client", PersonRole::Client),
+            ("operator", PersonRole::Operator),
+        ] {
+            if !self.person(person).cert.exists() {
+                let issue = Issue {
+                    trustee_dir: home.dir.clone(),
+                    node_id: name.clone(),
+                    role,
+                    name: person.into(),
+                    out_dir: home.file("clients"),
+                    validity: Validity::leaf(),
+                };
+                pki::issue(&issue).map_err(Failure::failed)?;
+            }
+        }
+        let (member, _) = read_member(&files.member).map_err(Failure::failed)?;
+        Ok(Enrolment {
+            address,
+            member: member.encode_to_vec(),
+            csr: files::read_text(&files.csr)?,
+        })
+    }
+
+    fn person(&self, name: &str) -> PersonFiles {
+        PersonFiles::in_dir(&self.home.file("clients"), name)
+    }
+
+    /// The settings that suit trustees who share no server and no file.
+    fn defaults(&self) -> [Setting; 7] {
+        let Self { home, files, .. } = self;
+        [
+            path(
+                "node.data_dir",
+                &self
+                    .args
+                    .data_dir
+                    .clone()
+                    .unwrap_or_else(|| home.default_data_dir()),
+            ),
+            path("mtls.ca_cert_path", &home.file("ca.crt")),
+            path("mtls.clients_ca_path", &files.clients_ca_cert),
+            path("mtls.node_cert_path", &files.cert),
+            path("mtls.node_key_path", &files.key),
+            // `certs revoke` writes to this file, so a revocation takes effect with no further step.
+            path("mtls.crl_path", &files.clients_ca_crl),
+            text("storage.coordinator", "pbft"),
+        ]
+    }
+
+    fn context_name(&self) -> String {
+        format!("{}-{}", self.invitation.cluster, self.name)
+    }
+
+    /// The user's contexts with one for this node. Another current context stays current, so that
+    /// no vote goes to another cluster unnoticed.
+    fn contexts(&self) -> Outcome<Contexts> {
+        let mut all = Contexts::load(&Contexts::path()?)?;
+        let (client, operator, name) = (
+            self.person("client"),
+            self.person("operator"),
+            self.context_name(),
+        );
+        let earlier = all
+            .contexts
+            .remove(&name)
+            .filter(|it| it.cert == client.cert);
+        let context = Context {
+            endpoint: match self.listen.ip().is_unspecified() || self.listen.ip().is_loopback() {
+                true => format!("localhost:{}", self.listen.port()),
+                false => self.address.to_string(),
+            },
+            cacert: self.home.file("ca.crt"),
+            cert: client.cert,
+            key: client.key,
+            operator_cert: Some(operator.cert),
+            operator_key: Some(operator.key),
+            rpc_url: None,
+            cluster_id: earlier.and_then(|it| it.cluster_id),
+        };
+        all.current.get_or_insert(name.clone());
+        all.contexts.insert(name, context);
+        Ok(all)
+    }
+}

@@ -1,0 +1,50 @@
+//! Asks the user questions on a terminal.
+
+use std::fmt::Display;
+use std::io::{IsTerminal as _, stdin};
+use std::str::FromStr;
+
+use crate::failure::{Failure, Outcome};
+use crate::output::Out;
+
+/// Returns `None` at the end of the input.
+fn line() -> Option<String> {
+    Some(stdin().lines().next()?.ok()?.trim().to_owned())
+}
+
+/// Asks a question that only "y" or "yes" affirms.
+pub(crate) fn agrees(out: Out, question: &str) -> bool {
+    out.note(format!("{question} [y/N]"));
+    line().is_some_and(|answer| matches!(answer.to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// Returns the value of a flag. If the flag is missing, asks until the answer is valid.
+///
+/// # Errors
+/// Names the flag if nobody can be asked.
+pub(crate) fn or_ask<T: FromStr<Err: Display>>(
+    out: Out,
+    given: Option<T>,
+    flag: &str,
+    question: &str,
+) -> Outcome<T> {
+    if let Some(given) = given {
+        return Ok(given);
+    }
+    while !out.is_json() && stdin().is_terminal() {
+        out.note(format!("{question} ({flag})"));
+        match line() {
+            None => break,
+            Some(answer) if answer.is_empty() => {}
+            Some(answer) => match answer.parse() {
+                Ok(value) => return Ok(value),
+                Err(why) => out.note(format!("That is not valid: {why}")),
+            },
+        }
+    }
+    Err(
+        Failure::usage(format!("{flag} is missing. {question}")).hint(format!(
+            "add {flag}, or run the command in a terminal to be asked"
+        )),
+    )
+}

@@ -1,0 +1,219 @@
+//! The three public files that trustees send to each other during `quorate setup`. They are TOML,
+//! so that a trustee can read them, and so that they survive email and other line endings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use prost::Message as _;
+use quorate_crypto::{Ed25519Verifier, GenesisParams};
+use quorate_protocol::rules::{Member, open_member};
+use quorate_protocol::wire::{
+    ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SignedMemberRecord, SilencePolicy,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::{Failure, Outcome};
+use crate::files;
+
+/// A file that one step writes and the next one reads.
+pub(crate) trait SetupFile: Serialize + DeserializeOwned {
+    /// The name of this kind of file.
+    const KIND: &str;
+    /// The step that writes it, and the step that reads it.
+    const STEPS: [&str; 2];
+
+    fn read(path: &Path) -> Outcome<Self> {
+        let text = files::read_text(path)?
+            .replace("\r\n", "\n")
+            .replace('\r', "\n");
+        toml::from_str(&text).map_err(|error| {
+            // The line is not shown, because the user may have named a secret file by mistake.
+            Failure::usage(format!(
+                "{} is not a valid {}: {}",
+                path.display(),
+                Self::KIND,
+                error.message()
+            ))
+            .hint(format!(
+                "give the unchanged file that `quorate setup {}` wrote",
+                Self::STEPS[0]
+            ))
+        })
+    }
+
+    fn write(&self, path: &Path) -> Outcome {
+        let body = toml::to_string(self).map_err(Failure::failed)?;
+        let (kind, next) = (Self::KIND, Self::STEPS[1]);
+        let text =
+            format!("# This {kind} is for `quorate setup {next}`. It contains no secrets.\n{body}");
+        files::write_atomically(path, text.as_bytes())
+    }
+}
+
+/// What the founder sends to each trustee.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Invitation {
+    pub(crate) cluster: String,
+    /// The trustees that are invited.
+    pub(crate) trustees: BTreeSet<String>,
+    /// The Ethereum network that the cluster pays on. A cluster without one only certifies.
+    pub(crate) chain_id: Option<u64>,
+    /// The id of a cluster that exists already.
+    pub(crate) cluster_id: Option<String>,
+    /// The certificate of the cluster CA, in PEM.
+    pub(crate) ca: String,
+    /// The terms of a cluster that does not exist yet.
+    pub(crate) terms: Option<Terms>,
+}
+
+/// What a genesis will say, other than its members.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Terms {
+    pub(crate) threshold: u32,
+    pub(crate) dissent_aborts: bool,
+    pub(crate) silence_bans: bool,
+    pub(crate) vote_timeout_ms: u64,
+    pub(crate) settle_window_ms: u64,
+    pub(crate) clock_skew_ms: u64,
+    pub(crate) call_gas: Option<u64>,
+}
+
+impl Terms {
+    pub(crate) fn params(&self, cluster: &str, chain_id: Option<u64>) -> GenesisParams {
+        let defaults = GenesisParams::new(cluster, self.threshold);
+        let chain = match chain_id {
+            Some(chain_id) => ChainTarget {
+                kind: ChainKind::Ethereum.into(),
+                chain_id: chain_id.to_string(),
+                encoding: PayloadEncoding::EvmCall.into(),
+                call_gas: self.call_gas.unwrap_or_default(),
+                ..ChainTarget::default()
+            },
+            None => ChainTarget {
+                kind: ChainKind::None.into(),
+                chain_id: "none".into(),
+                confirmations: 0,
+                ..defaults.chain
+            },
+        };
+        GenesisParams {
+            dissent: if self.dissent_aborts {
+                DissentPolicy::Abort
+            } else {
+                DissentPolicy::Outvote
+            },
+            silence: if self.silence_bans {
+                SilencePolicy::Ban
+            } else {
+                SilencePolicy::Mark
+            },
+            vote_timeout_ms: self.vote_timeout_ms,
+            settle_window_ms: self.settle_window_ms,
+            clock_skew_ms: self.clock_skew_ms,
+            chain,
+            ..defaults
+        }
+    }
+}
+
+impl Invitation {
+    /// The invited trustees, for a message.
+    pub(crate) fn names(&self) -> String {
+        Vec::from_iter(self.trustees.iter().map(|it| it.escape_debug().to_string())).join(", ")
+    }
+
+    /// Says in one sentence what a trustee agrees to.
+    pub(crate) fn summary(&self) -> String {
+        let pays = match self.chain_id {
+            Some(id) => format!("pays on {}", quorate_chain::ethereum::network_name(id)),
+            None => "issues decision certificates and pays on no chain".into(),
+        };
+        let (cluster, names) = (&self.cluster, self.names());
+        match &self.terms {
+            Some(terms) => format!(
+                "The cluster {cluster} {pays}. Any {} of {names} decide.",
+                terms.threshold
+            ),
+            None => format!("The existing cluster {cluster} {pays}. It invites {names}."),
+        }
+    }
+}
+
+impl SetupFile for Invitation {
+    const KIND: &str = "invitation";
+    const STEPS: [&str; 2] = ["invite", "join"];
+}
+
+/// What a trustee sends back.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Enrolment {
+    /// Where the other nodes reach the trustee's node.
+    pub(crate) address: String,
+    /// The signed member record.
+    #[serde(with = "base64_lines")]
+    pub(crate) member: Vec<u8>,
+    /// The request for the node's TLS certificate, in PEM.
+    pub(crate) csr: String,
+}
+
+impl Enrolment {
+    /// Verifies the member record. Errors name the file `path`.
+    pub(crate) fn open(&self, cluster: &str, path: &Path) -> Outcome<(SignedMemberRecord, Member)> {
+        let record = SignedMemberRecord::decode(&*self.member).unwrap_or_default();
+        let member = open_member(&record, cluster, &Ed25519Verifier);
+        let member = member.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
+        Ok((record, member))
+    }
+}
+
+impl SetupFile for Enrolment {
+    const KIND: &str = "enrolment";
+    const STEPS: [&str; 2] = ["join", "finish"];
+}
+
+/// What the founder makes of all enrolments.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ClusterFile {
+    /// The genesis, or the chain of rules from the genesis on.
+    #[serde(with = "base64_lines")]
+    pub(crate) rules: Vec<u8>,
+    /// The cluster CA's revocation list, in PEM.
+    pub(crate) crl: String,
+    pub(crate) nodes: BTreeMap<String, ClusterNode>,
+}
+
+/// The address and the TLS certificate of one trustee's node.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ClusterNode {
+    pub(crate) address: String,
+    pub(crate) certificate: String,
+}
+
+impl SetupFile for ClusterFile {
+    const KIND: &str = "cluster file";
+    const STEPS: [&str; 2] = ["finish", "accept"];
+}
+
+/// Base64 in lines that are short enough for email.
+mod base64_lines {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+        let lines = bytes.chunks(48).map(|line| STANDARD.encode(line) + "\n");
+        to.serialize_str(&String::from_iter(lines))
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<u8>, D::Error> {
+        let text: String = String::deserialize(from)?.split_whitespace().collect();
+        STANDARD.decode(text).map_err(D::Error::custom)
+    }
+}

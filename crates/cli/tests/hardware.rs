@@ -1,0 +1,374 @@
+//! Tests real nodes whose keys are in SoftHSM and in moto's KMS, also while those fail.
+
+use quorate_testkit::servers::{
+    Anvil, AnvilOptions, Blocks, Certificates, Moto, SoftHsm, TokenFault,
+};
+
+use crate::common::trustee::{CONFIG, Trustee, finish};
+use crate::common::{signal, until};
+
+const READY: &str = "\"ready\":true";
+
+fn with_token(name: &'static str) -> (Trustee, SoftHsm) {
+    let mut trustee = Trustee::new(name);
+    let hsm = SoftHsm::create(&trustee.home.path().join("hsm"));
+    trustee.home.env.extend(hsm.env());
+    (trustee, hsm)
+}
+
+fn all_keys_in(hsm: &SoftHsm) -> String {
+    format!(
+        "--pkcs11 {} --node-key-uri {}",
+        hsm.uri(""),
+        hsm.uri("node")
+    )
+}
+
+fn confirm(voters: &[Trustee], tx_id: &str, what: &str) {
+    voters
+        .iter()
+        .for_each(|it| drop(it.run(&format!("vote {tx_id} {what}"))));
+    voters
+        .iter()
+        .for_each(|it| it.until(&format!("status {tx_id}"), "CONFIRMED"));
+}
+
+#[test]
+fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
+    let anvil = Anvil::start(&AnvilOptions {
+        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    });
+    let (moto, (alice, hsm), mut bob) = (Moto::start(), with_token("alice"), Trustee::new("bob"));
+    bob.home.env.extend(moto.env());
+    let url = anvil.endpoint();
+    alice.run(&format!(
+        "setup invite --cluster club --trustees alice,bob -t 2 --chain-id 31337 --rpc-url {url}"
+    ));
+    alice.join(
+        &alice,
+        &format!(
+            "--rpc-url {url} {} --wallet-key-uri {}",
+            all_keys_in(&hsm),
+            hsm.uri("gas")
+        ),
+    );
+    bob.join(
+        &alice,
+        &format!(
+            "--rpc-url {url} --chain-key-uri {} --wallet-key-uri {}",
+            moto.uri("chain"),
+            moto.uri("gas")
+        ),
+    );
+    for key in ["vote", "node", "chain", "gas"] {
+        assert!(
+            !alice
+                .home
+                .path()
+                .join(format!("own/alice-{key}.key"))
+                .exists()
+        );
+    }
+    let all = [alice, bob];
+    let ([alice, bob], accepted) = (&all, finish(&all));
+    let fund = |address: &serde_json::Value, ether: u128| {
+        anvil.set_balance(
+            address.as_str().expect("text").parse().expect("an address"),
+            ether * 10_u128.pow(18),
+        )
+    };
+    // The wallet in KMS creates the account, and the wallet in the token sends the payments.
+    fund(&accepted[1]["gas_wallet"], 10);
+    bob.run(&format!("safe create --config {CONFIG}"));
+    fund(&accepted[1]["gas_wallet"], 0);
+    fund(&accepted[0]["gas_wallet"], 10);
+    fund(&accepted[0]["account"], 1);
+    let _nodes = all.each_ref().map(Trustee::start);
+    all.iter().for_each(|it| drop(it.until_ready_says(READY)));
+    let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+    confirm(&all, "first", &format!("--call {payee} --amount 5wei"));
+
+    alice.until("info --json", "\"protocol\": 6");
+    alice.home.vote(&[
+        "rules",
+        "propose",
+        "--call-gas",
+        "400000",
+        "--vote-timeout-ms",
+        "600000",
+        "--settle-window-ms",
+        "0",
+        "--dissent",
+        "outvote",
+        "--silence",
+        "ban",
+    ]);
+    for trustee in &all {
+        trustee.until(
+            "rules diff",
+            "the vote timeout goes from 5 min to 10 min, the settle window goes from 100 ms to 0 \
+             ms, the dissent policy goes from abort to outvote, the silence policy goes from mark \
+             to ban, call_gas goes from 1000000 to 400000",
+        );
+        trustee.run("rules vote");
+    }
+    all.iter()
+        .for_each(|it| it.until("rules show", "400000 gas"));
+    confirm(&all, "second", &format!("--call {payee} --amount 7wei"));
+    assert_eq!(anvil.balance(payee.parse().expect("an address")), 12);
+    // A node finds a payment's transaction by a hash that depends on call_gas.
+    for tx_id in ["first", "second"] {
+        alice.until(&format!("status {tx_id} --json"), "\"chain_tx_hash\": \"0x");
+    }
+}
+
+#[test]
+fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
+    let (all, tokens): (Vec<_>, Vec<_>) = ["a", "b", "c", "d"].into_iter().map(with_token).unzip();
+    all[0].run("setup invite --cluster club --trustees a,b,c,d -t 3 --chain-id none");
+    for (trustee, hsm) in all.iter().zip(&tokens) {
+        trustee.join(&all[0], &all_keys_in(hsm));
+        hsm.set(TokenFault::Slow, true);
+    }
+    finish(&all);
+    let mut nodes: Vec<_> = all.iter().map(Trustee::start).collect();
+    all.iter().for_each(|it| drop(it.until_ready_says(READY)));
+    confirm(&all, "slow", "--value 1");
+    let (first, hsm) = (&all[0], &tokens[0]);
+    first.until_ready_says("signer_slow");
+    first.until("doctor", "a signature takes");
+    tokens.iter().for_each(|it| it.set(TokenFault::Slow, false));
+
+    for (fault, why) in [
+        (TokenFault::Hanging, "no answer within"),
+        (TokenFault::Absent, "DeviceRemoved"),
+        (TokenFault::Corrupt, "not valid"),
+    ] {
+        hsm.set(fault, true);
+        confirm(&all[1..], &format!("during-{fault:?}"), "--value 2");
+        let ready = first.until_ready_says(why);
+        assert!(
+            ready.contains("signer_unavailable") && !ready.contains("driver_stalled"),
+            "{ready}"
+        );
+        first.until("doctor", why);
+        first.until("status slow", "CONFIRMED");
+        hsm.set(fault, false);
+        first.until_ready_says(READY);
+        confirm(&all[..3], &format!("after-{fault:?}"), "--value 3");
+    }
+
+    // The replica waits for the node key, and must still stop when it is told to.
+    hsm.set(TokenFault::Absent, true);
+    confirm(&all[1..], "last", "--value 4");
+    signal(nodes[0].0.id().into(), "TERM");
+    assert!(
+        until("the node to stop", || nodes[0]
+            .0
+            .try_wait()
+            .expect("a child"))
+        .success()
+    );
+}
+
+#[test]
+fn a_wrong_pin_is_tried_once_across_restarts_until_the_operator_acts() {
+    let (me, hsm) = with_token("me");
+    me.run("setup invite --cluster club --trustees me -t 1 --chain-id none");
+    me.join(&me, &all_keys_in(&hsm));
+    let all = [me];
+    finish(&all);
+    let ([me], mut said) = (&all, String::new());
+    hsm.write_pin("wrong-S3CRET");
+    for _ in 0..3 {
+        let _killed = me.start();
+        said += &me.until_ready_says("pin-refused-");
+        said += &me
+            .try_run(&format!("doctor --config {CONFIG}"))
+            .expect(1)
+            .stdout;
+        said += &me
+            .try_run(&format!("config check --config {CONFIG}"))
+            .expect(0)
+            .stdout;
+    }
+    assert_eq!(hsm.wrong_pins(), 1);
+
+    hsm.write_pin(SoftHsm::PIN);
+    let _node = me.start();
+    let ready = me.until_ready_says("pin-refused-");
+    let marker = ready
+        .split("then delete ")
+        .nth(1)
+        .and_then(|rest| rest.split('"').next());
+    std::fs::remove_file(marker.expect("the advice")).expect("the marker");
+    confirm(&all, "at-last", "--value 1");
+    assert!(!(said + &me.read("log")).contains("S3CRET"));
+
+    me.run(&format!("keygen --uri {}", hsm.uri("other")));
+    let elsewhere = format!(
+        "--listen-addr 127.0.0.1:0 --set node.health_addr=none --set keys.vote_key_uri={}",
+        hsm.uri("other")
+    );
+    let refused = me
+        .try_run(&format!("run --config {CONFIG} {elsewhere}"))
+        .expect(1)
+        .stderr;
+    assert!(
+        refused.contains("the vote key") && refused.contains("is expected"),
+        "{refused}"
+    );
+    for key in [
+        "keys.node_key_uri",
+        "keys.chain_key_uri",
+        "chain.wallet_key_uri",
+        "keys.chain_key_path",
+    ] {
+        let refused = me
+            .try_run(&format!(
+                "config check --config {CONFIG} --set {key}=pkcs11:?pin-value=S3CRET"
+            ))
+            .expect(2)
+            .stderr;
+        assert!(
+            refused.contains(key) && !refused.contains("S3CRET"),
+            "{refused}"
+        );
+    }
+}
+
+#[test]
+fn the_single_commands_enrol_keys_that_are_in_a_token() {
+    let (me, hsm) = with_token("me");
+    let [token, vote, node, chain, gas] =
+        &["", "vote", "node", "chain", "gas"].map(|it| hsm.uri(it));
+    let made = me
+        .home
+        .run(&["keygen", "--kind", "ethereum", "--uri", chain, "--json"])
+        .expect(0)
+        .json();
+    let requested = me
+        .home
+        .run(&[
+            "certs",
+            "request",
+            "--cluster",
+            "club",
+            "--node-id",
+            "me",
+            "--chain",
+            "ethereum",
+            "--pkcs11",
+            token,
+            "--vote-key-uri",
+            vote,
+            "--node-key-uri",
+            node,
+            "--chain-key-uri",
+            chain,
+            "--json",
+        ])
+        .expect(0)
+        .json();
+    assert_eq!(
+        (&requested["chain_address"], &requested["vote_key"]),
+        (&made["address"], &vote.as_str().into())
+    );
+    me.run("setup invite --cluster club --trustees me -t 1 --chain-id 1 --rpc-url none");
+    let joined = me
+        .home
+        .run(&[
+            "setup",
+            "join",
+            "club.invitation",
+            "--name",
+            "me",
+            "--address",
+            "me:1",
+            "--rpc-url",
+            "https://a.example",
+            "--pkcs11",
+            token,
+            "--vote-key-uri",
+            vote,
+            "--node-key-uri",
+            node,
+            "--chain-key-uri",
+            chain,
+            "--wallet-key-uri",
+            gas,
+            "--json",
+        ])
+        .expect(0)
+        .json();
+    assert_eq!(joined["chain_address"], made["address"]);
+}
+
+#[test]
+fn the_client_certificate_for_web3signer_is_opened_wherever_it_can_be_set() {
+    let me = Trustee::new("me");
+    let ca = Certificates::new(me.home.path());
+    let (_, _, url) = (
+        ca.client("one"),
+        ca.client("two"),
+        &format!("https://{}", me.address),
+    );
+    let address = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+    me.run("setup invite --cluster club --trustees me -t 1 --chain-id 1 --rpc-url none");
+    let requested = me.home.run(&[
+        "certs",
+        "request",
+        "--cluster",
+        "club",
+        "--node-id",
+        "me",
+        "--chain",
+        "ethereum",
+        "--chain-signer",
+        url,
+        "--chain-address",
+        address,
+        "--signer-ca",
+        "ca.crt",
+        "--signer-cert",
+        "one.crt",
+        "--signer-key",
+        "two.key",
+    ]);
+    let joined = me.home.run(&[
+        "setup",
+        "join",
+        "club.invitation",
+        "--name",
+        "me",
+        "--address",
+        "me:1",
+        "--rpc-url",
+        url,
+        "--chain-signer",
+        url,
+        "--chain-address",
+        address,
+        "--signer-ca",
+        "ca.crt",
+        "--signer-cert",
+        "one.crt",
+        "--signer-key",
+        "two.key",
+    ]);
+    me.join(&me, &format!("--rpc-url {url}"));
+    finish(std::slice::from_ref(&me));
+    let checked = me.try_run(&format!(
+        "config check --config {CONFIG} --set keys.chain_key_path= --set keys.chain_signer_url={url} \
+         --set keys.signer_ca_path=ca.crt --set keys.signer_cert_path=one.crt --set keys.signer_key_path=two.key"
+    ));
+    for run in [requested, joined, checked] {
+        let said = run.stdout + &run.stderr;
+        assert!(
+            run.code == 2 && said.contains("two.key is not the key of one.crt"),
+            "{said}"
+        );
+    }
+}

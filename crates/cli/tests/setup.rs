@@ -1,0 +1,340 @@
+//! Tests `quorate setup` with repeated commands, mistakes and a dishonest founder. `make deploy-test`
+//! follows the ordinary way through the manual.
+
+use std::io::Write as _;
+use std::process::Stdio;
+
+use crate::common::trustee::{CONFIG, Trustee, finish};
+use crate::common::{Home, Run, until};
+
+const INVITE: &str =
+    "setup invite --cluster club --trustees alice,bob --threshold 2 --chain-id none";
+
+fn joined() -> [Trustee; 2] {
+    let all = ["alice", "bob"].map(Trustee::new);
+    all[0].run(INVITE);
+    all.iter().for_each(|it| drop(it.join(&all[0], "")));
+    all
+}
+
+#[track_caller]
+fn is_refused(run: Run, why: &str) {
+    assert!(
+        matches!(run.code, 1 | 2) && run.stderr.contains(why),
+        "{}{}",
+        run.stdout,
+        run.stderr
+    );
+}
+
+#[test]
+fn every_step_can_be_repeated_and_keeps_keys_and_edits() {
+    let all = joined();
+    let ([alice, bob], first) = (&all, finish(&all));
+    bob.write(
+        CONFIG,
+        &(bob.read(CONFIG) + "\n[logging] # mine\nlevel = \"warn\"\n"),
+    );
+    let kept = || {
+        [
+            CONFIG,
+            "own/bob-vote.key",
+            "own/bob.key",
+            "own/bob.crt",
+            "own/clients/client.key",
+            "bob.enrolment",
+        ]
+        .map(|it| bob.read(it))
+    };
+    let before = kept();
+    alice.run(INVITE);
+    bob.join(alice, "");
+    bob.run("setup join club.invitation");
+    assert_eq!((finish(&all), kept()), (first.clone(), before));
+    bob.run(&format!("config check --config {CONFIG}"));
+
+    bob.run("setup join club.invitation --address bob.example.org:9000");
+    bob.send("bob.enrolment", alice);
+    assert_eq!(finish(&all), first);
+    assert!(
+        bob.run("certs show own/bob.crt")["dns"]
+            .to_string()
+            .contains("bob.example.org")
+    );
+}
+
+#[test]
+fn mistakes_are_named() {
+    let [alice, bob] = &joined();
+    for (trustee, words, why) in [
+        (bob, "setup invite --trustees a,b", "--cluster is missing"),
+        (bob, "setup invite --trustees a,a", "named twice"),
+        (bob, &INVITE.replace('2', "3"), "threshold"),
+        (
+            alice,
+            &INVITE.replace("club", "other"),
+            "belongs to the cluster club",
+        ),
+        (bob, "setup join bob.enrolment", "not a valid invitation"),
+        (bob, "setup join club.invitation --name eve", "not for eve"),
+        (
+            bob,
+            "setup join club.invitation --name alice",
+            "another node.node_id",
+        ),
+        (
+            bob,
+            "setup join club.invitation --data-dir elsewhere",
+            "another node.data_dir",
+        ),
+        (
+            bob,
+            "setup join club.invitation --rpc-url https://a",
+            "no chain",
+        ),
+        (bob, "setup finish bob.enrolment", "--founder-dir"),
+        (alice, "setup finish alice.enrolment", "no enrolment of bob"),
+        (
+            bob,
+            "setup accept club.invitation",
+            "not a valid cluster file",
+        ),
+    ] {
+        is_refused(trustee.try_run(words), why);
+    }
+    assert!(!bob.home.path().join("founder").exists());
+}
+
+#[test]
+fn a_founder_cannot_change_the_terms_or_a_key_unnoticed() {
+    type Trick = fn(&Trustee);
+    let tricks: [(Trick, _); 5] = [
+        (
+            |alice| drop(alice.run(&INVITE.replace('2', "1"))),
+            "differ from your invitation",
+        ),
+        (
+            |alice| drop(alice.run(&format!("{INVITE} --silence ban"))),
+            "differ from your invitation",
+        ),
+        (
+            |alice| {
+                alice.run(&INVITE.replace("alice", "eve"));
+                Trustee::new("eve").join(alice, "");
+                alice.write("alice.enrolment", &alice.read("eve.enrolment"));
+            },
+            "differ from your invitation",
+        ),
+        (
+            |alice| drop(Trustee::new("bob").join(alice, "")),
+            "do not have your keys",
+        ),
+        (
+            |alice| {
+                let real = alice.read("bob.enrolment");
+                Trustee::new("bob").join(alice, "");
+                let fake = alice.read("bob.enrolment");
+                let csr = |text: &str| text.find("csr = ").expect("a request");
+                alice.write(
+                    "bob.enrolment",
+                    &[&real[..csr(&real)], &fake[csr(&fake)..]].concat(),
+                );
+            },
+            "TLS certificate",
+        ),
+    ];
+    for (trick, why) in tricks {
+        let [alice, bob] = &joined();
+        let before = bob.read(CONFIG);
+        trick(alice);
+        let finished = alice.run("setup finish alice.enrolment bob.enrolment");
+        alice.send("club.cluster", bob);
+        let accept =
+            |id: &str| bob.try_run(&format!("setup accept club.cluster --cluster-id {id}"));
+        is_refused(accept(finished["cluster_id"].as_str().expect("an id")), why);
+        is_refused(accept(&"ab".repeat(32)), "do not have the cluster id");
+        assert_eq!(bob.read(CONFIG), before);
+        assert!(!bob.home.path().join("own/bob.crt").exists());
+    }
+}
+
+#[test]
+fn revocations_take_effect_and_an_old_cluster_file_does_not_undo_them() {
+    let all = joined();
+    finish(&all);
+    let [alice, bob] = &all;
+    bob.write("old.cluster", &bob.read("club.cluster"));
+    let _node = bob.start();
+    bob.run("rules show");
+    bob.run("certs revoke own/clients/client.crt --dir own");
+    until("the client to be refused", || {
+        (bob.try_run("rules show").code != 0).then_some(())
+    });
+
+    alice.run("certs revoke founder/nodes/alice.crt --dir founder");
+    alice.run("setup finish alice.enrolment");
+    is_refused(alice.try_run("setup accept club.cluster"), "revoked");
+    alice.send("club.cluster", bob);
+    bob.write("alice.crt", &alice.read("own/alice.crt"));
+    for file in ["club.cluster", "old.cluster"] {
+        bob.run(&format!("setup accept {file}"));
+        for pair in [
+            "alice.crt --ca own/ca.crt",
+            "own/clients/client.crt --ca own/bob-clients-ca.crt",
+        ] {
+            is_refused(
+                bob.try_run(&format!("certs verify {pair} --crl own/bob-clients-ca.crl")),
+                "revoked",
+            );
+        }
+    }
+}
+
+#[test]
+fn the_flags_of_each_step_reach_the_rules_and_the_configuration() {
+    let home = Home::new();
+    home.run(&[
+        "setup",
+        "invite",
+        "--cluster",
+        "solo",
+        "--trustees",
+        "me",
+        "--threshold",
+        "1",
+        "--chain-id",
+        "1",
+        "--rpc-url",
+        "none",
+        "--rpc-ca-path",
+        "unused",
+        "--call-gas",
+        "300000",
+        "--dissent",
+        "outvote",
+        "--silence",
+        "ban",
+        "--vote-timeout-ms",
+        "7000",
+        "--settle-window-ms",
+        "8",
+        "--clock-skew-ms",
+        "900",
+        "--founder-dir",
+        "f",
+    ])
+    .expect(0);
+    let key = crate::common::run(&home, "keygen --kind ethereum -o mine.key");
+    home.run(&[
+        "setup",
+        "join",
+        "solo.invitation",
+        "--name",
+        "me",
+        "--address",
+        "me.example:1",
+        "--listen-addr",
+        "127.0.0.1:2",
+        "--rpc-url",
+        "https://a.example/S3CRET",
+        "--dir",
+        "d",
+        "--data-dir",
+        "state",
+        "--hybrid",
+        "--chain-key",
+        "mine.key",
+        "--chain-password-file",
+        "mine.key",
+    ])
+    .expect(0);
+    let finished = home
+        .run(&[
+            "setup",
+            "finish",
+            "me.enrolment",
+            "--founder-dir",
+            "f",
+            "--json",
+        ])
+        .expect(0)
+        .json();
+    home.run(&[
+        "setup",
+        "finish",
+        "--founder-dir",
+        "f",
+        "--rules",
+        "f/cluster.rules",
+    ])
+    .expect(0);
+    let id = finished["cluster_id"].as_str().expect("an id");
+    let accepted = home
+        .run(&[
+            "setup",
+            "accept",
+            "solo.cluster",
+            "--dir",
+            "d",
+            "--cluster-id",
+            id,
+        ])
+        .expect(0);
+    let said = accepted.stdout
+        + &crate::common::run(&home, "config check --config d/config.toml").to_string();
+    for wanted in [
+        "dissent: outvote, silence: ban",
+        "7000 ms, settle window 8 ms, clock skew 900 ms",
+        "300000 gas",
+        "127.0.0.1:2",
+        "/state",
+        "pbft",
+        key["address"].as_str().expect("an address"),
+    ] {
+        assert!(
+            said.contains(wanted) && !said.contains("S3CRET"),
+            "{wanted}: {said}"
+        );
+    }
+}
+
+/// Runs a command on a pseudo-terminal, and types these lines.
+fn answer(trustee: &Trustee, words: &str, lines: &str) -> String {
+    let mut command = trustee.home.command_of("python3");
+    command.args([
+        "-c",
+        "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)",
+    ]);
+    command
+        .arg(env!("CARGO_BIN_EXE_quorate"))
+        .args(words.split(' '));
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("Python");
+    // Ctrl-D ends a command that asks more than expected.
+    write!(child.stdin.take().expect("a pipe"), "{lines}\n\x04").expect("written");
+    let output = child.wait_with_output().expect("it ends");
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{said}");
+    said
+}
+
+#[test]
+fn a_terminal_is_asked_for_what_the_flags_do_not_say() {
+    let me = &Trustee::new("me");
+    let said = answer(me, "setup invite", "me\nclub\none\n1\nnone");
+    assert!(
+        said.contains("That is not valid") && said.contains("quorate setup join"),
+        "{said}"
+    );
+    answer(me, "setup join club.invitation", "me\nme.example:9000");
+    let finished = me.run("setup finish me.enrolment");
+    answer(
+        me,
+        "setup accept club.cluster",
+        finished["cluster_id"].as_str().expect("an id"),
+    );
+    me.run(&format!("config check --config {CONFIG}"));
+}

@@ -1,0 +1,9 @@
+//! The HTTP client with which a node calls other services: Ethereum endpoints, remote signers and
+//! webhooks. [`Endpoint`] is a URL that keeps its credentials out of messages, and [`Http`] sends
+//! the requests.
+
+mod client;
+mod endpoint;
+
+pub use client::{Answer, ClientCertificate, Http};
+pub use endpoint::{BadEndpoint, Endpoint};

@@ -1,0 +1,120 @@
+//! Makes the signatures that the engine asks for. Keys in memory sign at once. Every other key
+//! signs in a task, so that the engine never waits for a signer.
+
+use std::sync::Arc;
+
+use quorate_chain::Chain;
+use quorate_crypto::VerifyItem;
+use quorate_engine::{Event, Ticket};
+use quorate_protocol::Domain;
+use quorate_protocol::statement::KeyRole;
+use quorate_protocol::wire::SignedStatement;
+use tracing::Span;
+
+use super::{Driver, asked};
+use crate::watch::payments::Payments;
+
+type Signed = Result<SignedStatement, String>;
+
+/// A statement that is durable and waits for its signature.
+pub(super) struct Unsigned {
+    pub(super) ticket: Ticket,
+    pub(super) key: KeyRole,
+    pub(super) domain: Domain,
+    pub(super) statement: Vec<u8>,
+    /// What the chain key signs in addition.
+    pub(super) approves: Option<Vec<u8>>,
+    pub(super) span: Span,
+}
+
+impl Unsigned {
+    fn with(&mut self, signature: Vec<u8>) -> SignedStatement {
+        SignedStatement {
+            statement: std::mem::take(&mut self.statement),
+            signature,
+            approval: Vec::new(),
+        }
+    }
+
+    /// Adds the chain key's signature if one is wanted. The chain checks the account first.
+    async fn approve(
+        self,
+        mut result: Signed,
+        chain: Arc<dyn Chain>,
+        payments: Arc<Payments>,
+    ) -> Event {
+        if let (Some(message), Ok(signed)) = (self.approves, &mut result) {
+            let approved = asked::approved(chain.as_ref(), &message, std::mem::take(signed)).await;
+            payments.approved(&approved);
+            result = approved.map_err(|error| error.to_string());
+        }
+        Event::Signed {
+            ticket: self.ticket,
+            result,
+        }
+    }
+}
+
+impl Driver {
+    /// Signs the statements of one batch of effects.
+    pub(super) fn sign_all(&mut self) {
+        let (mut made, mut items) = (Vec::new(), Vec::new());
+        for mut it in std::mem::take(&mut self.unsigned) {
+            let key = match it.key {
+                KeyRole::Vote => self.ports.keys.vote.as_ref(),
+                KeyRole::Node => Some(&self.ports.keys.node),
+            };
+            let Some(key) = key else {
+                self.signed(it, Err("this node does not hold the vote key".into()));
+                continue;
+            };
+            if let Some(private) = key.in_memory() {
+                let signature = private.sign(it.domain, &it.statement);
+                items.push(VerifyItem {
+                    key: key.public_key().clone(),
+                    domain: it.domain,
+                    statement: it.statement.clone(),
+                    signature: signature.clone(),
+                });
+                made.push((it, signature));
+                continue;
+            }
+            let (key, verifier) = (key.clone(), self.ports.verifier.clone());
+            let (chain, payments) = (self.ports.chain.clone(), self.ports.payments.clone());
+            self.ask(it.span.clone(), async move {
+                let signature = key.sign(&*verifier, it.domain, &it.statement).await;
+                let result = signature.map(|signature| it.with(signature));
+                it.approve(result.map_err(|e| e.to_string()), chain, payments)
+                    .await
+            });
+        }
+        // A signature that faulty memory has damaged could reveal the key, and would get this
+        // trustee accused.
+        for ((mut it, signature), is_valid) in
+            made.into_iter().zip(self.ports.verifier.prewarm(items))
+        {
+            let result = match is_valid {
+                true => Ok(it.with(signature)),
+                false => {
+                    Err("the key made an invalid signature: check this machine's memory".into())
+                }
+            };
+            self.signed(it, result);
+        }
+    }
+
+    fn signed(&mut self, it: Unsigned, result: Signed) {
+        if it.approves.is_some() {
+            let (chain, payments) = (self.ports.chain.clone(), self.ports.payments.clone());
+            self.ask(it.span.clone(), it.approve(result, chain, payments));
+        } else {
+            self.own.push_back((
+                Event::Signed {
+                    ticket: it.ticket,
+                    result,
+                },
+                it.span,
+            ));
+        }
+    }
+}

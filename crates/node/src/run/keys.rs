@@ -1,0 +1,83 @@
+//! Opens the keys that a configuration names, and compares them with the rules.
+
+use quorate_chain::ethereum::check_keys;
+use quorate_protocol::{NodeId, Rules};
+use quorate_signer::{AccountKey, KeySource, SignError};
+
+use crate::config::Config;
+use crate::run::parts::StartError;
+use crate::shared::keys::Keys;
+
+/// Reads key files and prepares signers, without contacting any signer.
+///
+/// # Errors
+/// [`StartError`] if a file or a setting is unusable, or if a file holds another trustee's key.
+pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
+    let (own, sources, state) = (&config.node.node_id, &config.keys, &config.node.data_dir);
+    let member = rules
+        .member(own)
+        .ok_or_else(|| StartError::NotAMember(own.clone()))?;
+    let vote = |source: &KeySource| source.statement_key(&member.vote_key, state);
+    let chain = |source: &KeySource| source.account_key(member.chain_address, state);
+    let keys = Keys {
+        vote: sources.vote.as_ref().map(vote).transpose()?,
+        node: sources.node.statement_key(&member.node_key, state)?,
+        chain: sources.chain.as_ref().map(chain).transpose()?,
+        wallet: if config.chain.submit {
+            open_wallet(config)?
+        } else {
+            None
+        },
+    };
+    compare(&keys, rules, own)?;
+    Ok(keys)
+}
+
+pub(crate) fn open_wallet(config: &Config) -> Result<Option<AccountKey>, StartError> {
+    let open =
+        |source: &KeySource| source.account_key(config.chain.wallet_address, &config.node.data_dir);
+    Ok(config.chain.wallet.as_ref().map(open).transpose()?)
+}
+
+/// Checks that these are the keys that the rules name for this trustee.
+pub(crate) fn compare(keys: &Keys, rules: &Rules, own: &NodeId) -> Result<(), StartError> {
+    let member = rules
+        .member(own)
+        .ok_or_else(|| StartError::NotAMember(own.clone()))?;
+    let pairs = [
+        ("node", Some(&keys.node), &member.node_key),
+        ("vote", keys.vote.as_ref(), &member.vote_key),
+    ];
+    for (key, found, ruled) in pairs {
+        if found.is_some_and(|found| found.public_key() != ruled) {
+            return Err(StartError::WrongKey {
+                key,
+                node_id: own.clone(),
+            });
+        }
+    }
+    Ok(check_keys(
+        rules,
+        own,
+        keys.chain.as_ref(),
+        keys.wallet.as_ref(),
+    )?)
+}
+
+/// Decides what the check of a key means for a start. A signer that holds another key is an error.
+/// An unavailable signer is not, because the node can do everything else meanwhile.
+pub(crate) fn tolerate_outage<T>(
+    name: &str,
+    checked: Result<T, SignError>,
+) -> Result<(), StartError> {
+    match checked {
+        Ok(_) => {}
+        Err(error @ SignError::WrongKey(_)) => {
+            return Err(StartError::Signer(error.of(&name).into()));
+        }
+        Err(why) => {
+            tracing::warn!(key = name, %why, "chain.signer_away: the node keeps asking the signer")
+        }
+    }
+    Ok(())
+}

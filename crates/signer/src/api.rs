@@ -1,0 +1,109 @@
+//! Defines the [`Signer`] trait, and implements it for keys that were read from files.
+
+use std::fmt;
+
+use async_trait::async_trait;
+use quorate_crypto::{EthereumKey, SigningKey};
+use quorate_protocol::PublicKey;
+use quorate_protocol::evm::ChainAddress;
+
+/// The algorithm of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Curve {
+    /// For vote keys and node keys.
+    Ed25519,
+    /// For chain keys and gas wallets.
+    Secp256k1,
+}
+
+/// The public half of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// The public key of a vote key or a node key.
+    Key(PublicKey),
+    /// The address of a chain key or a gas wallet.
+    Address(ChainAddress),
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key(key) => write!(f, "{:.64}", hex::encode(&key.bytes)),
+            Self::Address(address) => address.fmt(f),
+        }
+    }
+}
+
+/// Why there is no signature. The text never contains a PIN or another credential.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SignError {
+    /// The signer cannot be reached, or refuses to sign. It may work later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The signer works, but does not hold the expected key.
+    #[error("{0}")]
+    WrongKey(String),
+}
+
+impl SignError {
+    /// Says which signer has failed.
+    #[must_use]
+    pub fn of(self, signer: &dyn fmt::Display) -> Self {
+        match self {
+            Self::Unavailable(why) => Self::Unavailable(format!("{signer}: {why}")),
+            Self::WrongKey(why) => Self::WrongKey(format!("{signer}: {why}")),
+        }
+    }
+}
+
+/// A place that holds one private key. No method blocks the calling thread, and the caller may
+/// drop a future that takes too long.
+#[async_trait]
+pub trait Signer: Send + Sync {
+    /// Where the key is, without any credential.
+    fn place(&self) -> String;
+
+    /// Asks for the public half of the key.
+    ///
+    /// # Errors
+    /// [`SignError`].
+    async fn identity(&self) -> Result<Identity, SignError>;
+
+    /// Signs a message. An Ed25519 key signs the message itself. A secp256k1 key signs its
+    /// Keccak-256 and returns r and s with 32 bytes each, where s may be in either half. The result
+    /// is not verified yet.
+    ///
+    /// # Errors
+    /// [`SignError`].
+    async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError>;
+}
+
+#[async_trait]
+impl Signer for SigningKey {
+    fn place(&self) -> String {
+        "a key file".into()
+    }
+
+    async fn identity(&self) -> Result<Identity, SignError> {
+        Ok(Identity::Key(self.public_key()))
+    }
+
+    async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        Ok(self.sign_tagged(message))
+    }
+}
+
+#[async_trait]
+impl Signer for EthereumKey {
+    fn place(&self) -> String {
+        "a key file".into()
+    }
+
+    async fn identity(&self) -> Result<Identity, SignError> {
+        Ok(Identity::Address(self.address()))
+    }
+
+    async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        Ok(Self::sign(self, message)[..64].to_vec())
+    }
+}

@@ -1,0 +1,24 @@
+//! Signs with keys that are in files, in PKCS#11 tokens, in AWS KMS or in a Web3Signer.
+//!
+//! Each of these places implements [`Signer`], and a [`KeySource`] says which one to open. Other
+//! crates sign through [`StatementKey`] and [`AccountKey`]. Those types verify every signature,
+//! limit the wait for it, and record the signer's [`Condition`].
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
+)]
+
+mod api;
+mod ecdsa;
+mod key;
+mod kms;
+mod pkcs11;
+mod source;
+mod web3signer;
+
+pub use api::{Curve, Identity, SignError, Signer};
+pub use key::{AccountKey, Condition, Key, StatementKey};
+pub use kms::{Kms, KmsUri};
+pub use pkcs11::{Token, TokenUri};
+pub use source::{KeySource, KeyUri, OpenError};
+pub use web3signer::Web3SignerAt;

@@ -1,0 +1,140 @@
+//! Opens a session and logs in, with at most one attempt for a wrong PIN.
+//!
+//! Tokens lock or erase themselves after a few wrong PINs, and a service manager restarts a node
+//! many times a minute. So a marker file is made durable before each login, and removed only when
+//! the token has not counted a wrong PIN. While the marker exists, no login is tried.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error, RvError};
+use cryptoki::session::{Session, SessionState, UserType};
+use cryptoki::slot::{Slot, TokenInfo};
+use quorate_crypto::file;
+
+use super::TokenUri;
+use crate::SignError::{self, Unavailable};
+
+/// A process initialises each module once, and never unloads it.
+static MODULES: Mutex<BTreeMap<PathBuf, Pkcs11>> = Mutex::new(BTreeMap::new());
+
+const MARKER: &str = "A login to a PKCS#11 token failed or was interrupted. Quorate does not try \
+     again while this file exists.\nCorrect the PIN first, because the token may lock itself.\n";
+
+fn module(path: &Path) -> Result<Pkcs11, SignError> {
+    let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(module) = modules.get(path) {
+        return Ok(module.clone());
+    }
+    let module = Pkcs11::new(path)?;
+    match module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
+        // Two paths can lead to one library.
+        Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(modules.entry(path.to_owned()).or_insert(module).clone())
+}
+
+/// Finds the one token that the URI names. A PIN must never be sent to another token.
+fn token(module: &Pkcs11, uri: &TokenUri) -> Result<(Slot, TokenInfo), SignError> {
+    let slots = module.get_slots_with_token()?.into_iter();
+    let tokens = slots.filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)));
+    let tokens = tokens.filter(|(_, token)| token.token_initialized());
+    let (mut named, others): (Vec<_>, Vec<_>) =
+        tokens.partition(|(slot, token)| uri.matches(*slot, token));
+    let labels: Vec<_> = others.iter().map(|(_, token)| token.label()).collect();
+    match named.pop() {
+        Some(token) if named.is_empty() => Ok(token),
+        Some(_) => Err(Unavailable(
+            "several tokens match: add token= or serial= to the URI".into(),
+        )),
+        None => Err(Unavailable(format!(
+            "the token is not present, or this user cannot access it. The module offers {labels:?}"
+        ))),
+    }
+}
+
+pub(super) fn log_in(uri: &TokenUri, state: Option<&Path>) -> Result<Session, SignError> {
+    let module = module(&uri.module)?;
+    let (slot, token) = token(&module, uri)?;
+    // A node only signs. Commands, which have no state directory, may also generate keys.
+    let session = match state.is_some() || token.write_protected() {
+        true => module.open_ro_session(slot)?,
+        false => module.open_rw_session(slot)?,
+    };
+    // Other threads and `quorate doctor` must see the result of this attempt before their own.
+    let dir = state.map(lock).transpose()?;
+    let now = session.get_session_info()?.session_state();
+    if matches!(now, SessionState::RoUser | SessionState::RwUser) {
+        return Ok(session);
+    }
+    if token.user_pin_locked() {
+        return Err(Unavailable(
+            "the token has locked its PIN: have its security officer reset it".into(),
+        ));
+    }
+    let name = token
+        .serial_number()
+        .chars()
+        .filter(char::is_ascii_alphanumeric);
+    let marker = state.map(|dir| dir.join(format!("pin-refused-{}", String::from_iter(name))));
+    let refused = |why: &str| {
+        let then = marker.as_ref().map_or("repeat the command".into(), |it| {
+            format!("delete {}", it.display())
+        });
+        Unavailable(format!(
+            "{why}. The PIN is not tried again, because the token could lock itself. Make sure \
+             that {} holds the right PIN, and then {then}",
+            uri.pin_file.display()
+        ))
+    };
+    let pin = uri.pin().map_err(Unavailable)?;
+    if let Some(marker) = &marker {
+        if marker.exists() {
+            return Err(refused(
+                "the token refused the PIN earlier, or that login was interrupted",
+            ));
+        }
+        file::write_new(marker, MARKER.as_bytes(), file::PUBLIC).map_err(unrecorded)?;
+    }
+    let result = match session.login(UserType::User, Some(&pin)) {
+        Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
+        Err(Error::Pkcs11(code, _)) if !is_outage(code) => {
+            return Err(refused(&format!("the token refused the PIN ({code:?})")));
+        }
+        Err(error) => Err(error.into()),
+    };
+    if let Some((marker, dir)) = marker.zip(dir) {
+        fs::remove_file(marker)
+            .and_then(|()| dir.sync_all())
+            .map_err(unrecorded)?;
+    }
+    result
+}
+
+/// Whether the login did not reach the token. Any other error counts as a wrong PIN, because
+/// modules do not all report one with the code that the standard gives.
+fn is_outage(code: RvError) -> bool {
+    matches!(
+        code,
+        RvError::DeviceError
+            | RvError::DeviceRemoved
+            | RvError::TokenNotPresent
+            | RvError::SessionClosed
+            | RvError::SessionHandleInvalid
+            | RvError::SessionCount
+    )
+}
+
+fn lock(dir: &Path) -> Result<File, SignError> {
+    file::create_private_dir(dir).map_err(unrecorded)?;
+    let locked = File::open(dir).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(|error| unrecorded(format!("{}: {error}", dir.display())))
+}
+
+fn unrecorded(error: impl std::fmt::Display) -> SignError {
+    Unavailable(format!("the login cannot be recorded: {error}"))
+}

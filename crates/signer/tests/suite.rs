@@ -1,0 +1,67 @@
+//! What every signer must do.
+
+use futures_util::future::join_all;
+use quorate_crypto::verify::signer_of;
+use quorate_crypto::{Ed25519Verifier, EthereumKey};
+use quorate_protocol::statement::MAX_STATEMENT_LEN;
+use quorate_protocol::{Domain, Verifier as _};
+use quorate_signer::{AccountKey, Condition, SignError, StatementKey};
+
+/// So many that a signer which does not normalise s returns a high one.
+fn messages() -> impl Iterator<Item = Vec<u8>> {
+    (0..32).chain([MAX_STATEMENT_LEN]).map(|len| vec![7; len])
+}
+
+pub(crate) fn stranger() -> EthereumKey {
+    EthereumKey::from_bytes(&[2; 32]).unwrap()
+}
+
+pub(crate) async fn statements(key: &StatementKey) {
+    assert_eq!(key.key().check().await, Ok(()));
+    join_all(messages().map(async |it| {
+        let signature = key.sign(&Ed25519Verifier, Domain::Vote, &it).await.unwrap();
+        let is_valid = |domain| Ed25519Verifier.verify(key.public_key(), domain, &it, &signature);
+        assert!(is_valid(Domain::Vote) && !is_valid(Domain::Decision));
+    }))
+    .await;
+}
+
+pub(crate) async fn payments(key: &AccountKey) {
+    assert_eq!(key.key().check().await, Ok(()));
+    join_all(messages().map(async |it| {
+        assert_eq!(
+            signer_of(&it, &key.sign(&it).await.unwrap()),
+            Some(key.address())
+        );
+    }))
+    .await;
+}
+
+/// `key` expects an address that its signer does not sign for.
+pub(crate) async fn impostor(key: &AccountKey) {
+    for error in [
+        key.key().check().await.unwrap_err(),
+        key.sign(b"pay").await.unwrap_err(),
+    ] {
+        let SignError::WrongKey(why) = error else {
+            panic!("{error:?}")
+        };
+        assert!(
+            why.contains(&key.address().to_string()) && why.contains(&key.key().place()),
+            "{why}"
+        );
+    }
+}
+
+/// `key` has a signer that does not work, for the reason `words`.
+pub(crate) async fn outage(key: &AccountKey, words: &str) {
+    let error = key.sign(b"pay").await.unwrap_err();
+    assert_eq!(key.key().condition(), Condition::Failing(error.clone()));
+    let SignError::Unavailable(why) = error else {
+        panic!("{error:?}")
+    };
+    assert!(
+        why.contains(words) && why.contains(&key.key().place()) && !why.contains("S3CRET"),
+        "{why}"
+    );
+}
