@@ -120,7 +120,7 @@ fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     assert_eq!(anvil.balance(payee.parse().expect("an address")), 12);
     // A node finds a payment's transaction by a hash that depends on call_gas.
     for tx_id in ["first", "second"] {
-        alice.until(&format!("status {tx_id} --json"), "\"chain_tx_hash\": \"0x");
+        alice.until(&format!("status {tx_id}"), "transaction 0x");
     }
 }
 
@@ -142,7 +142,7 @@ fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
     tokens.iter().for_each(|it| it.set(TokenFault::Slow, false));
 
     for (fault, why) in [
-        (TokenFault::Hanging, "no answer within"),
+        (TokenFault::Hanging, "no answer within 10 s"),
         (TokenFault::Absent, "DeviceRemoved"),
         (TokenFault::Corrupt, "not valid"),
     ] {

@@ -49,8 +49,8 @@ pub(super) fn too_little_gas(safe: &Safe, what: &str, needs: u64, is_delivered: 
     let advised = (safe.call_gas + needs.saturating_sub(signed)).next_multiple_of(50_000) + 50_000;
     format!(
         "{what} takes about {needs} gas at this network's prices, and call_gas = {} makes the \
-         trustees sign for only {signed}. {consequence}. A cluster made with `rules init \
-         --call-gas {advised}` or more has enough",
+         trustees sign for only {signed}. {consequence}. To sign for enough, give \
+         `--call-gas {advised}` or more when you create the rules or propose new ones",
         safe.call_gas
     )
 }

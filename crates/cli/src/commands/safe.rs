@@ -91,7 +91,7 @@ pub(crate) async fn run(args: SafeArgs, out: Out) -> Outcome {
         safe.account, safe.chain_id
     ));
     out.line(format!(
-        "Next, each trustee runs `quorate run --config FILE` and `quorate chain check --config \
+        "Next, each trustee starts its node and runs `quorate chain check --config \
          {}`. Send money to the account only after that check passes. On Ethereum, a new account \
          becomes final after about 15 minutes",
         path.display()

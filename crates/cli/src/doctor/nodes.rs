@@ -128,6 +128,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             "transactions_unrecorded"
             | "vote_requests_unrecorded"
             | "paused"
+            | "signer_slow"
             | "webhook_failing"
             | "address_book_invalid" => Level::Warn,
             // The checks of the chain and of the trustees report the other warnings.
@@ -136,6 +137,7 @@ fn one(node: &Seen, findings: &mut Findings) {
         let found = format!("{}: {}", warning.cause, warning.detail);
         let page = match warning.cause.as_str() {
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
+            "signer_slow" => "keys",
             "webhook_failing" => "notifications",
             "address_book_invalid" => "approvals",
             _ => "operations",

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use prost::Message as _;
+
 use super::{Change, Rules};
 use crate::evm::Safe;
 use crate::ids::NodeId;
-use crate::statement::{DecisionBody, parse};
-use crate::wire::{DissentPolicy, RulesDocument, SilencePolicy};
+use crate::wire::{DecisionStatement, DissentPolicy, RulesDocument, SilencePolicy};
 
 /// The values that may differ between epochs, other than the members and t. A ballot keeps those of
 /// the epoch in which it opened. The clock skew is not among them, because the log's time depends
@@ -101,7 +102,7 @@ impl Rules {
     pub fn safe_at(self: &Arc<Self>, nonce: u64) -> Option<&Safe> {
         let handover_nonce = |rules: &Self| {
             let decision = rules.link.justification.as_ref()?.decisions.first()?;
-            let (_, body) = parse::<DecisionBody>(&decision.statement).ok()?;
+            let body = DecisionStatement::decode(&*decision.statement).ok()?;
             Some(body.reservation?.nonce)
         };
         let mut epochs = self.history();
