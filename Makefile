@@ -145,7 +145,7 @@ sbom: ## Write the software bill of materials to target/quorate.cdx.json (Cyclon
 	tools/sbom
 
 .PHONY: release
-release: ## Build quorate and quorate-node reproducibly, into target/dist
+release: ## Build quorate, quorate-node and the Debian package reproducibly, into target/dist
 	@tools/setup build
 	tools/release
 
@@ -162,6 +162,12 @@ browser: build-tested ## Test the web pages and the HTTP API in Chromium, and sa
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/requests.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+
+.PHONY: deploy-test
+deploy-test: build-tested ## Follow docs/deploy.md with the Debian package, and check the Helm chart
+	@tools/setup deploy
+	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH python3 -B tools/deploy/test_page.py $(QUORATE) $(TOOLS)
+	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH $(TOOLS)/moto/bin/python -B tools/deploy/test_chart.py $(QUORATE)
 
 .PHONY: trace
 trace: build-tested ## Run four transactions with a real Jaeger, and check their traces
@@ -255,6 +261,13 @@ bench-against: ## Compare CPU time, throughput and disk use with the earlier ver
 	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --profile measure --target-dir target -p quorate-cli
 	cargo build --locked --profile measure -p quorate-cli
 	tools/bench-against $(TARGET)/$(OLD_COMMIT)/target/measure/quorate $(TARGET)/measure/quorate
+
+.PHONY: bench-keys
+bench-keys: ## Compare keys in SoftHSM with keys in files on the cluster of `make bench`, in alternating runs
+	@tools/setup cluster signers
+	cargo build --locked --profile measure -p quorate-cli
+	tools/bench-against $(TARGET)/measure/quorate $(TARGET)/measure/quorate --softhsm vote
+	tools/bench-against $(TARGET)/measure/quorate $(TARGET)/measure/quorate --softhsm vote,node
 
 .PHONY: bench-sizes
 bench-sizes: ## Measure the CPU time that one node needs for a ballot in clusters of 5, 10 and 20 nodes

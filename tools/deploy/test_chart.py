@@ -1,0 +1,118 @@
+"""Renders the Helm chart as docs/kubernetes.md says, and runs a node with the files of its pod.
+
+    test_chart.py QUORATE
+
+No Kubernetes cluster is involved.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import contextmanager, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+
+import yaml
+from ports import free_port
+
+ROOT = Path(__file__).resolve().parents[2]
+QUORATE = Path(sys.argv[1]).resolve()
+HEALTH = free_port()
+MORE = {
+    "policy": (ROOT / "crates/node/config/policy.toml").read_text(),
+    "addressBook": '[payees]\nacme = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"\n',
+    "config": {"chain": {"max_requests_per_day": 3_000_000, "audit_first": False}},
+}
+
+
+def shell(command):
+    return subprocess.check_output(["bash", "-ec", command], text=True, timeout=120)
+
+
+def from_page(start):
+    page = (ROOT / "docs/kubernetes.md").read_text().replace("\\\n", "")
+    return re.search(rf"^ *{start} (.*)", page, re.MULTILINE)[1]
+
+
+def render():
+    shell("quorate setup invite --cluster treasury --trustees bob -t 1 --chain-id 1 --rpc-url none")
+    shell(f"RPC_URL=http://127.0.0.1:{free_port()}; quorate setup join {from_page('quorate setup join')}")
+    cluster_id = json.loads(shell("quorate setup finish bob.enrolment --json"))["cluster_id"]
+    shell(f"CLUSTER_ID={cluster_id}; quorate setup accept {from_page('quorate setup accept')}")
+    Path("more.json").write_text(json.dumps(MORE))
+    Path("packaging").symlink_to(ROOT / "packaging")
+    release, arguments = from_page("helm install").split(" ", 1)
+    shell(f"helm lint --strict --kube-version 1.30.0 {arguments}")
+    rendered = shell(f"helm template {release} {arguments} -f more.json")
+    assert "PRIVATE KEY" not in rendered
+    return {it["kind"]: it for it in yaml.safe_load_all(rendered)}
+
+
+def mount(objects, container):
+    """Puts the pod's volumes under ./pod, and moves the paths of the configuration there."""
+    mounts = {it["name"]: Path("pod" + it["mountPath"]).resolve() for it in container["volumeMounts"]}
+    for path in mounts.values():
+        path.mkdir(parents=True)
+    for name, text in objects["ConfigMap"]["data"].items():
+        (mounts["config"] / name).write_text(text.replace('= "/', f'= "{Path.cwd()}/pod/'))
+    for file in re.findall(r"--from-file=(\S+)", shell(f"echo {from_page('kubectl create secret')}")):
+        shutil.copy(file, mounts["secret"])
+    shutil.rmtree("bob")
+    return mounts
+
+
+def get(path):
+    connection = HTTPConnection("127.0.0.1", HEALTH, timeout=30)
+    connection.request("GET", path)
+    answer = connection.getresponse()
+    return answer.status, answer.read().decode()
+
+
+@contextmanager
+def running(config, is_as_wanted):
+    # A log outside the volume stands in for the peers, who would remember the node's earlier start.
+    settings = [f"node.health_addr=127.0.0.1:{HEALTH}", "storage.coordinator=embedded", "storage.embedded_dir=peers"]
+    command = [QUORATE, "run", "--config", config, "--listen-addr", "127.0.0.1:0", "--log-level", "off"]
+    node, deadline, ready = subprocess.Popen(command + [f"--set={it}" for it in settings]), time.monotonic() + 120, ""
+    try:
+        while not ('"cause"' in ready and is_as_wanted(ready)):
+            assert time.monotonic() < deadline and node.poll() is None, ready
+            time.sleep(0.1)
+            with suppress(OSError):
+                _, ready = get("/ready")
+        yield
+    finally:
+        node.kill()
+        node.wait()
+
+
+def check():
+    objects = render()
+    (container,) = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    mounts, config = mount(objects, container), "pod" + container["args"][-1]
+    checked = shell(f"quorate config check --config {config}")
+    print(*re.findall(r"^ok +the .*", checked, re.MULTILINE), sep="\n")
+    assert "the policy's rules" in checked and "3000000" in checked
+
+    with running(config, lambda ready: "not_in_service" not in ready):
+        assert list(mounts["data"].rglob("journal.db")), "the journal is on the persistent volume"
+    shutil.rmtree(mounts["data"])
+    with running(config, lambda ready: "signing_stopped" in ready):
+        for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+            assert get(container[probe]["httpGet"]["path"])[0] == 200, f"{probe} fails in a quarantine"
+    assert objects["Service"]["spec"]["publishNotReadyAddresses"]
+    print("the chart's configuration passes `config check`, and its probes pass in a quarantine")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as home:
+        path = f"{QUORATE.parent}:{os.environ['PATH']}"
+        os.environ.clear()
+        os.environ.update(HOME=home, PATH=path)
+        os.chdir(home)
+        check()

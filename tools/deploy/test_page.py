@@ -1,0 +1,134 @@
+"""Builds the Debian package, and follows docs/deploy.md with it, word for word.
+
+    test_page.py QUORATE TOOLS [--directories]
+
+As root, each trustee has its own network namespace and installs the package into its own copy of
+the system directories. Otherwise, or with --directories, each has only a directory, and the page's
+paths and addresses are replaced.
+
+A command begins with `NAME# ` for one trustee, or with `each# ` for the five founding trustees.
+What people do in between stands in comments: `<!-- alice sends FILE to each -->`, and
+`<!-- each funds WORDS -->` for the address that `setup accept` has printed after those words.
+"""
+
+import json
+import re
+import runpy
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import machines
+from ports import free_port
+
+ROOT = Path(__file__).resolve().parents[2]
+FOUNDERS = ["alice", "bob", "carol", "dave", "erin"]
+PAYEE = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
+ONLY_LOOKS = re.compile(r"systemctl status|quorate (doctor|chain check|inbox|status|rules (diff|export))")
+difference = runpy.run_path(str(ROOT / "tools/session"))["difference"]
+
+
+class Reader:
+    def __init__(self, servers, tools):
+        self.servers, self.said = servers, dict.fromkeys(servers, "")
+        chain, port = servers["chain"], free_port()
+        self.url = f"{chain.ip}:{port}"
+        chain.serve(
+            f"{shutil.which('anvil')} --host {chain.ip} --port {port} --init {tools}/safe-genesis.json"
+            f" --chain-id 11155111 --block-time 1 --slots-in-an-epoch 1 --timestamp {int(time.time())}"
+        )
+        self.rpc("eth_chainId")
+        self.tell_all(RPC_URL=f"http+insecure://{self.url}", PAYEE=PAYEE)
+
+    def tell_all(self, **variables):
+        for server in self.servers.values():
+            server.env |= variables
+
+    def rpc(self, method, *params):
+        body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
+        curl = "curl -s --retry 60 --retry-delay 1 --retry-connrefused -H 'content-type: application/json'"
+        return json.loads(self.servers["chain"].must(f"{curl} -d '{body}' {self.url}"))["result"]
+
+    def named(self, who):
+        return [self.servers[name] for name in (FOUNDERS if who == "each" else who.split(","))]
+
+    def type(self, server, command, shown):
+        deadline = time.monotonic() + 120
+        while True:
+            code, said = server.run(command)
+            wrong = difference(code, said.splitlines(), shown)
+            if not wrong or time.monotonic() > deadline or not (code == 3 or ONLY_LOOKS.match(command)):
+                break
+            time.sleep(0.3)
+        print(f"{server.name}#", *command.split(), flush=True)
+        assert not wrong, f"{wrong}\n{said}"
+        self.said[server.name] += said
+        if found := re.search(r"^cluster id +(\w+)", said, re.MULTILINE):
+            self.tell_all(CLUSTER_ID=found[1])
+
+    def act(self, server, verb, rest):
+        if verb == "funds":
+            address = re.search(rf"{rest},? (0x\w+)", self.said[server.name])[1]
+            self.rpc("anvil_setBalance", address, hex(10**18))
+            return
+        name, receivers = rest.replace("$NAME", server.name).split(" to ")
+        text = (server.home / name).read_text()
+        assert "PRIVATE KEY" not in text and self.url not in text, f"{name} holds a secret"
+        for receiver in self.named(receivers):
+            (receiver.home / name).write_text(text)
+
+    def follow(self, page):
+        parts = r"^<!-- (\w+) (sends|funds) (.*?) -->|^```console\n(.*?)^```"
+        for who, verb, rest, block in re.findall(parts, page, re.MULTILINE | re.DOTALL):
+            for server in self.named(who) if who else []:
+                self.act(server, verb, rest)
+            steps = re.split(r"^([\w,]+)# ", block.replace("\\\n", ""), flags=re.MULTILINE)[1:]
+            for names, step in zip(steps[::2], steps[1::2], strict=True):
+                command, *shown = step.splitlines()
+                for server in self.named(names):
+                    self.type(server, command, shown)
+
+
+def check_installation(server):
+    server.must("systemd-analyze verify --recursive-errors=no --man=no quorate.service")
+    as_node = "setpriv --reuid quorate --regid quorate --init-groups"
+    server.must(f"{as_node} test -r /etc/quorate/$NAME-vote.key")
+    for private in ("$NAME-clients-ca.key", "clients/operator.key"):
+        server.must(f"test -r /etc/quorate/{private}; {as_node} test ! -r /etc/quorate/{private}")
+    server.must("zgrep -q invitation /usr/share/man/man1/quorate-setup-join.1.gz")
+    server.must(". /usr/share/bash-completion/completions/quorate; complete -p quorate")
+    assert "was not restarted" in server.must("dpkg -i quorate_*.deb")
+    server.must("dpkg --purge quorate; test ! -e /usr/bin/quorate; test -s /etc/quorate/$NAME-chain.key")
+
+
+def main():
+    quorate, tools, *flags = sys.argv[1:]
+    isolated = flags != ["--directories"] and machines.can_isolate()
+    # The threshold is in tenths. A service without a sandbox has an exposure of 9.6.
+    analyse = ["systemd-analyze", "security", "--offline=true", "--threshold=15"]
+    print(subprocess.check_output([*analyse, ROOT / "packaging/debian/quorate.service"], text=True).splitlines()[-1])
+    with ExitStack() as stack:
+        root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True)))
+        package = Path(subprocess.check_output([ROOT / "tools/deb", quorate, root, "-Znone"], text=True).strip())
+        servers = machines.start(["chain", *FOUNDERS, "frank"], root, stack, isolated)
+        for server in servers.values():
+            (server.home / package.name).symlink_to(package)
+        reader = Reader(servers, tools)
+        try:
+            reader.follow((ROOT / "docs/deploy.md").read_text())
+        except AssertionError:
+            for log in root.glob("*/node.log"):
+                print(log, *log.read_text().splitlines()[-10:], sep="\n")
+            raise
+        assert int(reader.rpc("eth_getBalance", PAYEE, "latest"), 16) == 3 * 10**15, "each payment arrives once"
+        if isolated:
+            check_installation(servers["bob"])
+    print(f"docs/deploy.md works, with a {'network namespace' if isolated else 'directory'} for each trustee")
+
+
+if __name__ == "__main__":
+    main()
