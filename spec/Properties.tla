@@ -1,0 +1,90 @@
+----------------------------- MODULE Properties -----------------------------
+(* What the protocol guarantees while fewer than 2t - N trustees lie. The    *)
+(* properties that need a record of the past or fairness are in the models.  *)
+EXTENDS Quorate
+
+EveryBallot(Holds(_, _, _)) == \A s \in Range(log) : \A id \in Ids(s) : Holds(s, id, s.ballots[id])
+Signed(kinds) == {it \in UNION Range(signed) : it.kind \in kinds}
+Proofs(kind) == {it \in Signed({kind}) : IsQuorum(Signers(it), it.rules)}
+
+IdType == [tx : STRING, try : Nat, change : BOOLEAN]
+ValueType == [what : STRING, again : STRING]
+RequestType == [tx : STRING, value : ValueType, expiry : Int]
+
+IsStatement(it) ==
+    CASE it.kind = "answer" -> it.request \in RequestType /\ it.approves \in BOOLEAN
+      [] it.kind = "vote" -> it.id \in IdType /\ it.choice \in ValueType /\ it.time \in Int
+      [] it.kind = "decision" -> it.id \in IdType /\ it.value \in ValueType /\ it.nonce >= NoNonce
+      [] it.kind = "abort" -> it.id \in IdType /\ it.state \in AbortedStates
+      [] it.kind = "observation" -> it.id \in IdType /\ it.outcome \in Outcomes /\ it.nonce \in Nat
+
+IsBallot(s, id, b) ==
+    /\ id \in IdType /\ b.rules \in Digests /\ b.state \in States
+    /\ Voters(b) \subseteq Members(b.rules)
+    /\ b.counted \cup DOMAIN b.second \subseteq Voters(b)
+    /\ b.lies \subseteq Voters(b) \X {"DOUBLE_VOTING", "MINORITY_VOTE"}
+    /\ {b.value, b.requested} \cup VotedValues(b) \cup Range(b.second) \subseteq ValueType
+    /\ b.nonce \in NoNonce..s.nextNonce - 1 /\ b.round \in Nat
+    /\ b.outcome \in Outcomes \cup {""}
+    /\ {b.proven, b.givenUp, b.superseded} \subseteq BOOLEAN
+
+TypeOK ==
+    /\ chain \in Seq([id : IdType, value : ValueType, succeeded : BOOLEAN])
+    /\ \A it \in UNION Range(signed) : IsStatement(it)
+    /\ \A n \in Honest : forgotten[n] \subseteq signed[n]
+    /\ EveryBallot(IsBallot)
+    /\ \A s \in Range(log) :
+           /\ s.rules \in Digests /\ s.changing \in Ids(s) \cup {NoId}
+           /\ s.banned \cup DOMAIN s.proposals \subseteq Members(s.rules)
+           /\ s.requests \subseteq RequestType
+           /\ s.approvals \subseteq Members(s.rules) \X s.requests
+           /\ \A r \in s.releases : r.request \in s.requests /\ r \in s.history
+
+\* Nothing is submitted unless t trustees have signed votes for that very value.
+SubmittedHasVotes ==
+    EveryBallot(LAMBDA s, id, b : IsDecided(b) =>
+        IsQuorum({n \in Voters(b) : /\ b.first[n].choice = b.value
+                                    /\ n \in Signers(Vote(id, b.rules, b.value, b.first[n].time))},
+                 b.rules))
+
+\* No tx_id is paid twice, across all its nonces, its tries, and the ballots that repeat it.
+PaidOnce ==
+    LET Debt(tx) == IF tx.value.again = "" THEN tx.id.tx ELSE tx.value.again
+    IN \A j, k \in Paid : Debt(chain[j]) = Debt(chain[k]) => j = k
+
+\* These proofs need not be in any log. It is enough that somebody could assemble them.
+NoCertificateBesideAbort == \A d \in Proofs("decision"), a \in Proofs("abort") : d.id # a.id
+
+\* A ballot that a log has aborted, as Byzantine or otherwise, is never submitted in that log.
+AbortedIsNeverSubmitted ==
+    EveryBallot(LAMBDA s, id, b :
+        IsDecided(b) => \A state \in AbortedStates : Abort(id, b.rules, state) \notin s.history)
+
+NoHonestDoubleVoter ==
+    EveryBallot(LAMBDA s, id, b : \A n \in Honest : <<n, "DOUBLE_VOTING">> \notin b.lies)
+
+\* Under `abort`, a dissent that came in time stops the ballot, unless its author was banned for
+\* something else.
+DissentStopsBallot ==
+    EveryBallot(LAMBDA s, id, b : IsDecided(b) /\ ~Outvotes(b.rules) =>
+        \A n \in b.counted : b.first[n].choice \in {b.value, Abstention})
+
+\* While no node discards its log, honest nodes sign on only one branch of a fork.
+OneBranchSigns ==
+    \A one, other \in Signed({"decision", "abort"}) :
+        /\ one.id = other.id => one.kind = other.kind
+        /\ one.kind = "decision" /\ other.kind = "decision" /\ one.nonce = other.nonce
+               => one.id = other.id
+
+-----------------------------------------------------------------------------
+(* The last properties hold only while the chain undoes no final block.      *)
+
+ResultIsTrue ==
+    EveryBallot(LAMBDA s, id, b : b.nonce # NoNonce /\ b.state # "SUBMITTED" =>
+        (b.state = "CONFIRMED" <=> \E k \in Paid : HasPayload(chain[k], id, b.value)))
+
+\* A payment never waits for the signatures of former owners, or the reports of former members.
+NoStrandedPayment ==
+    EveryBallot(LAMBDA s, id, b : cluster.ethereum /\ b.state = "SUBMITTED" =>
+        b.rules = s.rules /\ (b.nonce >= Len(chain) => b.rules = Owners))
+=============================================================================
