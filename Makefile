@@ -95,6 +95,19 @@ soak: ## Run the simulator for an hour (SOAK_MINUTES), continue after failures, 
 	cargo build --locked --release -p quorate-cli
 	$(TARGET)/release/quorate sim --minutes $(SOAK_MINUTES) --keep-going
 
+.PHONY: build-traces
+build-traces:
+	@tools/setup spec
+	cargo build --locked --profile test --workspace --example traces
+
+.PHONY: spec
+spec: build-traces ## Check the TLA+ specification on small models, and check simulated runs against it
+	tools/spec
+
+.PHONY: spec-full
+spec-full: build-traces ## Check the TLA+ specification on larger models, and with more simulated runs
+	tools/spec --full
+
 .PHONY: verify
 verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencies, mutant patches, and that every command and setting has a test; changes no source file
 	@tools/setup verify

@@ -1,0 +1,84 @@
+//! Records runs of the real engines as a TLA+ module, which `spec/Trace.tla` checks against the
+//! specification.
+//!
+//! `traces COUNT` prints the golden scripts, and the first COUNT small schedules of each family on
+//! each chain. None of the simulator's invariants runs here, so that only TLC judges the runs.
+
+mod entries;
+mod module;
+mod recorder;
+mod terms;
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use quorate_sim::golden;
+use quorate_sim::hunt::Runner;
+use quorate_sim::plan::draw::{self, Family};
+use quorate_sim::plan::{ChainKind, Plan};
+use quorate_sim::world::World;
+use quorate_sim::world::happening::{Happening, Invariant, Sort};
+
+use module::Module;
+use recorder::Recorder;
+
+type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
+
+thread_local! {
+    /// A runner creates and drops its invariants itself, so the recording is kept outside them.
+    static RECORDING: RefCell<(Recorder, Module)> = RefCell::default();
+}
+
+struct Tap;
+
+impl Invariant for Tap {
+    fn name(&self) -> &'static str {
+        "traces"
+    }
+
+    fn watches(&self) -> &'static [Sort] {
+        Sort::ALL
+    }
+
+    fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
+        RECORDING
+            .with_borrow_mut(|(recorder, module)| recorder.record(world, what, module))
+            .map_err(|error| error.to_string())
+    }
+}
+
+fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
+    let mut plans = Vec::new();
+    for script in golden::scripts() {
+        plans.push((format!("--scenario {}", script.name), script.plan()?));
+    }
+    for (family, first) in Family::ALL.iter().zip((1..).step_by(1_000)) {
+        for chain in [ChainKind::Ledger, ChainKind::Safe] {
+            // The length of a trace grows with the square of the number of nodes.
+            let fits =
+                |seed: &u64| draw::chain(*seed) == chain && (3..=5).contains(&draw::nodes(*seed));
+            for seed in (first..).filter(fits).take(count) {
+                let name = format!("--scenario {} --seed {seed}", family.name());
+                plans.push((name, draw::of_family(seed, *family)));
+            }
+        }
+    }
+    Ok(plans)
+}
+
+fn main() -> Fallible<()> {
+    let count = std::env::args().nth(1).and_then(|it| it.parse().ok());
+    let mut runner = Runner::watched_by(|| vec![Box::new(Tap)]);
+    for (name, plan) in plans(count.ok_or("usage: traces COUNT")?)? {
+        if let Some(failure) = runner.run(&Arc::new(plan)).failure {
+            return Err(
+                format!("the run `{name}` could not be recorded: {}", failure.detail).into(),
+            );
+        }
+        RECORDING.with_borrow_mut(|(recorder, module)| {
+            module.end_run(&name, &std::mem::take(recorder).cluster());
+        });
+    }
+    RECORDING.with_borrow(|(_, module)| print!("{module}"));
+    Ok(())
+}
