@@ -108,6 +108,11 @@ spec: build-traces ## Check the TLA+ specification on small models, and check si
 spec-full: build-traces ## Check the TLA+ specification on larger models, and with more simulated runs
 	tools/spec --full
 
+.PHONY: spec-mutants
+spec-mutants: build-traces ## Check that the TLA+ specification refuses the runs of engines with deliberately inserted bugs
+	@tools/setup mutants
+	tools/spec --mutants
+
 .PHONY: verify
 verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencies, mutant patches, and that every command and setting has a test; changes no source file
 	@tools/setup verify

@@ -80,7 +80,7 @@ impl Recorder {
                 let tx = match mined.foreign {
                     true if mined.payload.is_empty() => "Cancellation".into(),
                     true => "Foreign".into(),
-                    false => self.transaction(&mined.payload, mined.succeeded)?,
+                    false => self.transaction(&mined.payload, mined.succeeded),
                 };
                 let nonce = self.terms.nonce(mined.nonce);
                 out.step("execute", &format!("nonce |-> {nonce}, tx |-> {tx}"));
@@ -198,7 +198,7 @@ impl Recorder {
                 ask: ChainAsk::Deliver(delivery),
                 ..
             } => {
-                let (nonce, tx) = (self.terms.nonce(delivery.nonce), self.delivered(delivery)?);
+                let (nonce, tx) = (self.terms.nonce(delivery.nonce), self.delivered(delivery));
                 out.step(
                     "deliver",
                     &format!("node |-> {node}, nonce |-> {nonce}, tx |-> {tx}"),
@@ -270,20 +270,19 @@ impl Recorder {
         Ok(())
     }
 
-    fn transaction(&self, payload: &[u8], succeeded: bool) -> Fallible<String> {
-        let payment = self
-            .payloads
-            .get(payload)
-            .ok_or("no log has reserved a payload that is on the chain")?;
-        Ok(format!("Transaction({payment}, {})", boolean(succeeded)))
+    /// A payload that no log has reserved gets an id that nobody has signed, so TLC refuses it.
+    fn transaction(&self, payload: &[u8], succeeded: bool) -> String {
+        let payment = self.payloads.get(payload);
+        let payment = payment.map_or("Id(\"not reserved\", 1), NoValue", String::as_str);
+        format!("Transaction({payment}, {})", boolean(succeeded))
     }
 
     /// The call of a payment contains its payload, and that of a cancellation contains none.
-    fn delivered(&self, delivery: &Delivery) -> Fallible<String> {
+    fn delivered(&self, delivery: &Delivery) -> String {
         let mut payloads = self.payloads.keys().filter(|it| !it.is_empty());
         match payloads.find(|it| delivery.call.windows(it.len()).any(|part| part == *it)) {
             Some(payload) => self.transaction(payload, true),
-            None => Ok("Cancellation".into()),
+            None => "Cancellation".into(),
         }
     }
 }
