@@ -47,10 +47,13 @@ ModelNext ==
 
 Spec == ModelInit /\ [][ModelNext]_modelVars
 
-\* A request is released only if the latest recorded answers of t trustees approve it.
+\* Declining one request does not take back the approval of another.
+Replaces(new, old) == new.counter > old.counter /\ (new.request = old.request \/ new.approves)
+
+\* A request is released only with t approvals that no recorded answer has replaced.
 ReleaseHasApprovals ==
     [][\A side \in Sides : \A r \in LogOf(side)'.releases \ LogOf(side).releases :
-          LET latest == {a \in arrived[side] : \A b \in arrived[side] : b.counter <= a.counter}
+          LET latest == {a \in arrived[side] : \A b \in arrived[side] : ~Replaces(b, a)}
               AnswersOf(n) == IF n = 1 THEN latest ELSE {Steady(n)}
           IN IsQuorum({n \in Trustees : \E a \in AnswersOf(n) : a.approves /\ a.request = r.request},
                       "old")
