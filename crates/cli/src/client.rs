@@ -1,14 +1,11 @@
-//! The gRPC client for a node's vote, request and policy services. It connects with mutual TLS,
-//! has one function for each RPC method, and turns errors into a [`Failure`] with advice.
+//! Adapts [`quorate_client`] to commands: it connects from a context, and turns errors into a
+//! [`Failure`] with advice.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
-use quorate_grpc::v1::request_service_client::RequestServiceClient;
-use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_client::{ClientPaths, ConnectError, Error};
 use quorate_protocol::{ClusterId, Rules};
-use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
     AnswerRequestsRequest, AnswerRequestsResponse, Ballot, CreateRequestsRequest,
@@ -21,26 +18,17 @@ use quorate_wire::v1::{
     SubmitStreamRequest, SubmitStreamResponse, WatchRequest, WatchResponse,
 };
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::remote::Target;
 
-/// The size limit of a response. It must fit a page of ballots of a large cluster.
-const MAX_ANSWER_LEN: usize = 64 * 1024 * 1024;
-
-/// How long to wait beyond a call's deadline, so that the node can report the timeout itself.
-pub(crate) const GRACE: Duration = Duration::from_secs(2);
-
 /// A client of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     endpoint: String,
-    timeout: Duration,
-    inner: VoteServiceClient<Channel>,
-    requests: RequestServiceClient<Channel>,
-    policy: PolicyServiceClient<Channel>,
+    inner: quorate_client::Client,
 }
 
 impl Client {
@@ -50,24 +38,15 @@ impl Client {
     /// Fails if a certificate or key file cannot be read or is not valid.
     pub(crate) fn connect(target: &Target) -> Outcome<Self> {
         let channel = channel(&target.context)?;
-        let requests =
-            RequestServiceClient::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_LEN);
-        let policy = PolicyServiceClient::new(channel.clone());
-        let inner = VoteServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_LEN);
         Ok(Self {
             endpoint: target.context.endpoint.clone(),
-            timeout: target.timeout,
-            inner,
-            requests,
-            policy,
+            inner: quorate_client::Client::new(channel, target.timeout),
         })
     }
 
     /// Submits a vote.
     pub(crate) async fn submit(&self, request: SubmitRequest) -> Outcome<SubmitResponse> {
-        let mut inner = self.inner.clone();
-        self.call(request, async |request| inner.submit(request).await)
-            .await
+        self.explained(self.inner.submit(request).await)
     }
 
     /// Opens a stream of votes. Each request must carry [`Self::timeout`].
@@ -75,23 +54,20 @@ impl Client {
         &self,
         votes: impl futures_util::Stream<Item = SubmitStreamRequest> + Send + 'static,
     ) -> Result<Streaming<SubmitStreamResponse>, Status> {
-        Ok(self.inner.clone().submit_stream(votes).await?.into_inner())
+        self.inner.submit_stream(votes).await
     }
 
     /// How long one call may take.
     pub(crate) fn timeout(&self) -> Duration {
-        self.timeout
+        self.inner.timeout()
     }
 
     /// The ballot of a transaction.
     pub(crate) async fn status(&self, tx_id: &str) -> Outcome<Ballot> {
-        let mut inner = self.inner.clone();
         let request = StatusRequest {
             tx_id: tx_id.to_owned(),
         };
-        let answer = self
-            .call(request, async |request| inner.status(request).await)
-            .await?;
+        let answer = self.explained(self.inner.status(request).await)?;
         answer
             .ballot
             .ok_or_else(|| Failure::failed("the node answered without a ballot"))
@@ -99,39 +75,26 @@ impl Client {
 
     /// Ballots, newest first.
     pub(crate) async fn list(&self, request: ListRequest) -> Outcome<ListResponse> {
-        let mut inner = self.inner.clone();
-        self.call(request, async |request| inner.list(request).await)
-            .await
+        self.explained(self.inner.list(request).await)
     }
 
     /// The proofs for a ballot.
     pub(crate) async fn certificate(&self, tx_id: &str) -> Outcome<GetCertificateResponse> {
-        let mut inner = self.inner.clone();
         let request = GetCertificateRequest {
             tx_id: tx_id.to_owned(),
         };
-        self.call(request, async |request| {
-            inner.get_certificate(request).await
-        })
-        .await
+        self.explained(self.inner.get_certificate(request).await)
     }
 
     /// Simulates a value or an approved transaction at the node's Ethereum endpoints.
     pub(crate) async fn simulate(&self, subject: Subject) -> Outcome<SimulateResponse> {
-        let (mut inner, subject) = (self.inner.clone(), Some(subject));
-        self.call(SimulateRequest { subject }, async |request| {
-            inner.simulate(request).await
-        })
-        .await
+        let subject = Some(subject);
+        self.explained(self.inner.simulate(SimulateRequest { subject }).await)
     }
 
     /// The rules in force.
     pub(crate) async fn rules(&self) -> Outcome<GetRulesResponse> {
-        let mut inner = self.inner.clone();
-        self.call(GetRulesRequest {}, async |request| {
-            inner.get_rules(request).await
-        })
-        .await
+        self.explained(self.inner.get_rules(GetRulesRequest {}).await)
     }
 
     /// How the cluster's values are read.
@@ -142,49 +105,39 @@ impl Client {
 
     /// Events of the log; the stream lasts until one of the two ends stops.
     pub(crate) async fn watch(&self, request: WatchRequest) -> Outcome<Streaming<WatchResponse>> {
-        let answer = self.inner.clone().watch(request).await;
-        Ok(answer
-            .map_err(|status| Failure::from_status(&status, &self.endpoint))?
-            .into_inner())
+        let watch = self.inner.watch(request).await.map_err(Error::from);
+        Ok(self.explained(watch)?.events)
     }
 
     /// The requests and the ballots of a transaction id.
     pub(crate) async fn get_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
-        let mut inner = self.requests.clone();
         let request = GetPaymentRequest {
             tx_id: tx_id.to_owned(),
         };
-        let answer = self.call(request, async |it| inner.get_payment(it).await);
-        answer.await.map_err(explain_old_node)
+        let answer = self.explained(self.inner.get_payment(request).await);
+        answer.map_err(explain_old_node)
     }
 
     /// The trustee's address book, with the account's balances.
     pub(crate) async fn get_address_book(&self) -> Outcome<GetAddressBookResponse> {
-        let mut inner = self.requests.clone();
         let request = GetAddressBookRequest { balances: true };
-        let answer = self.call(request, async |it| inner.get_address_book(it).await);
-        answer.await.map_err(explain_old_node)
+        let answer = self.explained(self.inner.get_address_book(request).await);
+        answer.map_err(explain_old_node)
     }
 
-    /// One call with the deadline of this client.
-    async fn call<Q, A>(
-        &self,
-        request: Q,
-        send: impl AsyncFnOnce(Request<Q>) -> Result<Response<A>, Status>,
-    ) -> Outcome<A> {
-        timed(&self.endpoint, self.timeout, request, send).await
+    fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
+        explained(&self.endpoint, answer)
     }
 }
 
 macro_rules! methods {
-    ($($(#[$doc:meta])* $service:ident.$name:ident: $request:ident -> $answer:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
         impl Client {
             $(
                 $(#[$doc])*
                 pub(crate) async fn $name(&self, request: $request) -> Outcome<$answer> {
-                    let mut inner = self.$service.clone();
-                    let answer = self.call(request, async |it| inner.$name(it).await);
-                    answer.await.map_err(explain_old_node)
+                    let answer = self.explained(self.inner.$name(request).await);
+                    answer.map_err(explain_old_node)
                 }
             )*
         }
@@ -193,21 +146,21 @@ macro_rules! methods {
 
 methods! {
     /// Says what values would do. Nothing is signed.
-    requests.review: ReviewRequest -> ReviewResponse;
+    review: ReviewRequest -> ReviewResponse;
     /// Brings requests into the replicated log.
-    requests.create_requests: CreateRequestsRequest -> CreateRequestsResponse;
+    create_requests: CreateRequestsRequest -> CreateRequestsResponse;
     /// Approves, declines or withdraws.
-    requests.answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
+    answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
     /// One page of the inbox, the open requests or the history.
-    requests.list_payments: ListPaymentsRequest -> ListPaymentsResponse;
+    list_payments: ListPaymentsRequest -> ListPaymentsResponse;
     /// The state of the trustee's policy.
-    policy.get_policy: GetPolicyRequest -> GetPolicyResponse;
+    get_policy: GetPolicyRequest -> GetPolicyResponse;
     /// Says which rule decides a value.
-    policy.explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
+    explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
     /// Pauses the trustee.
-    policy.pause: PauseRequest -> PauseResponse;
+    pause: PauseRequest -> PauseResponse;
     /// Ends a pause.
-    policy.resume: ResumeRequest -> ResumeResponse;
+    resume: ResumeRequest -> ResumeResponse;
 }
 
 /// Adds advice to the failure of a node that lacks a service.
@@ -220,20 +173,12 @@ fn explain_old_node(failure: Failure) -> Failure {
     }
 }
 
-/// Makes one call with a deadline. The deadline is sent to the node, because the node's own timeout
-/// error is more informative than a local one.
-pub(crate) async fn timed<Q, A>(
-    endpoint: &str,
-    timeout: Duration,
-    request: Q,
-    send: impl AsyncFnOnce(Request<Q>) -> Result<Response<A>, Status>,
-) -> Outcome<A> {
-    let mut request = Request::new(request);
-    request.set_timeout(timeout);
-    match tokio::time::timeout(timeout + GRACE, send(request)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(Failure::from_status(&status, endpoint)),
-        Err(_) => Err(Failure::new(
+/// Turns the error of a call to `endpoint` into a failure with advice.
+pub(crate) fn explained<A>(endpoint: &str, answer: Result<A, Error>) -> Outcome<A> {
+    match answer {
+        Ok(answer) => Ok(answer),
+        Err(Error::Status(status)) => Err(Failure::from_status(&status, endpoint)),
+        Err(Error::NoAnswer(timeout)) => Err(Failure::new(
             Exit::Unavailable,
             format!("{endpoint} did not answer within {} s", timeout.as_secs()),
         )
@@ -248,24 +193,20 @@ pub(crate) async fn timed<Q, A>(
 /// Fails if a certificate or key file cannot be read or is not valid, or if an endpoint is not a
 /// valid address.
 pub(crate) fn channel(context: &Context) -> Outcome<Channel> {
-    let tls = ClientTls::load(&ClientPaths {
+    let paths = ClientPaths {
         ca_cert: context.cacert.clone(),
         cert: context.cert.clone(),
         key: context.key.clone(),
-    })
-    .map_err(|e| {
-        Failure::usage(e).hint(
+    };
+    quorate_client::channel(&context.endpoint, &paths).map_err(|error| match error {
+        ConnectError::Files(e) => Failure::usage(e).hint(
             "check the certificate and key files. `quorate certs show FILE` shows what a TLS \
              certificate is for",
-        )
-    })?;
-    let endpoints: Vec<_> = context.endpoint.split(',').map(str::trim).collect();
-    let (any, options) = (ExpectedPeer::any(), DialOptions::default());
-    quorate_tls::connect_any(&tls, &endpoints, any, options).map_err(|e| {
-        Failure::usage(e).hint(
+        ),
+        ConnectError::Endpoint(e) => Failure::usage(e).hint(
             "give the address as in --endpoint localhost:9001, and separate several addresses \
              with commas",
-        )
+        ),
     })
 }
 

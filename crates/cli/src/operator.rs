@@ -1,11 +1,11 @@
-//! The gRPC client for a node's `OperatorService`. This module also selects the nodes that an
+//! Calls a node's `OperatorService` for commands. This module also selects the nodes that an
 //! operator command acts on, and the operator certificate to use for each.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_client::Client;
 use quorate_wire::v1::{
     BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
     InfoRequest, InfoResponse, MoveLogRequest, MoveLogResponse, PeersRequest, PeersResponse,
@@ -13,15 +13,11 @@ use quorate_wire::v1::{
     SendResponse, SetLogLevelRequest, SetLogLevelResponse, UnbanRequest, UnbanResponse,
     ViolationsRequest, ViolationsResponse,
 };
-use tonic::transport::Channel;
 
-use crate::client::{channel, timed};
+use crate::client::{channel, explained};
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::remote::{RemoteArgs, Target};
-
-/// The size limit of a response.
-const MAX_ANSWER_LEN: usize = 64 * 1024 * 1024;
 
 /// The nodes that an operator command acts on.
 #[derive(Clone, Debug, Args)]
@@ -135,8 +131,7 @@ pub(crate) fn as_operator(target: Target) -> Outcome<Target> {
 #[derive(Clone, Debug)]
 pub(crate) struct Operator {
     endpoint: String,
-    timeout: Duration,
-    inner: OperatorServiceClient<Channel>,
+    inner: Client,
 }
 
 macro_rules! methods {
@@ -145,9 +140,7 @@ macro_rules! methods {
             $(
                 $(#[$doc])*
                 pub(crate) async fn $name(&self, request: $request) -> Outcome<$answer> {
-                    let mut inner = self.inner.clone();
-                    let send = async |request| inner.$name(request).await;
-                    timed(&self.endpoint, self.timeout, request, send).await
+                    explained(&self.endpoint, self.inner.$name(request).await)
                 }
             )*
         }
@@ -190,8 +183,7 @@ impl Operator {
         let channel = channel(&target.context)?;
         Ok(Self {
             endpoint: target.context.endpoint.clone(),
-            timeout: target.timeout,
-            inner: OperatorServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_LEN),
+            inner: Client::new(channel, target.timeout),
         })
     }
 }

@@ -80,6 +80,17 @@ impl Problem {
     }
 }
 
+impl From<quorate_client::Error> for Problem {
+    fn from(error: quorate_client::Error) -> Self {
+        match error {
+            quorate_client::Error::Status(status) => status.into(),
+            quorate_client::Error::NoAnswer(_) => {
+                Self::new(StatusCode::BAD_GATEWAY, "NODE_UNREACHABLE", error)
+            }
+        }
+    }
+}
+
 impl From<Status> for Problem {
     fn from(status: Status) -> Self {
         if status.code() == Code::Unimplemented {

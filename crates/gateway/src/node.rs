@@ -5,15 +5,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use axum::http::StatusCode;
-use axum::http::uri::PathAndQuery;
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::Bytes;
 use prost::Message;
+use quorate_client::{Client, Error};
 use tokio::sync::{OnceCell, Semaphore};
-use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
-use tonic::{Request, Status};
 
 use crate::error::Problem;
 
@@ -22,9 +18,6 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 /// How long a page waits for an answer before it says that there is none.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// The most bytes in an answer.
-const MAX_ANSWER_LEN: usize = 64 << 20;
 
 /// An answer is shared for a second; longer where else the node would be asked more often than
 /// this in a second.
@@ -50,7 +43,7 @@ struct Shared {
 pub struct Node {
     pub(crate) caller: String,
     pub(crate) is_operator: bool,
-    pub(crate) channel: Channel,
+    pub(crate) client: Client,
     pub(crate) streams: Arc<Semaphore>,
     shared: Mutex<HashMap<Question, Shared>>,
 }
@@ -62,7 +55,7 @@ impl Node {
         Arc::new(Self {
             caller,
             is_operator,
-            channel,
+            client: Client::new(channel, DEADLINE),
             streams: Arc::new(Semaphore::new(MOST_STREAMS)),
             shared: Mutex::default(),
         })
@@ -70,18 +63,7 @@ impl Node {
 
     /// One call, bytes for bytes.
     pub(crate) async fn call(&self, method: &str, request: Vec<u8>) -> Result<Bytes, Problem> {
-        let path =
-            PathAndQuery::try_from(format!("/quorate.v1.{method}")).map_err(Problem::internal)?;
-        let mut request = Request::new(request);
-        request.set_timeout(DEADLINE);
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_LEN);
-        within(DEADLINE + PATIENCE, async {
-            grpc.ready()
-                .await
-                .map_err(|error| Status::from_error(error.into()))?;
-            Ok(grpc.unary(request, path, Verbatim).await?.into_inner())
-        })
-        .await
+        Ok(self.client.call_encoded(method, request).await?)
     }
 
     /// One call with messages.
@@ -138,51 +120,8 @@ pub(crate) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
-        let message = format!("the node has not answered within {} s", limit.as_secs());
-        Err(Problem::new(
-            StatusCode::BAD_GATEWAY,
-            "NODE_UNREACHABLE",
-            message,
-        ))
-    })
-}
-
-/// Messages that are encoded already.
-struct Verbatim;
-
-impl Codec for Verbatim {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Verbatim {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, item: Vec<u8>, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put_slice(&item);
-        Ok(())
-    }
-}
-
-impl Decoder for Verbatim {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(from.copy_to_bytes(from.remaining())))
-    }
+    let answer = tokio::time::timeout(limit, call).await;
+    answer.map_err(|_| Error::NoAnswer(limit))?
 }
 
 #[cfg(test)]

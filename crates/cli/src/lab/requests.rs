@@ -1,18 +1,17 @@
 //! Makes and answers requests on a local cluster, for the demo and for the examples with which
 //! `quorate dev` starts.
 
-use quorate_grpc::v1::request_service_client::RequestServiceClient;
+use quorate_client::Client;
 use quorate_protocol::{NodeId, Value};
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
     AnswerRequestsRequest, CreateRequestsRequest, CreateRequestsResponse, GetPaymentRequest,
     Payment, PaymentOrder, RequestAct, RequestItem, RequestName,
 };
-use tonic::transport::Channel;
 
 use super::local::Cluster;
 use super::waiting::PATIENCE;
-use crate::client::{channel, timed};
+use crate::client::{channel, explained};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::waiting::until_some;
 
@@ -33,7 +32,7 @@ const STRANGER: &str = "0x90F79bf6EB2c4f870365E785982E1f101E93b906";
 /// A client of one node's `RequestService`.
 pub(super) struct Requester {
     endpoint: String,
-    inner: RequestServiceClient<Channel>,
+    inner: Client,
 }
 
 impl Requester {
@@ -42,7 +41,7 @@ impl Requester {
         let connect = |node_id: &NodeId| {
             let context = cluster.context(node_id);
             Ok(Self {
-                inner: RequestServiceClient::new(channel(&context)?),
+                inner: Client::new(channel(&context)?, PATIENCE),
                 endpoint: context.endpoint,
             })
         };
@@ -57,9 +56,8 @@ impl Requester {
             lifetime_ms: 0,
         };
         until_some("the cluster to accept requests", PATIENCE, async || {
-            let mut inner = self.inner.clone();
-            let send = async |request| inner.create_requests(request).await;
-            match timed(&self.endpoint, PATIENCE, request.clone(), send).await {
+            let answer = self.inner.create_requests(request.clone()).await;
+            match explained(&self.endpoint, answer) {
                 Err(failure) if failure.reason() == Some("UPGRADE_PENDING") => Ok(None),
                 Err(failure) if failure.exit() == Exit::Unavailable => Ok(None),
                 answer => answer.map(Some),
@@ -76,9 +74,9 @@ impl Requester {
         is_so: impl Fn(&Payment) -> bool,
     ) -> Outcome<Payment> {
         until_some(what, PATIENCE, async || {
-            let (mut inner, tx_id) = (self.inner.clone(), tx_id.to_owned());
-            let send = async |request| inner.get_payment(request).await;
-            match timed(&self.endpoint, PATIENCE, GetPaymentRequest { tx_id }, send).await {
+            let tx_id = tx_id.to_owned();
+            let answer = self.inner.get_payment(GetPaymentRequest { tx_id }).await;
+            match explained(&self.endpoint, answer) {
                 Ok(answer) => Ok(answer.payments.into_iter().find(&is_so)),
                 Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
                 Err(failure) => Err(failure),
@@ -96,9 +94,8 @@ impl Requester {
             requests: vec![RequestName { tx_id, digest }],
             reason: reason.to_owned(),
         };
-        let mut inner = self.inner.clone();
-        let send = async |request| inner.answer_requests(request).await;
-        let answer = timed(&self.endpoint, PATIENCE, request, send).await?;
+        let answer = self.inner.answer_requests(request).await;
+        let answer = explained(&self.endpoint, answer)?;
         match answer.results.into_iter().find_map(|result| result.error) {
             Some(error) => Err(Failure::failed(error.message)),
             None => Ok(()),

@@ -18,7 +18,6 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use prost::Message as _;
-use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::wire::WatchRequest;
 use serde_json::Value;
 
@@ -108,17 +107,11 @@ async fn watch(
             format!("this caller has {MOST_STREAMS} event streams open, which is the limit"),
         )
     })?;
-    let mut client = VoteServiceClient::new(node.channel.clone());
     let is_from_now = request.from_revision == 0 && request.tx_id.is_empty();
-    let answers = within(ALIVE, async { Ok(client.watch(request).await?) }).await?;
-    let start = answers
-        .metadata()
-        .get("quorate-from-revision")
-        .filter(|_| is_from_now);
-    let start = start.and_then(|value| value.to_str().ok()?.parse().ok());
-    let answers = answers.into_inner();
+    let watch = within(ALIVE, async { Ok(node.client.watch(request).await?) }).await?;
+    let start = watch.from_revision.filter(|_| is_from_now);
     let mut last: Id = (0, 0);
-    let events = answers.filter_map(move |answer| {
+    let events = watch.events.filter_map(move |answer| {
         let _held = &permit;
         let json = answer.map_err(Problem::from).and_then(|answer| {
             let mut json = write(method.output(), &answer.encode_to_vec())?;

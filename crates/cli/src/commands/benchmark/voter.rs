@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 
+use quorate_client::GRACE;
 use quorate_wire::v1::submit_stream_response::Result as Outcome;
 use quorate_wire::v1::{SubmitRequest, SubmitResponse, SubmitStreamRequest};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
-use crate::client::{Client, GRACE};
+use crate::client::Client;
 use crate::output::Out;
 
 type Job = (SubmitRequest, oneshot::Sender<Outcome>);

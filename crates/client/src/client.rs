@@ -1,0 +1,193 @@
+//! Calls the methods of one node, each with a deadline.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::Stream;
+use http::uri::PathAndQuery;
+use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
+use quorate_grpc::v1::vote_service_client::VoteServiceClient;
+use quorate_protocol::wire;
+use tonic::client::Grpc;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::error::Error;
+use crate::verbatim::Verbatim;
+
+/// How long to wait beyond a call's deadline, so that the node can report the timeout itself.
+pub const GRACE: Duration = Duration::from_secs(2);
+
+/// The size limit of a response. It must fit a page of ballots of a large cluster.
+const MAX_ANSWER_LEN: usize = 64 << 20;
+
+/// A client of one node. Clones share the connection. A failed call is not repeated.
+#[derive(Clone, Debug)]
+pub struct Client {
+    channel: Channel,
+    timeout: Duration,
+}
+
+/// An open stream of events.
+#[derive(Debug)]
+pub struct Watch {
+    /// The revision at which the stream begins. Older nodes do not report it.
+    pub from_revision: Option<u64>,
+    /// The events.
+    pub events: Streaming<wire::WatchResponse>,
+}
+
+macro_rules! stub {
+    ($service:ident, $client:expr) => {
+        $service::new($client.channel.clone()).max_decoding_message_size(MAX_ANSWER_LEN)
+    };
+}
+
+impl Client {
+    /// Creates a client whose calls may each take `timeout`. Streams have no deadline.
+    pub fn new(channel: Channel, timeout: Duration) -> Self {
+        Self { channel, timeout }
+    }
+
+    /// How long one call may take.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Opens a stream of votes. Each vote carries its own timeout.
+    pub async fn submit_stream(
+        &self,
+        votes: impl Stream<Item = wire::SubmitStreamRequest> + Send + 'static,
+    ) -> Result<Streaming<wire::SubmitStreamResponse>, Status> {
+        let mut stub = stub!(VoteServiceClient, self);
+        Ok(stub.submit_stream(votes).await?.into_inner())
+    }
+
+    /// Opens a stream of the events of the replicated log.
+    pub async fn watch(&self, request: wire::WatchRequest) -> Result<Watch, Status> {
+        let answer = stub!(VoteServiceClient, self).watch(request).await?;
+        let first = answer.metadata().get("quorate-from-revision");
+        Ok(Watch {
+            from_revision: first.and_then(|value| value.to_str().ok()?.parse().ok()),
+            events: answer.into_inner(),
+        })
+    }
+
+    /// Calls a method by its name, such as `VoteService/Status`, with an encoded request.
+    pub async fn call_encoded(&self, method: &str, request: Vec<u8>) -> Result<Bytes, Error> {
+        let path = PathAndQuery::try_from(format!("/quorate.v1.{method}"))
+            .map_err(|_| Status::invalid_argument(format!("{method:?} is not a valid method")))?;
+        let mut grpc = stub!(Grpc, self);
+        self.answer(async {
+            let ready = grpc.ready().await;
+            ready.map_err(|error| Status::from_error(error.into()))?;
+            grpc.unary(self.request(request), path, Verbatim).await
+        })
+        .await
+    }
+
+    /// The deadline is sent to the node, because the node's own timeout error is more informative
+    /// than a local one.
+    fn request<Q>(&self, message: Q) -> Request<Q> {
+        let mut request = Request::new(message);
+        request.set_timeout(self.timeout);
+        request
+    }
+
+    async fn answer<A>(
+        &self,
+        call: impl Future<Output = Result<Response<A>, Status>>,
+    ) -> Result<A, Error> {
+        match tokio::time::timeout(self.timeout + GRACE, call).await {
+            Ok(answer) => Ok(answer?.into_inner()),
+            Err(_) => Err(Error::NoAnswer(self.timeout)),
+        }
+    }
+}
+
+macro_rules! methods {
+    ($service:ident: $($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
+        impl Client {
+            $(
+                $(#[$doc])*
+                pub async fn $name(&self, request: wire::$request) -> Result<wire::$answer, Error> {
+                    self.answer(stub!($service, self).$name(self.request(request))).await
+                }
+            )*
+        }
+    };
+}
+
+methods! {
+    VoteServiceClient:
+    /// Casts a vote. Repeating the same vote is always safe.
+    submit: SubmitRequest -> SubmitResponse;
+    /// The ballot of a transaction.
+    status: StatusRequest -> StatusResponse;
+    /// One page of ballots, newest first.
+    list: ListRequest -> ListResponse;
+    /// The proofs for a ballot.
+    get_certificate: GetCertificateRequest -> GetCertificateResponse;
+    /// The rules in force.
+    get_rules: GetRulesRequest -> GetRulesResponse;
+    /// Simulates a value or an approved transaction at the node's Ethereum endpoints.
+    simulate: SimulateRequest -> SimulateResponse;
+}
+
+methods! {
+    RequestServiceClient:
+    /// Says what values would do. Nothing is signed.
+    review: ReviewRequest -> ReviewResponse;
+    /// Brings requests into the replicated log.
+    create_requests: CreateRequestsRequest -> CreateRequestsResponse;
+    /// Approves, declines or withdraws.
+    answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
+    /// One page of the inbox, the open requests or the history.
+    list_payments: ListPaymentsRequest -> ListPaymentsResponse;
+    /// The requests and the ballots of a transaction id.
+    get_payment: GetPaymentRequest -> GetPaymentResponse;
+    /// The trustee's address book.
+    get_address_book: GetAddressBookRequest -> GetAddressBookResponse;
+}
+
+methods! {
+    PolicyServiceClient:
+    /// The state of the trustee's policy.
+    get_policy: GetPolicyRequest -> GetPolicyResponse;
+    /// Says which rule decides a value.
+    explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
+    /// Pauses the trustee.
+    pause: PauseRequest -> PauseResponse;
+    /// Ends a pause.
+    resume: ResumeRequest -> ResumeResponse;
+}
+
+methods! {
+    OperatorServiceClient:
+    /// The node's identity, health and queues.
+    info: InfoRequest -> InfoResponse;
+    /// The other trustees' nodes.
+    peers: PeersRequest -> PeersResponse;
+    /// The trustees' reputations and bans.
+    reputation: ReputationRequest -> ReputationResponse;
+    /// Violations, accusations and bans.
+    violations: ViolationsRequest -> ViolationsResponse;
+    /// Refuses and accuses a trustee.
+    ban: BanRequest -> BanResponse;
+    /// Asks to lift a ban.
+    unban: UnbanRequest -> UnbanResponse;
+    /// Asks to cancel a payment.
+    give_up: GiveUpRequest -> GiveUpResponse;
+    /// Puts the next rules up for a vote.
+    propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
+    /// Asks to move the replicated log to another store.
+    move_log: MoveLogRequest -> MoveLogResponse;
+    /// Hands a message to another node.
+    send: SendRequest -> SendResponse;
+    /// Changes what the process logs.
+    set_log_level: SetLogLevelRequest -> SetLogLevelResponse;
+    /// Shuts the node down gracefully.
+    drain: DrainRequest -> DrainResponse;
+}
