@@ -7,6 +7,41 @@ use super::*;
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
+/// The SDKs are tested against the same vectors. `tools/sdk` adds random ones in `QUORATE_VECTORS`.
+#[test]
+fn calls_have_the_bytes_of_the_conformance_vectors() {
+    let fixed = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/vectors").to_owned();
+    for dir in std::env::var("QUORATE_VECTORS").into_iter().chain([fixed]) {
+        let json = std::fs::read(format!("{dir}/calls.json")).unwrap();
+        let mut all: Vec<serde_json::Value> = serde_json::from_slice(&json).unwrap();
+        all.retain(|case| case["expected"] != "REFUSED");
+        assert!(!all.is_empty());
+        for case in all {
+            let text = |name: &str| {
+                case[name]
+                    .as_str()
+                    .filter(|it| !it.is_empty())
+                    .map(String::from)
+            };
+            let args = CallArgs {
+                call: text("to"),
+                amount: text("amount"),
+                function: text("function"),
+                args: text("command_line_args"),
+                ..CallArgs::default()
+            };
+            let typed = args.read().unwrap();
+            let call = Call {
+                to: typed.to.unwrap(),
+                amount: typed.amount.unwrap(),
+                data: typed.data.unwrap_or_default(),
+                again: text("again").map(|it| it.parse().unwrap()),
+            };
+            assert_eq!(case["expected"], hex::encode(call.to_value()), "{case}");
+        }
+    }
+}
+
 /// Function, arguments as typed here, and the call as ethers 5.4 makes it.
 #[test]
 fn arguments_are_laid_out_as_ethers_does() {

@@ -1,0 +1,165 @@
+//! Mutates proofs at random.
+//!
+//! A change to a finished proof nearly always breaks a signature or a digest, and never reaches the
+//! checks after those. A quarter of the mutations are therefore made before the members sign.
+
+use fastrand::Rng;
+use prost::encoding::{decode_varint, encode_varint};
+use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::wire::{ChainKind, PbftPhase, Proof, RulesDocument};
+use quorate_protocol::{Domain, Value};
+
+use crate::case::Case;
+use crate::cluster::{Cluster, member, payment, target};
+
+pub(crate) fn cases(fixed: &[Case], rng: &mut Rng, count: usize) -> Vec<Case> {
+    let valid: Vec<_> = fixed.iter().filter(|it| it.is_valid()).collect();
+    let recorded: Vec<_> = fixed
+        .iter()
+        .filter(|it| it.name.contains("recorded"))
+        .collect();
+    let clusters = [ChainKind::Ledger, ChainKind::Ethereum].map(|kind| Cluster::new(kind, |_| {}));
+    let one = |i| {
+        let mut case = match i % 20 {
+            0 => Case::new("a genesis", &genesis(rng).abort()),
+            1..5 => Case::new("statements before signing", &signed_lie(&clusters, rng)),
+            turn => {
+                let from = if turn < 12 { &recorded } else { &valid };
+                let mut case = from[rng.usize(..from.len())].clone();
+                mutate(&mut case.proof, rng);
+                case
+            }
+        };
+        case.name = format!("mutation {i} of {}", case.name);
+        case
+    };
+    (0..count).map(one).collect()
+}
+
+fn genesis(rng: &mut Rng) -> Cluster {
+    let kind = [ChainKind::Ledger, ChainKind::Ethereum, ChainKind::None][rng.usize(..3)];
+    let cluster = Cluster::new(kind, |it| {
+        it.members.truncate(1);
+        it.threshold = 1;
+        match rng.u8(..3) {
+            0 => it.members[0] = member("alice", kind == ChainKind::Ethereum, |it| mutate(it, rng)),
+            1 => mutate_message(target(it), rng),
+            _ => mutate_message::<RulesDocument>(it, rng),
+        }
+    });
+    cluster.by(&["alice"])
+}
+
+fn signed_lie([ledger, safe]: &[Cluster; 2], rng: &mut Rng) -> Proof {
+    let (seed, everybody) = (rng.u64(..), rng.bool());
+    let lying = |cluster: &Cluster, kind| {
+        cluster.lying(move |domain, name, bytes| {
+            if domain == kind && (everybody || name != "alice") {
+                mutate(bytes, &mut Rng::with_seed(seed));
+            }
+        })
+    };
+    let either = if rng.bool() {
+        Domain::Vote
+    } else {
+        Domain::Decision
+    };
+    let (number, call) = (
+        Value::Number(43),
+        payment(ChainAddress([0xab; 20]), Some("inv-0")),
+    );
+    match rng.u8(..32) {
+        0 => lying(safe, Domain::Observation).amended(|_| {}).abort(),
+        1 => lying(safe, either).amended(|_| {}).abort(),
+        2 => lying(ledger, either).amended(|_| {}).abort(),
+        3..8 => lying(safe, either).certificate(&call),
+        8..14 => lying(ledger, either).certificate(&number),
+        14..18 => lying(ledger, Domain::Abort).abort(),
+        18..22 => lying(ledger, Domain::Accusation).accusation("carol"),
+        22..26 => lying(ledger, Domain::Pbft).equivocation(PbftPhase::Prepare, [1, 2]),
+        26..29 => lying(ledger, Domain::Vote).dissent("carol", &number.into()),
+        _ => lying(ledger, Domain::Vote).double_vote("carol", &number.into(), 1_200),
+    }
+}
+
+/// Tries mutations until one gives a different message.
+fn mutate_message<M: prost::Message + Default + PartialEq>(message: &mut M, rng: &mut Rng) {
+    *message = loop {
+        let mut bytes = message.encode_to_vec();
+        mutate(&mut bytes, rng);
+        match M::decode(&*bytes) {
+            Ok(changed) if changed != *message => break changed,
+            _ => {}
+        }
+    };
+}
+
+#[derive(Clone)]
+enum Field {
+    Varint(u64),
+    Bytes(Vec<u8>),
+}
+
+/// Makes one change at a random depth of a protobuf message, and keeps the lengths around it right.
+fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
+    let Some(mut fields) = split(bytes).filter(|_| rng.u8(..25) > 0) else {
+        return mutate_bytes(bytes, rng);
+    };
+    let at = rng.usize(..fields.len());
+    match (rng.u8(..30), &mut fields[at].1) {
+        (0 | 1, _) => drop(fields.remove(at)),
+        (2, _) => fields.insert(at, fields[at].clone()),
+        (3, _) if at > 0 => fields.swap(at - 1, at),
+        (4, _) => fields.push((rng.u64(1..16) << 3, Field::Varint(rng.u64(..2)))),
+        (_, Field::Bytes(inner)) => mutate(inner, rng),
+        (_, Field::Varint(it)) => {
+            let edges = [
+                it.wrapping_add(1),
+                it.wrapping_sub(1),
+                !*it,
+                *it ^ 1 << 31,
+                *it ^ 1 << 32,
+                *it ^ 1 << 63,
+            ];
+            *it = edges[rng.usize(..edges.len())];
+        }
+    }
+    bytes.clear();
+    for (tag, field) in fields {
+        encode_varint(tag, bytes);
+        match field {
+            Field::Varint(number) => encode_varint(number, bytes),
+            Field::Bytes(inner) => {
+                encode_varint(inner.len() as u64, bytes);
+                bytes.extend(inner);
+            }
+        }
+    }
+}
+
+fn mutate_bytes(bytes: &mut Vec<u8>, rng: &mut Rng) {
+    let at = rng.usize(..bytes.len().max(1));
+    match rng.u8(..5) {
+        0 if !bytes.is_empty() => bytes.truncate(at),
+        1..4 if !bytes.is_empty() => bytes[at] ^= 1 << rng.u8(..8),
+        _ => bytes.insert(at, rng.u8(..)),
+    }
+}
+
+/// The fields with their tags, or `None` if the bytes are not a message.
+fn split(mut bytes: &[u8]) -> Option<Vec<(u64, Field)>> {
+    let mut fields = Vec::new();
+    while fields.is_empty() || !bytes.is_empty() {
+        let (tag, number) = (
+            decode_varint(&mut bytes).ok()?,
+            decode_varint(&mut bytes).ok()?,
+        );
+        let field = match tag & 7 {
+            0 => Field::Varint(number),
+            2 => Field::Bytes(bytes.split_off(..usize::try_from(number).ok()?)?.to_vec()),
+            _ => return None,
+        };
+        fields.push((tag, field));
+    }
+    Some(fields)
+}
