@@ -1,0 +1,53 @@
+"""Vote in a Quorate cluster, and verify its decisions offline."""
+
+from quorate import evm
+from quorate._async_client import AsyncClient
+from quorate._client import Client
+from quorate._config import Config
+from quorate._errors import (
+    ConfigError,
+    InputError,
+    NodeError,
+    ProofError,
+    ProofReason,
+    QuorateError,
+    Reason,
+)
+from quorate._messages import ABSTAIN, Vote, Wait, request_item
+from quorate._signer import KeySigner, Signer
+from quorate._verify.facts import Abort, Accusation, Decision, Fact, Misbehaviour
+from quorate._verify.verifier import Verifier
+from quorate.v1.board_pb2 import BallotState, BoardEvent
+from quorate.v1.request_service_pb2 import Payment, PaymentOrder
+from quorate.v1.vote_service_pb2 import Ballot
+
+__all__ = [
+    "ABSTAIN",
+    "Abort",
+    "Accusation",
+    "AsyncClient",
+    "Ballot",
+    "BallotState",
+    "BoardEvent",
+    "Client",
+    "Config",
+    "ConfigError",
+    "Decision",
+    "Fact",
+    "InputError",
+    "KeySigner",
+    "Misbehaviour",
+    "NodeError",
+    "Payment",
+    "PaymentOrder",
+    "ProofError",
+    "ProofReason",
+    "QuorateError",
+    "Reason",
+    "Signer",
+    "Verifier",
+    "Vote",
+    "Wait",
+    "evm",
+    "request_item",
+]

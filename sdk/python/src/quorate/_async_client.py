@@ -1,0 +1,230 @@
+"""The asyncio client. `unasync.py` derives the synchronous client from this file."""
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
+from datetime import timedelta
+from typing import TypeVar
+
+import grpc
+from typing_extensions import Self
+
+from quorate import _channel, _messages
+from quorate._config import Config
+from quorate._errors import NodeError, Reason
+from quorate._messages import Vote, Wait
+from quorate._resume import Backoff, Batches, Cursor
+from quorate._signer import Signer, sign_vote
+from quorate.v1 import request_service_pb2 as requests
+from quorate.v1 import vote_service_pb2 as votes
+from quorate.v1.board_pb2 import BoardEvent
+from quorate.v1.proof_pb2 import Proof
+from quorate.v1.request_pb2 import RequestAct
+from quorate.v1.request_service_pb2_grpc import RequestServiceStub
+from quorate.v1.statement_pb2 import Abstention, SignedStatement
+from quorate.v1.vote_service_pb2_grpc import VoteServiceStub
+
+_T = TypeVar("_T")
+
+
+class _Node:
+    """The connection to one address of the node."""
+
+    def __init__(self, endpoint: str, credentials: grpc.ChannelCredentials) -> None:
+        self.channel = grpc.aio.secure_channel(endpoint, credentials, _channel.OPTIONS)
+        self.votes = VoteServiceStub(self.channel)
+        self.requests = RequestServiceStub(self.channel)
+
+
+class AsyncClient:
+    """A client of one trustee's node.
+
+    Every method repeats its call after a temporary failure, and raises `NodeError` when the node
+    refuses the call or `timeout` seconds have passed. The default config is `Config.from_env()`.
+    """
+
+    def __init__(self, config: Config | None = None, *, timeout: float = 30.0) -> None:
+        config = config or Config.from_env()
+        credentials = _channel.credentials(config)
+        self._nodes = deque(_Node(it, credentials) for it in _channel.endpoints(config))
+        self._timeout = timeout
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes the connection, and cancels the calls that are in progress."""
+        for node in list(self._nodes):
+            await node.channel.close(None)
+
+    @property
+    def channel(self) -> grpc.aio.Channel:
+        """The channel, for the stubs in `quorate.v1` that have no method here."""
+        return self._nodes[0].channel
+
+    async def vote(
+        self, tx_id: str, vote: Vote, *, wait: Wait = "recorded", timeout: float | None = None
+    ) -> votes.Ballot:
+        """Casts a vote. Check the ballot's state, because an aborted ballot is not an error."""
+        request = _messages.submit_request(tx_id, vote, wait)
+        response = await self._retry(lambda node, t: node.votes.Submit(request, timeout=t), timeout)
+        return response.ballot
+
+    async def vote_many(self, by_tx_id: Mapping[str, Vote]) -> dict[str, votes.Ballot | NodeError]:
+        """Streams votes, and returns the result of each. The timeout applies to each 1,000."""
+        batches = Batches(by_tx_id)
+
+        async def send(node: _Node, timeout: float) -> None:
+            async for response in node.votes.SubmitStream(iter(batches.pending()), timeout=timeout):
+                batches.record(response)
+            batches.ended()
+
+        try:
+            while batches.advance():
+                await self._retry(send)
+        except NodeError as error:
+            batches.give_up(error)
+        return batches.results()
+
+    async def sign_vote(
+        self, tx_id: str, vote: int | bytes | Abstention, signer: Signer, *, cluster_id: str
+    ) -> SignedStatement:
+        """Signs a vote locally. Pass the result to `vote` or `vote_many` without delay.
+
+        Never sign two choices for one `tx_id`, because the two signatures get the trustee banned.
+        This method can refuse a second choice only if the ballot already shows the first.
+        """
+        choice, rules = _messages.choice(vote), await self.rules()
+        try:
+            ballot = await self.status(tx_id)
+        except NodeError as error:
+            if error.reason != Reason.UNKNOWN_TRANSACTION:
+                raise
+            ballot = votes.Ballot()
+        return await asyncio.to_thread(sign_vote, signer, cluster_id, rules, ballot, tx_id, choice)
+
+    async def status(self, tx_id: str) -> votes.Ballot:
+        """Returns the ballot of a transaction."""
+        request = votes.StatusRequest(tx_id=tx_id)
+        response = await self._retry(lambda node, t: node.votes.Status(request, timeout=t))
+        return response.ballot
+
+    async def rules(self) -> votes.GetRulesResponse:
+        """Returns the rules in force, as the node reports them."""
+        request = votes.GetRulesRequest()
+        return await self._retry(lambda node, t: node.votes.GetRules(request, timeout=t))
+
+    async def proof(self, tx_id: str, *, timeout: float | None = None) -> bytes:
+        """Waits for a ballot's decision certificate or abort proof, which `Verifier` checks."""
+        request = votes.GetCertificateRequest(tx_id=tx_id)
+
+        async def fetch(node: _Node, timeout: float) -> bytes:
+            return _messages.proof(await node.votes.GetCertificate(request, timeout=timeout))
+
+        return await self._retry(fetch, timeout)
+
+    async def evidence(self, tx_id: str) -> list[bytes]:
+        """Returns one proof for each lie that was found in a ballot."""
+        request = votes.GetCertificateRequest(tx_id=tx_id)
+        response = await self._retry(lambda node, t: node.votes.GetCertificate(request, timeout=t))
+        return [Proof(evidence=it).SerializeToString() for it in response.evidence]
+
+    async def watch(
+        self, tx_id: str = "", *, from_revision: int = 0, past_only: bool = False
+    ) -> AsyncGenerator[BoardEvent, None]:
+        """Yields each event of the replicated log once, and reconnects without a time limit.
+
+        Without `from_revision`, it starts at the first event of `tx_id`. Without either, it starts
+        when the iteration begins.
+        """
+        cursor = Cursor(
+            votes.WatchRequest(tx_id=tx_id, from_revision=from_revision, past_only=past_only)
+        )
+        backoff = Backoff(math.inf)
+        while True:
+            node = self._nodes[0]
+            stream = node.votes.Watch(cursor.request)
+            try:
+                cursor.opened(await stream.initial_metadata())
+                async for response in stream:
+                    if cursor.is_new(response):
+                        backoff.reset()
+                        yield response.event
+                cursor.ended()
+                return
+            except (grpc.RpcError, NodeError) as error:
+                await self._recover(node, backoff.pause_after(error))
+            finally:
+                stream.cancel()
+
+    async def review(self, items: Iterable[requests.RequestItem]) -> requests.ReviewResponse:
+        """Says what the items would do, with their digests and warnings. Nothing is signed."""
+        request = requests.ReviewRequest(items=items)
+        return await self._retry(lambda node, t: node.requests.Review(request, timeout=t))
+
+    async def request(
+        self, items: Iterable[requests.RequestItem], *, lifetime: timedelta = timedelta(days=7)
+    ) -> list[requests.Payment]:
+        """Asks the trustees to approve up to 1,000 items. A request is not an approval."""
+        request = _messages.create_request(items, lifetime)
+        response = await self._retry(
+            lambda node, t: node.requests.CreateRequests(request, timeout=t)
+        )
+        return list(response.payments)
+
+    async def inbox(self) -> list[requests.Payment]:
+        """Returns everything that waits for this trustee."""
+        request = requests.ListPaymentsRequest(scope=requests.PAYMENT_SCOPE_INBOX, page_size=1000)
+        payments: list[requests.Payment] = []
+        while True:
+            page = await self._retry(lambda node, t: node.requests.ListPayments(request, timeout=t))
+            payments.extend(page.payments)
+            if not page.next_page_token:
+                return payments
+            request.page_token = page.next_page_token
+
+    async def payment(self, tx_id: str) -> requests.GetPaymentResponse:
+        """Returns the requests and the ballots of a transaction id."""
+        request = requests.GetPaymentRequest(tx_id=tx_id)
+        return await self._retry(lambda node, t: node.requests.GetPayment(request, timeout=t))
+
+    async def approve(self, payment: requests.Payment) -> requests.AnswerResult:
+        """Approves exactly this value. `held` says what the trustee's policy still waits for."""
+        return await self._answer(RequestAct.REQUEST_ACT_APPROVE, payment)
+
+    async def decline(self, payment: requests.Payment, reason: str) -> requests.AnswerResult:
+        """Declines a request. The other trustees see the reason."""
+        return await self._answer(RequestAct.REQUEST_ACT_DECLINE, payment, reason)
+
+    async def withdraw(self, payment: requests.Payment) -> requests.AnswerResult:
+        """Takes back this trustee's answer."""
+        return await self._answer(RequestAct.REQUEST_ACT_WITHDRAW, payment)
+
+    async def _answer(
+        self, act: RequestAct.ValueType, payment: requests.Payment, reason: str = ""
+    ) -> requests.AnswerResult:
+        request = _messages.answer_request(act, payment, reason)
+        response = await self._retry(
+            lambda node, t: node.requests.AnswerRequests(request, timeout=t)
+        )
+        return _messages.answer_result(response)
+
+    async def _retry(
+        self, attempt: Callable[[_Node, float], Awaitable[_T]], timeout: float | None = None
+    ) -> _T:
+        backoff = Backoff(self._timeout if timeout is None else timeout)
+        while True:
+            node = self._nodes[0]
+            try:
+                return await attempt(node, backoff.attempt_timeout())
+            except (grpc.RpcError, NodeError) as error:
+                await self._recover(node, backoff.pause_after(error))
+
+    async def _recover(self, failed: _Node, pause: float) -> None:
+        if self._nodes[0] is failed:
+            self._nodes.rotate(-1)
+        await asyncio.sleep(pause)

@@ -1,0 +1,49 @@
+"""Prepares the gRPC channels that both clients use."""
+
+import re
+
+import grpc
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from quorate._config import Config, StrPath, read_text
+from quorate._errors import ConfigError
+
+OPTIONS = (
+    ("grpc.max_receive_message_length", 64 << 20),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 2_000),
+    # Pings reveal a connection that has broken silently, on which a watch would wait forever.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.http2.max_pings_without_data", 0),
+)
+
+
+def endpoints(config: Config) -> list[str]:
+    found = [endpoint.strip() for endpoint in config.endpoint.split(",")]
+    for endpoint in found:
+        if not re.fullmatch(r"[^\s/]+:[0-9]{1,5}", endpoint):
+            raise ConfigError(f"the endpoint {endpoint!r} is not valid: write it as host:port")
+    return found
+
+
+def credentials(config: Config) -> grpc.ChannelCredentials:
+    """Checks the files first, because gRPC would report a bad one as an unreachable node."""
+    cacert, cert = _certificates(config.cacert), _certificates(config.cert)
+    key = read_text(config.key).encode()
+    try:
+        public = load_pem_private_key(key, password=None).public_key()
+    except (TypeError, ValueError) as error:
+        raise ConfigError(f"{config.key} has no unencrypted private key in PEM format") from error
+    if public != x509.load_pem_x509_certificate(cert).public_key():
+        raise ConfigError(f"{config.key} is not the key of {config.cert}")
+    return grpc.ssl_channel_credentials(cacert, key, cert)
+
+
+def _certificates(path: StrPath) -> bytes:
+    pem = read_text(path).encode()
+    try:
+        x509.load_pem_x509_certificates(pem)
+    except ValueError as error:
+        raise ConfigError(f"{path} has no certificate in PEM format") from error
+    return pem

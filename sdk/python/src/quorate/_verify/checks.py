@@ -1,0 +1,41 @@
+"""The checks that all parts of a proof share."""
+
+from collections.abc import Iterable
+from itertools import pairwise
+from typing import TypeVar
+
+from google.protobuf.message import DecodeError, Message
+
+_M = TypeVar("_M", bound=Message)
+_T = TypeVar("_T")
+
+
+class InvalidError(Exception):
+    """A check failed. `Verifier` adds the reason."""
+
+
+def require(condition: object, problem: str) -> None:
+    if not condition:
+        raise InvalidError(problem)
+
+
+def decode(kind: type[_M], data: bytes) -> _M:
+    """Accepts only the one encoding that the message has."""
+    try:
+        message = kind.FromString(data)
+    except (DecodeError, UnicodeDecodeError) as error:
+        raise InvalidError(f"a {kind.__name__} cannot be decoded") from error
+    message.DiscardUnknownFields()
+    require(message.SerializeToString() == data, f"a {kind.__name__} is not canonical")
+    return message
+
+
+def same(what: str, values: Iterable[_T]) -> _T:
+    first, *others = values
+    require(all(it == first for it in others), f"the statements name more than one {what}")
+    return first
+
+
+def ascending(names: Iterable[str]) -> None:
+    for before, after in pairwise(names):
+        require(before < after, f"members must be in ascending order, but {after} follows {before}")

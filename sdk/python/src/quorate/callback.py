@@ -1,0 +1,92 @@
+"""Answers the questions of a node's policy callback, in any web framework."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields
+from datetime import datetime, timezone
+from typing import Literal
+
+from standardwebhooks.webhooks import EmptyWebhookSecretError, Webhook, WebhookVerificationError
+
+from quorate._errors import ConfigError, QuorateError
+
+__all__ = ["Answer", "Callback", "CallbackError", "Question", "Reply", "Request"]
+
+
+class CallbackError(QuorateError):
+    """The HTTP request is not a fresh question from the node. Respond with the status 401."""
+
+
+@dataclass(frozen=True)
+class Request:
+    """The request that the node asks about. Never rely on its memo."""
+
+    cluster_id: str
+    tx_id: str
+    digest: str
+    value: str
+    description: str
+    payee: str
+    payee_name: str
+    asset: str
+    token: str
+    amount: str
+    unverified_memo: str
+    requested_by: str
+    warnings: list[str]
+    signals: list[str]
+
+
+@dataclass(frozen=True)
+class Question:
+    """One authenticated question."""
+
+    id: str
+    time: datetime
+    request: Request
+
+
+@dataclass(frozen=True)
+class Answer:
+    """`hold` leaves the request to a person, and `later` makes the node ask again."""
+
+    decision: Literal["approve", "decline", "hold", "later"]
+    reason: str | None = None
+    retry_after_seconds: int | None = None
+
+
+@dataclass(frozen=True)
+class Reply:
+    """The response to send with the status 200."""
+
+    headers: dict[str, str]
+    body: bytes
+
+
+class Callback:
+    """Verifies questions and signs answers. `secret` is the text in the policy's `secret_path`."""
+
+    def __init__(self, secret: str) -> None:
+        try:
+            self._webhook = Webhook(secret.lstrip("\ufeff").strip())
+        except (EmptyWebhookSecretError, ValueError) as error:
+            raise ConfigError("the secret must be whsec_ followed by base64") from error
+
+    def read(self, headers: Mapping[str, str], body: bytes) -> Question:
+        """Checks the signature and the age of the raw body, or raises `CallbackError`."""
+        lower = {name.lower(): value for name, value in headers.items()}
+        try:
+            message = self._webhook.verify(body, lower)
+            if message["type"] != "request.review":
+                raise ValueError(f"its type is {message['type']}")
+            request = Request(*(message["data"][field.name] for field in fields(Request)))
+            time = datetime.fromtimestamp(int(lower["webhook-timestamp"]), timezone.utc)
+        except (WebhookVerificationError, KeyError, TypeError, ValueError) as error:
+            raise CallbackError(f"the question is not valid: {error}") from error
+        return Question(lower["webhook-id"], time, request)
+
+    def reply(self, question: Question, answer: Answer) -> Reply:
+        """Signs an answer, so that it is valid for this question only."""
+        body = json.dumps({"digest": question.request.digest, **asdict(answer)}).encode()
+        signature = self._webhook.sign(question.id, question.time, body)
+        return Reply({"content-type": "application/json", "webhook-signature": signature}, body)

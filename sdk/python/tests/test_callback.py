@@ -1,0 +1,23 @@
+"""Questions that must be refused. In test_cluster.py, a real node asks and accepts the answer."""
+
+from datetime import datetime, timedelta, timezone
+
+import pytest
+from standardwebhooks.webhooks import Webhook
+
+from quorate.callback import Callback, CallbackError
+
+
+@pytest.mark.parametrize(
+    ("secret", "age", "cause"),
+    [("whsec_BBBB", 0, "signature"), ("whsec_AAAA", 600, "too old"), ("whsec_AAAA", 0, "type")],
+)
+def test_a_bad_question_is_refused(secret: str, age: int, cause: str) -> None:
+    time, body = datetime.now(timezone.utc) - timedelta(seconds=age), b'{"type": "ballot.failed"}'
+    headers = {
+        "Webhook-Id": "1",
+        "Webhook-Timestamp": str(int(time.timestamp())),
+        "Webhook-Signature": Webhook(secret).sign("1", time, body),
+    }
+    with pytest.raises(CallbackError, match=cause):
+        Callback("whsec_AAAA\n").read(headers, body)

@@ -1,0 +1,177 @@
+"""The scenario that sdk/README.md describes, on a real cluster."""
+
+import asyncio
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import pytest
+
+import quorate
+from quorate import AsyncClient, Ballot, BoardEvent, Client, KeySigner, NodeError, Verifier
+from quorate.callback import Answer, Callback
+from quorate.testing import DevCluster, dev_cluster
+from quorate.v1.board_pb2 import BALLOT_STATE_CONFIRMED
+
+SECRET = "whsec_" + "abcd" * 11
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[DevCluster]:
+    with dev_cluster("--nodes", "3", "--processes") as running:
+        yield running
+
+
+def connect(cluster: DevCluster, node: str) -> Client:
+    return Client(cluster.config(node), timeout=120)
+
+
+def confirms(event: BoardEvent, tx_id: str) -> bool:
+    return event.tx_id == tx_id and event.state_changed.to == BALLOT_STATE_CONFIRMED
+
+
+def test_a_node_is_killed(cluster: DevCluster) -> None:
+    with (
+        ThreadPoolExecutor() as pool,
+        connect(cluster, "node1") as one,
+        connect(cluster, "node2") as two,
+    ):
+        events = one.watch(from_revision=1)
+        waiting = pool.submit(one.vote, "sync", 42, wait="confirmed")
+        seen = [next(events)]
+        while seen[-1].tx_id != "sync":
+            seen.append(next(events))
+
+        cluster.control("kill", "node1")
+        many = pool.submit(one.vote_many, {"sync": 43} | {f"sync-{i}": i for i in range(1100)})
+        signer = KeySigner(cluster.vote_key("node2"))
+        two.vote("sync", two.sign_vote("sync", 42, signer, cluster_id=cluster.cluster_id))
+        cluster.control("start", "node1")
+
+        assert waiting.result().state == BALLOT_STATE_CONFIRMED
+        check_many(many.result(), 1100)
+        assert (
+            Verifier(cluster.cluster_id).verify_certificate(one.proof("sync"), "sync").value == 42
+        )
+        while not confirms(seen[-1], "sync"):
+            seen.append(next(events))
+        assert seen == list(one.watch(from_revision=1, past_only=True))[: len(seen)]
+        with pytest.raises(NodeError, match="SECOND_CHOICE"):
+            two.sign_vote("sync", 43, signer, cluster_id=cluster.cluster_id)
+        with pytest.raises(NodeError, match="WRONG_CLUSTER"):
+            two.sign_vote("new", 42, signer, cluster_id="0" * 64)
+
+
+def test_a_node_is_killed_under_asyncio(cluster: DevCluster) -> None:
+    async def scenario(one: AsyncClient, two: AsyncClient) -> None:
+        events = one.watch("aio")
+        waiting = asyncio.create_task(one.vote("aio", b"42", wait="confirmed"))
+        seen = [await anext(events)]
+
+        await asyncio.to_thread(cluster.control, "kill", "node1")
+        many = asyncio.create_task(one.vote_many({"aio": 43} | {f"aio-{i}": i for i in range(9)}))
+        signer = KeySigner(cluster.vote_key("node2"))
+        await two.vote(
+            "aio", await two.sign_vote("aio", b"42", signer, cluster_id=cluster.cluster_id)
+        )
+        await asyncio.to_thread(cluster.control, "start", "node1")
+
+        assert (await waiting).state == BALLOT_STATE_CONFIRMED
+        check_many(await many, 9)
+        assert (
+            Verifier(cluster.cluster_id).verify_certificate(await one.proof("aio"), "aio").value
+            == b"42"
+        )
+        while not confirms(seen[-1], "aio"):
+            seen.append(await anext(events))
+        assert seen == [it async for it in one.watch("aio", past_only=True)][: len(seen)]
+        with pytest.raises(NodeError, match="SECOND_CHOICE"):
+            await one.vote("aio", quorate.ABSTAIN)
+
+    async def main() -> None:
+        one, two = (AsyncClient(cluster.config(it), timeout=120) for it in ("node1", "node2"))
+        async with one, two:
+            await scenario(one, two)
+
+    asyncio.run(main())
+
+
+def check_many(results: dict[str, Ballot | NodeError], count: int) -> None:
+    (_, refused), *cast = results.items()
+    assert isinstance(refused, NodeError)
+    assert refused.reason == quorate.Reason.SECOND_CHOICE
+    assert [isinstance(it, Ballot) and it.tx_id == tx_id for tx_id, it in cast] == [True] * count
+
+
+class Accounts(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        callback = Callback(SECRET)
+        question = callback.read(
+            dict(self.headers), self.rfile.read(int(self.headers["content-length"]))
+        )
+        reply = callback.reply(
+            question, Answer("approve" if question.request.value == "7" else "hold")
+        )
+        self.send_response(200)
+        for header in reply.headers.items():
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(reply.body)
+
+
+def test_a_person_and_a_callback_approve_a_request(cluster: DevCluster) -> None:
+    with (
+        connect(cluster, "node2") as client,
+        ThreadingHTTPServer(("127.0.0.1", 0), Accounts) as server,
+    ):
+        item = quorate.request_item("rent", 7, memo="March")
+        [payment] = client.request([item])
+        assert client.review([item]).reviews[0].payment.digest == payment.digest
+        assert "rent" in [it.tx_id for it in client.inbox()]
+        assert client.decline(payment, "late").payment.request.declines[0].reason == "late"
+        assert not client.withdraw(payment).payment.request.declines
+        with pytest.raises(NodeError):
+            client.approve(quorate.Payment(tx_id="rent", digest=bytes(32)))
+        client.approve(payment)
+
+        Thread(target=server.serve_forever, daemon=True).start()
+        data = cluster.directory / "node3/data"
+        (data / "secret").touch(0o600)
+        (data / "secret").write_text(SECRET)
+        (data / "draft").write_text(f"""
+            rule = [{{ name = "all", kind = "any", result = "allow" }}]
+            [callback.accounts]
+            url = "http://127.0.0.1:{server.server_port}"
+            secret_path = "secret"
+        """)
+        (data / "draft").rename(data / "policy.toml")
+        assert any(confirms(it, "rent") for it in client.watch("rent"))
+        assert client.payment("rent").payments[0].approved_by == ["node2", "node3"]
+        server.shutdown()
+
+
+def test_mistakes_fail_without_retries(cluster: DevCluster) -> None:
+    config = cluster.config("node1")
+    with pytest.raises(quorate.ConfigError, match="not the key"):
+        Client(replace(config, key=cluster.config("node2").key))
+    with Client(replace(config, cacert=cluster.directory / "node1/node1-clients-ca.crt")) as client:
+        with pytest.raises(NodeError, match="TLS_REFUSED"):
+            client.rules()
+        with pytest.raises(quorate.InputError):
+            client.vote("negative", -1)
+
+
+def test_a_dissenter_is_convicted(cluster: DevCluster) -> None:
+    for node, value in (("node3", 2), ("node1", 1), ("node2", 1)):
+        with connect(cluster, node) as client:
+            client.vote("split", value)
+    cluster.control("kill", "node3")
+    config, verifier = cluster.config("node1"), Verifier(cluster.cluster_id)
+    dead_first = f"{cluster.config('node3').endpoint}, {config.endpoint}"
+    with Client(replace(config, endpoint=dead_first), timeout=120) as client:
+        assert isinstance(verifier.verify(client.proof("split")), quorate.Abort)
+        [fact] = map(verifier.verify, client.evidence("split"))
+    assert isinstance(fact, quorate.Misbehaviour)
+    assert fact.node_id == "node3"
