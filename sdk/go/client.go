@@ -1,0 +1,121 @@
+// Package quorate votes, makes requests and follows events through one trustee's node.
+//
+// The package proof verifies decisions offline, and the package evm builds payments and calls.
+package quorate
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/quorate/quorate/sdk/go/quoratev1"
+)
+
+// Client is a client of one trustee's node. It is safe for concurrent use.
+//
+// Every method repeats its call after a temporary failure, until the context ends. A context
+// without a deadline gets 30 seconds, except in [Client.Watch]. A failed call returns an [*Error].
+type Client struct {
+	conn     *grpc.ClientConn
+	votes    pb.VoteServiceClient
+	requests pb.RequestServiceClient
+}
+
+// NewClientFromEnv calls [NewClient] with [ConfigFromEnv].
+func NewClientFromEnv(options ...grpc.DialOption) (*Client, error) {
+	config, err := ConfigFromEnv()
+	if err != nil {
+		return nil, err
+	}
+	return NewClient(config, options...)
+}
+
+// NewClient reads the TLS files. The first call makes the connection.
+func NewClient(config Config, options ...grpc.DialOption) (*Client, error) {
+	tls, err := config.tls()
+	if err != nil {
+		return nil, err
+	}
+	var addresses []resolver.Address
+	for endpoint := range strings.SplitSeq(config.Endpoint, ",") {
+		endpoint = strings.TrimSpace(endpoint)
+		if _, _, err := net.SplitHostPort(endpoint); err != nil || strings.Contains(endpoint, "/") {
+			return nil, fmt.Errorf("%w: write the endpoint %q as host:port", ErrConfig, endpoint)
+		}
+		addresses = append(addresses, resolver.Address{Addr: endpoint, ServerName: endpoint})
+	}
+	node := manual.NewBuilderWithScheme("quorate")
+	node.InitialState(resolver.State{Addresses: addresses})
+	reconnect := backoff.DefaultConfig
+	reconnect.BaseDelay, reconnect.MaxDelay = firstPause, longestPause
+	conn, err := grpc.NewClient("quorate:///node", append([]grpc.DialOption{
+		grpc.WithResolvers(node),
+		grpc.WithTransportCredentials(credentials.NewTLS(tls)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20)),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 10 * time.Second}),
+		// Pings reveal a connection that has broken silently, on which a watch would wait forever.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}),
+	}, options...)...)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return &Client{conn, pb.NewVoteServiceClient(conn), pb.NewRequestServiceClient(conn)}, nil
+}
+
+// Close closes the connection, and ends the calls that are in progress.
+func (c *Client) Close() error { return c.conn.Close() }
+
+// Conn returns the connection, for the stubs in quoratev1 that have no method here.
+func (c *Client) Conn() grpc.ClientConnInterface { return c.conn }
+
+// Status returns the ballot of a transaction.
+func (c *Client) Status(ctx context.Context, txID string) (*pb.Ballot, error) {
+	answer, err := call(ctx, c, c.votes.Status, &pb.StatusRequest{TxId: txID})
+	return answer.GetBallot(), err
+}
+
+// Rules returns the rules in force, as the node reports them.
+func (c *Client) Rules(ctx context.Context) (*pb.GetRulesResponse, error) {
+	return call(ctx, c, c.votes.GetRules, &pb.GetRulesRequest{})
+}
+
+// Proof waits for a ballot's decision certificate or abort proof. It does not verify the proof.
+func (c *Client) Proof(ctx context.Context, txID string) ([]byte, error) {
+	var proof *pb.Proof
+	err := c.retry(ctx, func(ctx context.Context) error {
+		answer, err := c.votes.GetCertificate(ctx, &pb.GetCertificateRequest{TxId: txID})
+		if proof = answer.GetProof(); err == nil && proof == nil {
+			return &Error{Reason: ErrNoProof, Message: "the ballot has no proof yet", Retryable: true}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return proto.Marshal(proof)
+}
+
+// Evidence returns one proof for each lie that was found in a ballot.
+func (c *Client) Evidence(ctx context.Context, txID string) ([][]byte, error) {
+	answer, err := call(ctx, c, c.votes.GetCertificate, &pb.GetCertificateRequest{TxId: txID})
+	if err != nil {
+		return nil, err
+	}
+	proofs := make([][]byte, len(answer.Evidence))
+	for i, evidence := range answer.Evidence {
+		if proofs[i], err = proto.Marshal(&pb.Proof{Kind: &pb.Proof_Evidence{Evidence: evidence}}); err != nil {
+			return nil, err
+		}
+	}
+	return proofs, nil
+}

@@ -1,0 +1,194 @@
+package quorate_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	quorate "github.com/quorate/quorate/sdk/go"
+	"github.com/quorate/quorate/sdk/go/callback"
+	"github.com/quorate/quorate/sdk/go/proof"
+	"github.com/quorate/quorate/sdk/go/quoratetest"
+	pb "github.com/quorate/quorate/sdk/go/quoratev1"
+)
+
+const confirmed = pb.BallotState_BALLOT_STATE_CONFIRMED
+
+type scenario struct {
+	*quoratetest.Cluster
+	ctx      context.Context
+	verifier *proof.Verifier
+}
+
+// TestCluster runs the scenario that sdk/README.md describes.
+func TestCluster(t *testing.T) {
+	cluster := quoratetest.Start(t, "--nodes", "3", "--processes")
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	verifier, err := proof.NewVerifier(cluster.ID)
+	require.NoError(t, err)
+	s := scenario{cluster, ctx, verifier}
+	t.Run("a node is killed", s.kill)
+	t.Run("a person and a callback approve a request", s.request)
+	t.Run("mistakes fail without retries", s.mistakes)
+	t.Run("a dissenter is convicted", s.dissent)
+}
+
+func (s scenario) kill(t *testing.T) {
+	one, two := s.Client(t, "node1"), s.Client(t, "node2")
+	next, stop := iter.Pull2(one.Watch(s.ctx, quorate.WatchOptions{FromRevision: 1}))
+	defer stop()
+	var seen []*pb.BoardEvent
+	watchUntil := func(state pb.BallotState) {
+		for {
+			event, err, _ := next()
+			require.NoError(t, err)
+			if seen = append(seen, event); event.TxId == "price" && event.GetStateChanged().GetTo() == state {
+				return
+			}
+		}
+	}
+	var (
+		background sync.WaitGroup
+		waited     quorate.Result
+		many       []quorate.Result
+	)
+	vote := quorate.Number("price", 42)
+	background.Go(func() { waited.Ballot, waited.Err = one.Vote(s.ctx, vote, quorate.WaitConfirmed) })
+	watchUntil(pb.BallotState_BALLOT_STATE_COLLECTING)
+
+	s.Control(t, "kill", "node1")
+	votes := []quorate.Vote{quorate.Number("price", 43)}
+	for i := range uint64(1100) {
+		votes = append(votes, quorate.Number(fmt.Sprint("many-", i), i))
+	}
+	background.Go(func() { many = one.VoteMany(s.ctx, votes) })
+	key, err := quorate.LoadVoteKey(s.VoteKey("node2"))
+	require.NoError(t, err)
+	signed, err := two.SignVote(s.ctx, vote, key, s.ID)
+	require.NoError(t, err)
+	_, err = two.Vote(s.ctx, signed, quorate.WaitRecorded)
+	require.NoError(t, err)
+	s.Control(t, "start", "node1")
+
+	background.Wait()
+	require.Equal(t, confirmed, waited.Ballot.GetState(), waited.Err)
+	require.ErrorIs(t, many[0].Err, quorate.ErrSecondChoice)
+	for i, result := range many[1:] {
+		require.Equal(t, fmt.Sprint("many-", i), result.Ballot.GetTxId(), result.Err)
+	}
+	certificate, err := one.Proof(s.ctx, "price")
+	require.NoError(t, err)
+	decision, err := s.verifier.VerifyCertificate(certificate, "price")
+	require.NoError(t, err)
+	require.EqualValues(t, 42, decision.Value.GetNumber())
+
+	watchUntil(confirmed)
+	for event, err := range one.Watch(s.ctx, quorate.WatchOptions{FromRevision: 1}) {
+		require.NoError(t, err)
+		require.True(t, proto.Equal(event, seen[0]), "the watch gave %v instead of %v", seen[0], event)
+		if seen = seen[1:]; len(seen) == 0 {
+			break
+		}
+	}
+	_, err = two.SignVote(s.ctx, votes[0], key, s.ID)
+	require.ErrorIs(t, err, quorate.ErrSecondChoice)
+	_, err = two.SignVote(s.ctx, quorate.Abstain("new"), key, strings.Repeat("0", 64))
+	require.ErrorIs(t, err, quorate.ErrWrongCluster)
+}
+
+func (s scenario) request(t *testing.T) {
+	client, item := s.Client(t, "node2"), quorate.Number("rent", 7).Item("March")
+	payments, err := client.Request(s.ctx, 0, item)
+	require.NoError(t, err)
+	review, err := client.Review(s.ctx, item)
+	require.NoError(t, err)
+	require.Equal(t, payments[0].Digest, review.Reviews[0].Payment.Digest)
+	inbox, err := client.Inbox(s.ctx)
+	require.NoError(t, err)
+	require.True(t, slices.ContainsFunc(inbox, func(p *pb.Payment) bool { return p.TxId == "rent" }))
+	result, err := client.Decline(s.ctx, payments[0], "late")
+	require.NoError(t, err)
+	require.Equal(t, "late", result.Payment.Request.Declines[0].Reason)
+	result, err = client.Withdraw(s.ctx, payments[0])
+	require.NoError(t, err)
+	require.Empty(t, result.Payment.Request.Declines)
+	_, err = client.Approve(s.ctx, &pb.Payment{TxId: "rent", Digest: make([]byte, 32)})
+	require.Error(t, err)
+	_, err = client.Approve(s.ctx, payments[0])
+	require.NoError(t, err)
+
+	secret := "whsec_" + strings.Repeat("abcd", 11)
+	handler, err := callback.NewHandler(secret, func(_ context.Context, request callback.Request) callback.Answer {
+		if request.Value == "7" {
+			return callback.Answer{Decision: callback.Approve}
+		}
+		return callback.Answer{Decision: callback.Hold}
+	})
+	require.NoError(t, err)
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	file := func(name string) string { return filepath.Join(s.Dir, "node3", "data", name) }
+	policy := fmt.Appendf(nil, `rule = [{ name = "all", kind = "any", result = "allow" }]
+		callback.accounts = { url = %q, secret_path = "secret" }`, server.URL)
+	require.NoError(t, os.WriteFile(file("secret"), []byte(secret), 0o600))
+	require.NoError(t, os.WriteFile(file("draft"), policy, 0o600))
+	require.NoError(t, os.Rename(file("draft"), file("policy.toml")))
+	for event, err := range client.Watch(s.ctx, quorate.WatchOptions{TxID: "rent"}) {
+		require.NoError(t, err)
+		if event.GetStateChanged().GetTo() == confirmed {
+			break
+		}
+	}
+	paid, err := client.Payment(s.ctx, "rent")
+	require.NoError(t, err)
+	require.Equal(t, []string{"node2", "node3"}, paid.Payments[0].ApprovedBy)
+}
+
+func (s scenario) mistakes(t *testing.T) {
+	config := s.Config(t, "node1")
+	config.CACert = filepath.Join(s.Dir, "node1", "node1-clients-ca.crt")
+	client, err := quorate.NewClient(config)
+	require.NoError(t, err)
+	defer client.Close()
+	_, err = client.Rules(s.ctx)
+	require.ErrorIs(t, err, quorate.ErrTLSRefused)
+
+	config.Key = s.Config(t, "node2").Key
+	_, err = quorate.NewClient(config)
+	require.ErrorIs(t, err, quorate.ErrConfig)
+}
+
+func (s scenario) dissent(t *testing.T) {
+	for i, node := range []string{"node3", "node1", "node2"} {
+		_, err := s.Client(t, node).Vote(s.ctx, quorate.Number("split", uint64(min(i, 1))), quorate.WaitRecorded)
+		require.NoError(t, err)
+	}
+	s.Control(t, "kill", "node3")
+	config := s.Config(t, "node1")
+	config.Endpoint = s.Config(t, "node3").Endpoint + ", " + config.Endpoint
+	client, err := quorate.NewClient(config)
+	require.NoError(t, err)
+	defer client.Close()
+
+	abort, err := client.Proof(s.ctx, "split")
+	require.NoError(t, err)
+	fact, err := s.verifier.Verify(abort)
+	require.IsType(t, proof.Abort{}, fact, err)
+	evidence, err := client.Evidence(s.ctx, "split")
+	require.Len(t, evidence, 1, err)
+	fact, err = s.verifier.Verify(evidence[0])
+	require.NoError(t, err)
+	require.Equal(t, "node3", fact.(proof.Misbehaviour).NodeID)
+}

@@ -1,0 +1,64 @@
+package proof_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/quorate/quorate/sdk/go/internal/vectors"
+	"github.com/quorate/quorate/sdk/go/proof"
+)
+
+type vector struct {
+	Case, Expected string
+	Proof          []byte
+	ClusterID      string `json:"cluster_id"`
+	MinEpoch       uint64 `json:"min_epoch"`
+}
+
+func TestVectors(t *testing.T) {
+	// Sharing the verifiers also tests that remembered rules never change a verdict.
+	verifiers := map[string]*proof.Verifier{}
+	for _, v := range vectors.Read[vector](t, "proofs.json") {
+		verifier := verifiers[v.ClusterID]
+		if verifier == nil {
+			var err error
+			verifier, err = proof.NewVerifier(v.ClusterID)
+			require.NoError(t, err)
+			verifiers[v.ClusterID] = verifier
+		}
+		verifier.MinEpoch = v.MinEpoch
+		fact, err := verifier.Verify(v.Proof)
+		require.Equal(t, v.Expected, verdict(fact, err), "%s: %v", v.Case, err)
+		if err == nil {
+			decision, _ := fact.(proof.Decision)
+			_, err := verifier.VerifyCertificate(v.Proof, "inv-1")
+			require.Equal(t, decision.TxID == "inv-1", err == nil, v.Case)
+		}
+	}
+}
+
+func verdict(fact proof.Fact, err error) string {
+	switch f := fact.(type) {
+	case proof.Decision:
+		value := fmt.Sprint(f.Value.GetNumber())
+		if data := f.Value.GetData(); data != nil {
+			value = fmt.Sprintf("%#x", data)
+		}
+		return fmt.Sprintf("decided %d %s %s %d %s", f.Epoch, f.TxID, value, f.Reservation.GetNonce(), strings.Join(f.Voters, ","))
+	case proof.Abort:
+		return fmt.Sprintf("aborted %d %s %s", f.Epoch, f.TxID, strings.Join(slices.Sorted(maps.Keys(f.Reasons)), ","))
+	case proof.Misbehaviour:
+		return fmt.Sprintf("lied %d %s %s %d", f.Epoch, f.TxID, f.NodeID, f.Violation)
+	case proof.Accusation:
+		return fmt.Sprintf("accused %d %s %s", f.Epoch, f.NodeID, strings.Join(f.Accusers, ","))
+	}
+	var reason proof.Reason
+	errors.As(err, &reason)
+	return string(reason)
+}

@@ -1,0 +1,75 @@
+package quorate
+
+import (
+	"context"
+	"time"
+
+	pb "github.com/quorate/quorate/sdk/go/quoratev1"
+)
+
+// Review says what the items would do, with their digests and warnings. Nothing is signed.
+func (c *Client) Review(ctx context.Context, items ...*pb.RequestItem) (*pb.ReviewResponse, error) {
+	return call(ctx, c, c.requests.Review, &pb.ReviewRequest{Items: items})
+}
+
+// Request asks the trustees to approve up to 1,000 items. A request is not an approval. A lifetime
+// of 0 means 7 days.
+func (c *Client) Request(ctx context.Context, lifetime time.Duration, items ...*pb.RequestItem) ([]*pb.Payment, error) {
+	request := &pb.CreateRequestsRequest{Items: items, LifetimeMs: uint64(lifetime.Milliseconds())}
+	answer, err := call(ctx, c, c.requests.CreateRequests, request)
+	return answer.GetPayments(), err
+}
+
+// Inbox returns everything that waits for this trustee.
+func (c *Client) Inbox(ctx context.Context) ([]*pb.Payment, error) {
+	request := &pb.ListPaymentsRequest{Scope: pb.PaymentScope_PAYMENT_SCOPE_INBOX, PageSize: 1000}
+	var payments []*pb.Payment
+	for {
+		page, err := call(ctx, c, c.requests.ListPayments, request)
+		if err != nil {
+			return nil, err
+		}
+		payments = append(payments, page.Payments...)
+		if request.PageToken = page.NextPageToken; request.PageToken == "" {
+			return payments, nil
+		}
+	}
+}
+
+// Payment returns the requests and the ballots of a transaction id.
+func (c *Client) Payment(ctx context.Context, txID string) (*pb.GetPaymentResponse, error) {
+	return call(ctx, c, c.requests.GetPayment, &pb.GetPaymentRequest{TxId: txID})
+}
+
+// Approve approves exactly this value. The result's Held says what the policy still waits for.
+func (c *Client) Approve(ctx context.Context, payment *pb.Payment) (*pb.AnswerResult, error) {
+	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_APPROVE, payment, "")
+}
+
+// Decline declines a request. The other trustees see the reason.
+func (c *Client) Decline(ctx context.Context, payment *pb.Payment, reason string) (*pb.AnswerResult, error) {
+	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_DECLINE, payment, reason)
+}
+
+// Withdraw takes back this trustee's answer.
+func (c *Client) Withdraw(ctx context.Context, payment *pb.Payment) (*pb.AnswerResult, error) {
+	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_WITHDRAW, payment, "")
+}
+
+func (c *Client) answer(ctx context.Context, act pb.RequestAct, payment *pb.Payment, reason string) (*pb.AnswerResult, error) {
+	answer, err := call(ctx, c, c.requests.AnswerRequests, &pb.AnswerRequestsRequest{
+		Act:      act,
+		Requests: []*pb.RequestName{{TxId: payment.GetTxId(), Digest: payment.GetDigest()}},
+		Reason:   reason,
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(answer.Results) != 1 {
+		return nil, &Error{Reason: ErrInternal, Message: "the node did not answer with one result"}
+	}
+	if refusal := answer.Results[0].Error; refusal != nil {
+		return nil, &Error{Reason: Reason(refusal.Reason), Message: refusal.Message}
+	}
+	return answer.Results[0], nil
+}
