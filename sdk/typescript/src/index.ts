@@ -1,0 +1,13 @@
+/** The part of the SDK that runs everywhere. The gRPC client is in `@quorate/sdk/node`. */
+
+export { Client } from "./client.js";
+export type { CallOptions, ClientOptions, WatchOptions } from "./client.js";
+export * from "./errors.js";
+export { connectGateway, type GatewayOptions } from "./gateway.js";
+export { type BoardEvent, BallotState, ViolationType } from "./gen/quorate/v1/board_pb.js";
+export type { Payment } from "./gen/quorate/v1/request_service_pb.js";
+export type { Ballot } from "./gen/quorate/v1/vote_service_pb.js";
+export type { Choice, RequestItem, Value, Vote, Wait } from "./messages.js";
+export type { Signer } from "./signer.js";
+export type * from "./verify/facts.js";
+export { Verifier } from "./verify/verifier.js";

@@ -1,0 +1,149 @@
+/** The scenario that sdk/README.md describes, on a real cluster. */
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after, test, type TestContext } from "node:test";
+import {
+  BallotState,
+  type BoardEvent,
+  type Client,
+  connectGateway,
+  NodeError,
+  Verifier,
+} from "../src/index.js";
+import { type Config, connect, loadVoteKey } from "../src/node/index.js";
+import { startDevCluster } from "../src/node/testing.js";
+import { openPage, startCallback, startGateway } from "./servers.js";
+
+declare const quorate: typeof import("../src/index.js");
+
+const cluster = await startDevCluster("--nodes", "3", "--processes");
+after(() => cluster.stop());
+await startCallback(cluster);
+const { clusterId } = cluster;
+const verifier = new Verifier(clusterId);
+const timeoutMs = 120_000;
+
+function closing(t: TestContext, client: Client): Client {
+  t.after(() => client.close());
+  return client;
+}
+
+function grpc(t: TestContext, node: string, changes?: Partial<Config>): Client {
+  return closing(t, connect({ ...cluster.config(node), ...changes }, { timeoutMs }));
+}
+
+async function http(t: TestContext, node: string): Promise<Client> {
+  return closing(t, connectGateway({ ...(await startGateway(t, cluster, node)), timeoutMs }));
+}
+
+async function until(
+  events: AsyncIterator<BoardEvent, void>,
+  txId: string,
+  state: BallotState,
+): Promise<BoardEvent[]> {
+  const seen = [];
+  for (;;) {
+    const { value } = await events.next();
+    assert.ok(value);
+    seen.push(value);
+    const { event } = value;
+    if (value.txId === txId && event.case === "stateChanged" && event.value.to === state)
+      return seen;
+  }
+}
+
+for (const [name, open, length] of [
+  ["http", http, 70],
+  ["grpc", grpc, 1100],
+] as const) {
+  test(`${name}: a node is killed`, async (t) => {
+    const [one, two] = [await open(t, "node1"), await open(t, "node2")];
+    const events = one.watch({ fromRevision: 1n });
+    const waiting = one.vote(name, 42n, { wait: "confirmed" });
+    const seen = await until(events, name, BallotState.COLLECTING);
+
+    await cluster.control("kill", "node1");
+    const ids = Array.from({ length }, (_, i) => `${name}-${i}`);
+    const many = one.voteMany([name, ...ids].map((txId, i) => [txId, BigInt(i)] as const));
+    const key = { signer: loadVoteKey(cluster.voteKey("node2")), clusterId };
+    await two.vote(name, await two.signVote(name, 42n, key));
+    await cluster.control("start", "node1");
+
+    assert.equal((await waiting).state, BallotState.CONFIRMED);
+    const results = (await many).map((it) => (it instanceof NodeError ? it.reason : it.txId));
+    assert.deepEqual(results, ["SECOND_CHOICE", ...ids]);
+    assert.equal(verifier.verifyCertificate(await one.proof(name), name).value, 42n);
+    seen.push(...(await until(events, name, BallotState.CONFIRMED)));
+    const history = one.watch({ fromRevision: 1n, pastOnly: true });
+    assert.deepEqual(seen, await until(history, name, BallotState.CONFIRMED));
+    await assert.rejects(one.vote(name, "abstain"), { reason: "SECOND_CHOICE" });
+    await assert.rejects(two.signVote(name, 43n, key), { reason: "SECOND_CHOICE" });
+    const foreign = { ...key, clusterId: "0".repeat(64) };
+    await assert.rejects(two.signVote("new", 42n, foreign), { reason: "WRONG_CLUSTER" });
+  });
+
+  test(`${name}: a person and a callback approve a request`, async (t) => {
+    const client = await open(t, "node2");
+    const txId = `${name}-rent`;
+    const items = [{ txId, value: 7n, memo: "March" }];
+    const [payment] = await client.request(items);
+    assert.ok(payment);
+    assert.deepEqual((await client.review(items)).reviews[0]?.payment?.digest, payment.digest);
+    assert.ok((await client.inbox()).some((it) => it.txId === txId));
+    assert.equal(
+      (await client.decline(payment, "late")).payment?.request?.declines[0]?.reason,
+      "late",
+    );
+    assert.deepEqual((await client.withdraw(payment)).payment?.request?.declines, []);
+    await assert.rejects(client.approve({ txId, digest: new Uint8Array(32) }), NodeError);
+    await client.approve(payment);
+    await until(client.watch({ txId }), txId, BallotState.CONFIRMED);
+    assert.deepEqual((await client.payment(txId)).payments[0]?.approvedBy, ["node2", "node3"]);
+  });
+}
+
+test("a browser votes, watches and verifies", async (t) => {
+  const gateway = await startGateway(t, cluster, "node1");
+  const page = await openPage(t, gateway.url);
+  await grpc(t, "node2").vote("page", 5n);
+  const value = await page.evaluate(
+    async (options) => {
+      const client = quorate.connectGateway(options);
+      await client.vote("page", 5n);
+      for await (const { event } of client.watch({ txId: "page" })) {
+        if (event.case === "certified") break;
+      }
+      return new quorate.Verifier(options.clusterId).verifyCertificate(
+        await client.proof("page"),
+        "page",
+      ).value;
+    },
+    { ...gateway, clusterId, timeoutMs },
+  );
+  assert.equal(value, 5n);
+});
+
+test("mistakes fail without retries", async (t) => {
+  assert.throws(() => grpc(t, "node1", { key: cluster.config("node2").key }), /not the key/);
+  const client = grpc(t, "node1", {
+    cacert: join(cluster.directory, "node1/node1-clients-ca.crt"),
+  });
+  await assert.rejects(client.rules(), { reason: "TLS_REFUSED" });
+  await assert.rejects(client.vote("negative", -1n), { name: "InputError" });
+  await assert.rejects(grpc(t, "node1").watch({ fromRevision: -1n }).next(), {
+    name: "InputError",
+  });
+});
+
+test("a dissenter is convicted", async (t) => {
+  for (const [node, value] of Object.entries({ node3: 2n, node1: 1n, node2: 1n })) {
+    await grpc(t, node).vote("split", value);
+  }
+  await cluster.control("kill", "node3");
+  const endpoint = ["node3", "node1"].map((it) => cluster.config(it).endpoint).join(", ");
+  const client = grpc(t, "node1", { endpoint });
+  assert.equal(verifier.verify(await client.proof("split")).kind, "abort");
+  const [fact] = (await client.evidence("split")).map((it) => verifier.verify(it));
+  assert.equal(fact?.kind === "misbehaviour" && fact.nodeId, "node3");
+});
