@@ -1,0 +1,81 @@
+package dev.quorate;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.Grpc;
+import io.grpc.ManagedChannel;
+import io.grpc.TlsChannelCredentials;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyFactory;
+import java.security.PublicKey;
+import java.security.Signature;
+import java.security.cert.CertificateFactory;
+import java.security.spec.PKCS8EncodedKeySpec;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+
+/** Opens channels with mutual TLS, on whichever gRPC transport is on the class path. */
+final class Channels {
+  private Channels() {}
+
+  static List<ManagedChannel> open(Config config) {
+    String[] endpoints = config.getEndpoint().trim().split("\\s*,\\s*", -1);
+    for (String endpoint : endpoints) {
+      if (!endpoint.matches("[^\\s/]+:\\d{1,5}")) {
+        throw new ConfigException("write the endpoint \"" + endpoint + "\" as host:port");
+      }
+    }
+    ChannelCredentials credentials = credentials(config);
+    List<ManagedChannel> channels = new ArrayList<>();
+    for (String endpoint : endpoints) {
+      // Pings reveal a connection that has broken silently, on which a watch would wait forever.
+      channels.add(
+          Grpc.newChannelBuilder(endpoint, credentials)
+              .keepAliveTime(10, TimeUnit.SECONDS)
+              .maxInboundMessageSize(64 << 20)
+              .build());
+    }
+    return channels;
+  }
+
+  /** Checks the files first, because a bad one would look like an unreachable node. */
+  private static ChannelCredentials credentials(Config config) {
+    certifiedKey(config.getCacert());
+    try {
+      if (!isPair(certifiedKey(config.getCert()), TextFiles.privateKey(config.getKey()))) {
+        throw new ConfigException(config.getKey() + " is not the key of " + config.getCert());
+      }
+      return TlsChannelCredentials.newBuilder()
+          .trustManager(TextFiles.open(config.getCacert()))
+          .keyManager(TextFiles.open(config.getCert()), TextFiles.open(config.getKey()))
+          .build();
+    } catch (IOException | GeneralSecurityException e) {
+      throw new ConfigException(config.getKey(), e);
+    }
+  }
+
+  private static PublicKey certifiedKey(Path file) {
+    try {
+      return CertificateFactory.getInstance("X.509")
+          .generateCertificate(TextFiles.open(file))
+          .getPublicKey();
+    } catch (GeneralSecurityException e) {
+      throw new ConfigException(file, e);
+    }
+  }
+
+  private static boolean isPair(PublicKey key, byte[] pkcs8) throws GeneralSecurityException {
+    String kind = key.getAlgorithm();
+    Signature probe =
+        Signature.getInstance(
+            kind.replace("EC", "SHA256withECDSA").replace("RSA", "SHA256withRSA"));
+    probe.initSign(KeyFactory.getInstance(kind).generatePrivate(new PKCS8EncodedKeySpec(pkcs8)));
+    probe.update((byte) 0);
+    byte[] signature = probe.sign();
+    probe.initVerify(key);
+    probe.update((byte) 0);
+    return probe.verify(signature);
+  }
+}

@@ -1,0 +1,78 @@
+package dev.quorate.callback;
+
+import static java.util.stream.Collectors.toList;
+
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import java.util.List;
+
+/** The request that the node asks about. Never rely on its memo. */
+public final class Question {
+  private final JsonObject data;
+
+  Question(JsonObject data) {
+    this.data = data;
+  }
+
+  public String getClusterId() {
+    return data.get("cluster_id").getAsString();
+  }
+
+  public String getTxId() {
+    return data.get("tx_id").getAsString();
+  }
+
+  public String getDigest() {
+    return data.get("digest").getAsString();
+  }
+
+  public String getValue() {
+    return data.get("value").getAsString();
+  }
+
+  public String getDescription() {
+    return data.get("description").getAsString();
+  }
+
+  public String getPayee() {
+    return data.get("payee").getAsString();
+  }
+
+  public String getPayeeName() {
+    return data.get("payee_name").getAsString();
+  }
+
+  public String getAsset() {
+    return data.get("asset").getAsString();
+  }
+
+  public String getToken() {
+    return data.get("token").getAsString();
+  }
+
+  public String getAmount() {
+    return data.get("amount").getAsString();
+  }
+
+  public String getUnverifiedMemo() {
+    return data.get("unverified_memo").getAsString();
+  }
+
+  public String getRequestedBy() {
+    return data.get("requested_by").getAsString();
+  }
+
+  public List<String> getWarnings() {
+    return list("warnings");
+  }
+
+  public List<String> getSignals() {
+    return list("signals");
+  }
+
+  private List<String> list(String name) {
+    return data.getAsJsonArray(name).asList().stream()
+        .map(JsonElement::getAsString)
+        .collect(toList());
+  }
+}

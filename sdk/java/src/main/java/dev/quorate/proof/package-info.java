@@ -1,0 +1,5 @@
+/** Verifies proofs offline. It follows {@code crates/protocol/src/proof.rs} of the node. */
+@NullMarked
+package dev.quorate.proof;
+
+import org.jspecify.annotations.NullMarked;

@@ -1,0 +1,138 @@
+package dev.quorate;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
+import com.google.gson.JsonPrimitive;
+import dev.quorate.evm.Abi;
+import dev.quorate.evm.Call;
+import dev.quorate.internal.Ids;
+import dev.quorate.proof.Fact;
+import dev.quorate.proof.ProofException;
+import dev.quorate.proof.Verifier;
+import dev.quorate.v1.Choice;
+import java.io.IOException;
+import java.math.BigInteger;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Base64;
+import java.util.HashMap;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+
+/** The conformance vectors, and the random ones that tools/sdk names in QUORATE_VECTORS. */
+class VectorsTest {
+  private static final HexFormat HEX = HexFormat.of();
+
+  @Test
+  void proofs() throws Exception {
+    // Sharing the verifiers also tests that remembered rules never change a verdict.
+    Map<String, Verifier> verifiers = new HashMap<>();
+    for (JsonObject it : read("proofs.json")) {
+      String id = text(it, "cluster_id");
+      long epoch = it.get("min_epoch").getAsLong();
+      Verifier verifier = verifiers.computeIfAbsent(id + epoch, key -> new Verifier(id, epoch));
+      byte[] proof = Base64.getDecoder().decode(text(it, "proof"));
+      String verdict;
+      try {
+        verdict = describe(verifier.verify(proof));
+        String other = verdict.startsWith("decided") ? "other" : "inv-1";
+        assertThrows(ProofException.class, () -> verifier.verifyCertificate(proof, other));
+      } catch (ProofException e) {
+        verdict = e.getReason().name();
+      }
+      assertEquals(text(it, "expected"), verdict, text(it, "case"));
+    }
+  }
+
+  @Test
+  void calls() throws Exception {
+    for (JsonObject it : read("calls.json")) {
+      if (text(it, "expected").equals("REFUSED")) {
+        assertThrows(IllegalArgumentException.class, () -> build(it), text(it, "case"));
+      } else {
+        assertEquals(text(it, "expected"), HEX.formatHex(build(it).toValue()), text(it, "case"));
+      }
+    }
+  }
+
+  @Test
+  void payments() {
+    String payee = "11".repeat(20);
+    String token = "22".repeat(20);
+    assertEquals(
+        "0a14" + payee + "12010a",
+        HEX.formatHex(Call.payment("0x" + payee, BigInteger.TEN).toValue()));
+    assertEquals(
+        "0a14%s1a44a9059cbb%024x%s%064x".formatted(token, 0, payee, 10),
+        HEX.formatHex(Call.tokenPayment("0x" + token, "0x" + payee, BigInteger.TEN).toValue()));
+  }
+
+  private static Call build(JsonObject it) {
+    String function = text(it, "function");
+    Object[] args = ((List<?>) untag(it.get("args"))).toArray();
+    byte[] data = function.isEmpty() ? new byte[0] : Abi.encodeFunction(function, args);
+    Call call = Call.of(text(it, "to"), data).withWei(Call.parseAmount(text(it, "amount")));
+    return text(it, "again").isEmpty() ? call : call.again(text(it, "again"));
+  }
+
+  private static Object untag(JsonElement json) {
+    if (json instanceof JsonObject it) {
+      return it.has("int") ? new BigInteger(text(it, "int")) : HEX.parseHex(text(it, "bytes"));
+    }
+    if (json instanceof JsonPrimitive it) {
+      return it.isBoolean() ? it.getAsBoolean() : it.getAsString();
+    }
+    return json.getAsJsonArray().asList().stream().map(VectorsTest::untag).toList();
+  }
+
+  private static String describe(Fact fact) {
+    long epoch = fact.getEpoch();
+    if (fact instanceof Fact.Decision it) {
+      Choice value = it.getValue();
+      String shown =
+          value.hasData()
+              ? "0x" + Ids.hex(value.getData())
+              : Long.toUnsignedString(value.getNumber());
+      String nonce = Long.toUnsignedString(it.getReservation().getNonce());
+      return "decided %d %s %s %s %s"
+          .formatted(epoch, it.getTxId(), shown, nonce, String.join(",", it.getVoters()));
+    }
+    if (fact instanceof Fact.Abort it) {
+      return "aborted %d %s %s"
+          .formatted(epoch, it.getTxId(), String.join(",", it.getReasons().keySet()));
+    }
+    if (fact instanceof Fact.Misbehaviour it) {
+      return "lied %d %s %s %d"
+          .formatted(epoch, it.getTxId(), it.getNodeId(), it.getViolation().getNumber());
+    }
+    var it = (Fact.Accusation) fact;
+    return "accused %d %s %s".formatted(epoch, it.getNodeId(), String.join(",", it.getAccusers()));
+  }
+
+  private static List<JsonObject> read(String name) throws IOException {
+    List<JsonObject> cases = new ArrayList<>();
+    for (String directory :
+        Arrays.asList("../../proto/vectors", System.getenv("QUORATE_VECTORS"))) {
+      if (directory != null) {
+        JsonParser.parseString(Files.readString(Path.of(directory, name)))
+            .getAsJsonArray()
+            .forEach(it -> cases.add(it.getAsJsonObject()));
+      }
+    }
+    assertFalse(cases.isEmpty());
+    return cases;
+  }
+
+  private static String text(JsonObject json, String name) {
+    return json.get(name).getAsString();
+  }
+}
