@@ -150,11 +150,53 @@ release: ## Build quorate and quorate-node reproducibly, into target/dist
 	tools/release
 
 .PHONY: interop
-interop: build-tested ## Test a dev cluster with grpcurl and with clients in Python and Go
+interop: build-tested ## Test a dev cluster with grpcurl
 	@tools/setup interop
-	$(TOOLS)/python/bin/python tools/interop/run.py $(QUORATE) $(TOOLS)
-	PATH=$(TOOLS)/python/bin:$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md \
-		GOMODCACHE="$$(go env GOMODCACHE)" GOCACHE="$$(go env GOCACHE)"
+	python3 tools/interop/run.py $(QUORATE) $(TOOLS)
+	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md
+
+# SDKS selects languages, and SDK_SEED selects the mutated proofs and random calls.
+SDKS ?= java typescript python go
+SDK_SEED ?= 1
+VECTORS := $(TARGET)/debug/examples/vectors
+
+.PHONY: sdk-build
+sdk-build:
+	@tools/setup sdk
+	tools/sdk build $(SDKS)
+
+.PHONY: build-vectors
+build-vectors:
+	cargo build --locked --profile test --workspace --example vectors
+
+.PHONY: sdk
+sdk: build-tested build-vectors sdk-build ## Test the SDKs against the vectors and a real cluster, and run their README examples
+	$(VECTORS) $(TARGET)/vectors/fixed
+	diff -q --to-file proto/vectors $(TARGET)/vectors/fixed/* || { echo "Run 'make vectors'." >&2; exit 1; }
+	$(VECTORS) $(TARGET)/vectors $(SDK_SEED)
+	QUORATE_VECTORS=$(TARGET)/vectors cargo test --workspace --locked --bin quorate conformance_vectors
+	$(MAKE) --jobs 2 --output-sync $(addprefix sdk-test-,$(SDKS))
+
+sdk-test-%:
+	QUORATE_VECTORS=$(TARGET)/vectors tools/sdk test,install $*
+
+.PHONY: sdk-lint
+sdk-lint: sdk-build ## Lint and type-check the SDKs, and check that their generated code is current
+	tools/sdk lint $(SDKS)
+
+.PHONY: sdk-generate
+sdk-generate: ## Regenerate the committed code of the SDKs, and format them
+	@tools/setup sdk
+	tools/sdk generate $(SDKS)
+
+.PHONY: vectors
+vectors: build-vectors ## Rewrite the conformance vectors of proofs and calls
+	$(VECTORS) proto/vectors
+
+.PHONY: bench-sdk
+bench-sdk: sdk-build ## Measure how many votes a second each SDK submits to one node
+	cargo build --locked --profile measure -p quorate-cli
+	QUORATE_BIN=$(TARGET)/measure/quorate tools/sdk bench $(SDKS)
 
 .PHONY: browser
 browser: build-tested ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures

@@ -69,7 +69,7 @@ type Error struct {
 	Retryable bool
 	// RetryAfter is how long the node asks the client to wait.
 	RetryAfter time.Duration
-	// Metadata has the node's details, such as the field at fault.
+	// Metadata has the node's details, such as the limit that was reached.
 	Metadata map[string]string
 }
 

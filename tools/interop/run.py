@@ -10,26 +10,20 @@ import pathlib
 import signal
 import sys
 import tempfile
-import time
 
 import with_grpcurl
-import with_stubs
 from cluster import Cluster, Miss, check
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 def drive(binary, tools, directory):
-    """Starts a cluster, runs both parts on it, and ends it."""
+    """Starts a cluster, drives it with grpcurl, and ends it."""
     cluster = Cluster(binary, directory)
     try:
         try:
             cluster.start()
-            for name, part in (("grpcurl", with_grpcurl), ("python", with_stubs)):
-                started = time.monotonic()
-                print(f"\n{name}:", flush=True)
-                part.main(cluster, ROOT, tools)
-                print(f"  passed in {time.monotonic() - started:.1f} s", flush=True)
+            with_grpcurl.main(cluster, ROOT, tools)
         finally:
             ended_well = cluster.stop()
         check(ended_well, "`quorate dev` did not end with 0 in time after SIGTERM")

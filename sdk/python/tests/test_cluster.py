@@ -13,7 +13,7 @@ import quorate
 from quorate import AsyncClient, Ballot, BoardEvent, Client, KeySigner, NodeError, Verifier
 from quorate.callback import Answer, Callback
 from quorate.testing import DevCluster, dev_cluster
-from quorate.v1.board_pb2 import BALLOT_STATE_CONFIRMED
+from quorate.v1.board_pb2 import BALLOT_STATE_ABORTED_TIMEOUT, BALLOT_STATE_CONFIRMED
 
 SECRET = "whsec_" + "abcd" * 11
 
@@ -161,6 +161,31 @@ def test_mistakes_fail_without_retries(cluster: DevCluster) -> None:
             client.rules()
         with pytest.raises(quorate.InputError):
             client.vote("negative", -1)
+
+
+def test_a_vote_must_be_signed_by_the_nodes_own_trustee(cluster: DevCluster) -> None:
+    signer = KeySigner(cluster.vote_key("node2"))
+    with connect(cluster, "node1") as one, connect(cluster, "node2") as two:
+        for named, reason in ((one, "BAD_SIGNATURE"), (two, "OTHER_TRUSTEE")):
+            vote = named.sign_vote("forged", 1, signer, cluster_id=cluster.cluster_id)
+            with pytest.raises(NodeError, match=reason):
+                one.vote("forged", vote)
+        with pytest.raises(NodeError, match="UNKNOWN_TRANSACTION"):
+            one.status("forged")
+        with pytest.raises(NodeError, match=r"FIELD_INVALID.*tx_id"):
+            one.vote("not a tx id!", 1)
+
+
+def test_a_ballot_times_out() -> None:
+    with (
+        dev_cluster("--nodes", "2", "--vote-timeout", "3") as short,
+        connect(short, "node1") as one,
+        connect(short, "node2") as two,
+    ):
+        assert one.vote("slow", 1, wait="confirmed").state == BALLOT_STATE_ABORTED_TIMEOUT
+        assert isinstance(Verifier(short.cluster_id).verify(one.proof("slow")), quorate.Abort)
+        with pytest.raises(NodeError, match="BALLOT_CLOSED"):
+            two.vote("slow", 1)
 
 
 def test_a_dissenter_is_convicted(cluster: DevCluster) -> None:

@@ -78,7 +78,7 @@ export class NodeError extends QuorateError {
   readonly retryable: boolean;
   /** How long the node asks the client to wait. */
   readonly retryAfterMs: number;
-  /** The node's details, such as the field at fault. */
+  /** The node's details, such as the limit that was reached. */
   readonly metadata: Readonly<Record<string, string>>;
 
   constructor(

@@ -90,7 +90,7 @@ class NodeError(QuorateError):
         reason: A stable name to compare with `Reason`. Newer nodes can send further names.
         retryable: The call may have taken effect, or may succeed later. Repeating it is safe.
         retry_after: How many seconds the node asks the client to wait.
-        metadata: The node's details, such as the field at fault.
+        metadata: The node's details, such as the limit that was reached.
     """
 
     def __init__(
