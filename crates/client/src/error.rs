@@ -25,3 +25,22 @@ impl Error {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+    use tonic_types::ErrorDetails;
+
+    use super::*;
+
+    #[test]
+    fn only_an_answer_of_the_node_has_a_reason() {
+        let details = ErrorDetails::with_error_info("SECOND_CHOICE", "quorate.dev", []);
+        let refusal = Status::with_error_details(Code::FailedPrecondition, "", details);
+        assert_eq!(
+            Error::from(refusal).reason().as_deref(),
+            Some("SECOND_CHOICE")
+        );
+        assert_eq!(Error::from(Status::unavailable("")).reason(), None);
+    }
+}

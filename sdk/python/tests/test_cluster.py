@@ -7,13 +7,18 @@ from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
+import grpc
 import pytest
+from google.rpc.error_details_pb2 import BadRequest
+from google.rpc.status_pb2 import Status
 
 import quorate
 from quorate import AsyncClient, Ballot, BoardEvent, Client, KeySigner, NodeError, Verifier
 from quorate.callback import Answer, Callback
 from quorate.testing import DevCluster, dev_cluster
 from quorate.v1.board_pb2 import BALLOT_STATE_ABORTED_TIMEOUT, BALLOT_STATE_CONFIRMED
+from quorate.v1.vote_service_pb2 import SubmitRequest
+from quorate.v1.vote_service_pb2_grpc import VoteServiceStub
 
 SECRET = "whsec_" + "abcd" * 11
 
@@ -174,6 +179,15 @@ def test_a_vote_must_be_signed_by_the_nodes_own_trustee(cluster: DevCluster) -> 
             one.status("forged")
         with pytest.raises(NodeError, match=r"FIELD_INVALID.*tx_id"):
             one.vote("not a tx id!", 1)
+
+
+def test_a_bare_stub_gets_the_nodes_error_details(cluster: DevCluster) -> None:
+    with connect(cluster, "node1") as client, pytest.raises(grpc.RpcError) as refusal:
+        VoteServiceStub(client.channel).Submit(SubmitRequest(tx_id="no id!", number=1), timeout=120)
+    [status] = [it.value for it in refusal.value.trailing_metadata() if "details" in it.key]
+    bad_request = BadRequest()
+    assert any(it.Unpack(bad_request) for it in Status.FromString(status).details)
+    assert [it.field for it in bad_request.field_violations] == ["tx_id"]
 
 
 def test_a_ballot_times_out() -> None:

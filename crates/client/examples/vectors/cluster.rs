@@ -320,7 +320,12 @@ impl Cluster {
         self.signers.iter().map(vote).collect()
     }
 
-    fn decide(&self, tx_id: &TxId, value: &Value, payload: Option<Vec<u8>>) -> wire::DecisionProof {
+    pub(crate) fn decide(
+        &self,
+        tx_id: &TxId,
+        value: &Value,
+        payload: Option<Vec<u8>>,
+    ) -> wire::DecisionProof {
         let account = self.rules().chain().account.clone();
         let reservation = payload.map(|payload| wire::Reservation {
             account,
@@ -388,9 +393,9 @@ impl Cluster {
             approval.extend(chain_key(name).sign(&safe.approval(&reservation)));
         }
         SignedStatement {
-            signature: key(name, role).sign(domain, &statement).into(),
-            statement: statement.into(),
-            approval: approval.into(),
+            signature: key(name, role).sign(domain, &statement),
+            statement,
+            approval,
         }
     }
 }

@@ -3,7 +3,8 @@
 use prost::Message as _;
 use quorate_protocol::evm::{ChainAddress, contracts::COURIER};
 use quorate_protocol::wire::{
-    AbortStatement, ChainKind, DecisionStatement, PayloadEncoding, PbftPhase, Proof, VoteStatement,
+    AbortStatement, ChainKind, DecisionStatement, PayloadEncoding, PbftPhase, PbftVoteStatement,
+    Proof, VoteStatement,
 };
 use quorate_protocol::{Choice, Domain, Value};
 
@@ -18,6 +19,7 @@ pub(crate) fn cases() -> Vec<Case> {
         encodings(&ledger),
         ethereum(),
         others(&ledger),
+        unrelated_pbft_votes(&ledger),
     ]
     .concat()
 }
@@ -232,6 +234,32 @@ fn ethereum() -> Vec<Case> {
             "NOT_PROVEN",
             payment(payee, Some("rules:2")),
         ),
+    ]
+}
+
+/// The two votes have different digests, so each change puts them in different places.
+fn unrelated_pbft_votes(ledger: &Cluster) -> Vec<Case> {
+    let bad = |name, lie| {
+        let cluster = ledger.saying::<PbftVoteStatement>(Domain::Pbft, lie);
+        case(
+            name,
+            "NOT_PROVEN",
+            cluster.equivocation(PbftPhase::Commit, [1, 2]),
+        )
+    };
+    vec![
+        bad("PBFT votes in two views", |it| {
+            it.view = it.digest[0].into()
+        }),
+        bad("PBFT votes for two numbers", |it| {
+            it.number = it.digest[0].into()
+        }),
+        bad("PBFT votes in two phases", |it| {
+            it.phase = it.digest[0].into()
+        }),
+        bad("PBFT votes in two instances", |it| {
+            it.base = it.digest.clone()
+        }),
     ]
 }
 

@@ -1,17 +1,18 @@
 //! Valid and invalid rules documents, and changes of rules.
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::evm::{ChainAddress, Safe, abi};
+use quorate_protocol::rules::digest_of;
 use quorate_protocol::wire::{
-    ChainKind, ChainOutcome, DecisionStatement, DissentPolicy, ObservationStatement, RulesDocument,
-    SilencePolicy,
+    ChainKind, ChainOutcome, DecisionStatement, DissentPolicy, MemberRecord, ObservationStatement,
+    PayloadEncoding, RulesDocument, SignedMemberRecord, SilencePolicy,
 };
-use quorate_protocol::{Domain, Value};
+use quorate_protocol::{Domain, TxId, Value, proof};
 
 use crate::case::{Case, case};
 use crate::cluster::{Cluster, edit, member, payment, target};
 
 pub(crate) fn cases() -> Vec<Case> {
-    [ledger(), ethereum()].concat()
+    [ledger(), ethereum(), settings(), ballots(), successors()].concat()
 }
 
 fn bad(name: &str, cluster: Cluster) -> Case {
@@ -146,4 +147,144 @@ fn ethereum() -> Vec<Case> {
             Cluster::of(foreign),
         ),
     ]
+}
+
+/// Mistakes that mutations do not find, mostly because a valid document leaves the field out.
+fn settings() -> Vec<Case> {
+    let on =
+        |kind| move |name, change: fn(&mut RulesDocument)| bad(name, Cluster::new(kind, change));
+    let [ledger, safe, none] = [ChainKind::Ledger, ChainKind::Ethereum, ChainKind::None].map(on);
+    vec![
+        ledger("a long settle window", |it| it.settle_window_ms = 60_001),
+        ledger("call gas on the ledger", |it| target(it).call_gas = 100_000),
+        ledger("a destination of 130 bytes", |it| {
+            target(it).destination = "é".repeat(65)
+        }),
+        ledger("a chain key on the ledger", |it| {
+            it.members[2] = member("carol", true, |_| {})
+        }),
+        ledger("one key under two names", |it| {
+            it.members[2] = recorded_as("bob", |record| record.node_id.push('2'))
+        }),
+        none("confirmations without a chain", |it| {
+            target(it).confirmations = 1
+        }),
+        safe("a first nonce on Ethereum", |it| target(it).first_nonce = 1),
+        safe("a function without a template", |it| {
+            target(it).function = "f(uint64)".into()
+        }),
+        safe("a template with a wrong checksum", |it| {
+            target(it).set_encoding(PayloadEncoding::EvmTemplate);
+            target(it).destination = format!("0x{}", "aB".repeat(20));
+            target(it).function = "f(uint64)".into();
+        }),
+        safe("a template with a small type", |it| {
+            target(it).set_encoding(PayloadEncoding::EvmTemplate);
+            target(it).destination = ChainAddress([1; 20]).to_lower();
+            target(it).function = "f(uint8)".into();
+        }),
+    ]
+}
+
+fn recorded_as(name: &str, change: fn(&mut MemberRecord)) -> SignedMemberRecord {
+    member(name, false, |bytes| edit(bytes, change))
+}
+
+/// Certificates for changes of rules.
+fn ballots() -> Vec<Case> {
+    let [ledger, safe] =
+        [ChainKind::Ledger, ChainKind::Ethereum].map(|kind| Cluster::new(kind, |_| {}));
+    let decided = |cluster: &Cluster, tx_id: &str, len, payload| {
+        let (tx_id, value) = (
+            tx_id.parse().expect("a valid tx_id"),
+            Value::Data(vec![1; len].into()),
+        );
+        proof::certificate(
+            cluster.chain.clone(),
+            cluster.decide(&tx_id, &value, payload),
+        )
+    };
+    let bad = |name, proof| case(name, "NOT_PROVEN", proof);
+    vec![
+        case(
+            "a change of rules",
+            "decided 1",
+            decided(&ledger, "rules:2:1", 32, None),
+        ),
+        bad(
+            "a change to a later epoch",
+            decided(&ledger, "rules:3:1", 32, None),
+        ),
+        bad(
+            "a try with a leading zero",
+            decided(&ledger, "rules:2:01", 32, None),
+        ),
+        bad(
+            "a change to a short digest",
+            decided(&ledger, "rules:2:1", 31, None),
+        ),
+        bad(
+            "a reservation for a change",
+            decided(&ledger, "rules:2:1", 32, Some(vec![1])),
+        ),
+        bad(
+            "a change without a handover",
+            decided(&safe, "rules:2:1", 32, None),
+        ),
+        bad(
+            "a handover without a marker",
+            decided(&safe, "rules:2:1", 32, Some(vec![1])),
+        ),
+    ]
+}
+
+/// Documents for which t members have voted, and which still do not come into force.
+fn successors() -> Vec<Case> {
+    let first = Cluster::new(ChainKind::Ledger, |_| {});
+    let [mut ordinary, mut observed] = [0; 2].map(|_| first.amended(|_| {}));
+    let tx_id = TxId::new("inv-1").expect("a valid tx_id");
+    let value = proof::rules_value(digest_of(ordinary.document()));
+    let payload = first.rules().payload(&tx_id, &value);
+    ordinary.chain.links[1].justification = Some(first.decide(&tx_id, &value, Some(payload)));
+    observed.chain.links[1]
+        .observations
+        .push(Default::default());
+    let renamed = first.amended(|it| {
+        it.cluster_name.push('2');
+        it.members = ["alice", "bob"]
+            .map(|name| recorded_as(name, |it| it.cluster_name.push('2')))
+            .into();
+    });
+    vec![
+        bad("forged epoch: an ordinary ballot on the digest", ordinary),
+        bad("observations without a handover", observed),
+        bad("another cluster name", renamed),
+        bad("another chain id", moved(|safe| safe.chain_id = 1)),
+        bad(
+            "another paying account",
+            moved(|safe| safe.account.0[0] ^= 1),
+        ),
+    ]
+}
+
+/// Moves to another Safe, with a handover that would be right for that Safe.
+fn moved(change: fn(&mut Safe)) -> Cluster {
+    let first = Cluster::new(ChainKind::Ethereum, |_| {});
+    let mut safe = first.rules().safe().expect("a Safe").clone();
+    change(&mut safe);
+    let mut next = first.amended(|_| {});
+    let link = &mut next.chain.links[1];
+    edit(&mut link.document, |it: &mut RulesDocument| {
+        target(it).chain_id = safe.chain_id.to_string();
+        target(it).account = safe.account.to_lower();
+    });
+    let digest = digest_of(&link.document);
+    let calls = [abi::call(
+        "changeThreshold(uint256)",
+        &[abi::Arg::Word(abi::number(2_u8))],
+    )];
+    let payload = Some(safe.handover(2, &digest.0, &calls));
+    link.justification =
+        Some(first.decide(&TxId::rules(2, 1), &proof::rules_value(digest), payload));
+    next
 }

@@ -44,8 +44,7 @@ fn zip215() -> Vec<Case> {
     let signed = |r, nonce| {
         with_first(abort.clone(), |it| {
             let message = [Domain::Abort.tag(), &it.statement].concat();
-            it.signature =
-                craft(r, nonce, EdwardsPoint::mul_base(&secret), secret, &message).into();
+            it.signature = craft(r, nonce, EdwardsPoint::mul_base(&secret), secret, &message);
         })
     };
     let encoding = |(first, middle, last)| {
@@ -83,11 +82,10 @@ fn zip215() -> Vec<Case> {
         .0;
     let unreduced = with_first(abort.clone(), |it| {
         // Adds the group's order to s, as (order - 1) + 1.
-        let (mut signature, mut carry) = (it.signature.to_vec(), 1);
-        for (byte, add) in signature[32..].iter_mut().zip((-Scalar::ONE).to_bytes()) {
+        let mut carry = 1;
+        for (byte, add) in it.signature[32..].iter_mut().zip((-Scalar::ONE).to_bytes()) {
             [*byte, carry] = (u16::from(*byte) + u16::from(add) + u16::from(carry)).to_le_bytes();
         }
-        it.signature = signature.into();
     });
     all.extend([
         case(
@@ -141,11 +139,7 @@ fn approvals() -> Vec<Case> {
     let safe = Cluster::new(ChainKind::Ethereum, |_| {});
     let paid = safe.certificate(&payment(ChainAddress([0xab; 20]), None));
     let bad = |name, proof: &Proof, change: fn(&mut Vec<u8>)| {
-        let proof = with_first(proof.clone(), |it| {
-            let mut approval = it.approval.to_vec();
-            change(&mut approval);
-            it.approval = approval.into();
-        });
+        let proof = with_first(proof.clone(), |it| change(&mut it.approval));
         case(name, "NOT_PROVEN", proof)
     };
     vec![
@@ -175,9 +169,7 @@ fn hybrid() -> Vec<Case> {
     // The node's own ML-DSA signatures are randomised, but vectors must be reproducible.
     let second_half = |role, domain: Domain, statement: &[u8]| {
         let key = ml_dsa::ExpandedSigningKey::<MlDsa87>::from_seed(&seed("alice", role).into());
-        let signature = key
-            
-            .sign_deterministic(&[domain.tag(), statement].concat(), &[]);
+        let signature = key.sign_deterministic(&[domain.tag(), statement].concat(), &[]);
         signature.expect("an empty context").encode().to_vec()
     };
     let mut alice = member("alice", false, |bytes| {
@@ -195,13 +187,9 @@ fn hybrid() -> Vec<Case> {
     let stripped = Cluster::new(ChainKind::Ledger, |it| it.members[0] = alice).abort();
     let signed = |change: fn(&mut [u8])| {
         with_first(stripped.clone(), |it| {
-            let mut signature = [
-                &it.signature[..],
-                &second_half("node", Domain::Abort, &it.statement),
-            ]
-            .concat();
-            change(&mut signature);
-            it.signature = signature.into();
+            it.signature
+                .extend(second_half("node", Domain::Abort, &it.statement));
+            change(&mut it.signature);
         })
     };
     vec![

@@ -1,5 +1,6 @@
 """Turns gRPC statuses into `NodeError`."""
 
+import re
 from collections.abc import Iterable
 from typing import cast
 
@@ -10,6 +11,9 @@ from quorate._errors import NodeError, Reason
 
 # gRPC reports a broken connection with any of these codes.
 _BROKEN = (code_pb2.UNAVAILABLE, code_pb2.UNKNOWN, code_pb2.INTERNAL, code_pb2.CANCELLED)
+
+# gRPC reports the TLS alert with which a node refuses the client as corrupted data.
+_REFUSED = re.compile(r"certificate|failed to connect.*TSI_DATA_CORRUPTED", re.IGNORECASE)
 
 
 def from_rpc_error(error: grpc.RpcError) -> NodeError:
@@ -24,8 +28,8 @@ def from_status(code: int, message: str, details: bytes) -> NodeError:
         detail.Unpack(info)
         detail.Unpack(retry)
     if not info.reason and code in _BROKEN:
-        if "certificate" in message.lower():
-            return NodeError(Reason.TLS_REFUSED, message)
+        if _REFUSED.search(message):
+            return NodeError(Reason.TLS_REFUSED, f"check the TLS certificates: {message}")
         return NodeError(Reason.NODE_UNREACHABLE, message, retryable=True)
     is_unknown = code in (code_pb2.UNAVAILABLE, code_pb2.DEADLINE_EXCEEDED)
     return NodeError(

@@ -14,7 +14,7 @@ import java.util.stream.IntStream;
 
 /** Encodes call data. */
 public final class Abi {
-private static final Pattern SIGNATURE = Pattern.compile("[A-Za-z_$][A-Za-z0-9_$]*\\(\\S*\\)");
+  private static final Pattern SIGNATURE = Pattern.compile("[A-Za-z_$][A-Za-z0-9_$]*\\(\\S*\\)");
 
   private Abi() {}
 
@@ -27,8 +27,8 @@ private static final Pattern SIGNATURE = Pattern.compile("[A-Za-z_$][A-Za-z0-9_$
    */
   public static byte[] encodeFunction(String signature, Object... args) {
     try {
-Function function = SIGNATURE.matcher(signature).matches() ? Function.parse(signature) : null;
-if (function == null || !function.getCanonicalSignature().equals(signature)) {
+      Function function = SIGNATURE.matcher(signature).matches() ? Function.parse(signature) : null;
+      if (function == null || !function.getCanonicalSignature().equals(signature)) {
         throw new IllegalArgumentException(
             "write it with full types only, as in transfer(address,uint256)");
       }
