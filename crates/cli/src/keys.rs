@@ -53,7 +53,8 @@ pub(crate) struct KeyArgs {
     chain_password_file: Option<PathBuf>,
 
     /// The URL of a Web3Signer that holds the chain key, instead of a key file
-    #[arg(long, value_name = "URL", requires = "chain_address", conflicts_with_all = ["chain_key", "chain_password_file"])]
+    #[arg(long, value_name = "URL", requires = "chain_address")]
+    #[arg(conflicts_with_all = ["chain_key", "chain_password_file"])]
     chain_signer: Option<String>,
 
     /// The address of the key that the Web3Signer should use
@@ -150,8 +151,13 @@ impl KeyArgs {
         };
         let (given, password) = (self.given_chain_key()?, self.chain_password_file.clone());
         if !on_ethereum && (given.is_some() || password.is_some()) {
-            return Err(Failure::usage("a chain key is only used in a cluster that pays on Ethereum")
-                .hint("remove the chain key options. With `certs request`, you can add --chain ethereum instead"));
+            return Err(Failure::usage(
+                "a chain key is only used in a cluster that pays on Ethereum",
+            )
+            .hint(
+                "remove the chain key options. With `certs request`, you can add \
+                 --chain ethereum instead",
+            ));
         }
         let end = if password.is_some() { "json" } else { "key" };
         let path = dir.join(format!("{node_id}-chain.{end}"));

@@ -89,8 +89,11 @@ pub enum OpenError {
 }
 
 fn wrong_curve() -> OpenError {
-    OpenError::Settings("a vote key or a node key must be an Ed25519 key in a file or a PKCS#11 token, and a chain \
-         key or a gas wallet must be a secp256k1 key".into())
+    OpenError::Settings(
+        "a vote key or a node key must be an Ed25519 key in a file or a PKCS#11 token, and a \
+         chain key or a gas wallet must be a secp256k1 key"
+            .into(),
+    )
 }
 
 impl KeySource {

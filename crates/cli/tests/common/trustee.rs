@@ -75,7 +75,10 @@ impl Trustee {
     pub(crate) fn join(&self, founder: &Self, flags: &str) -> Value {
         founder.send("club.invitation", self);
         let Self { name, address, .. } = self;
-        let joined = self.run(&format!("setup join club.invitation --name {name} --address {address} --listen-addr {address} {flags}"));
+        let joined = self.run(&format!(
+            "setup join club.invitation --name {name} --address {address} \
+             --listen-addr {address} {flags}"
+        ));
         self.send(&format!("{name}.enrolment"), founder);
         joined
     }

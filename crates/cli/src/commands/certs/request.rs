@@ -92,10 +92,14 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
             false => failure,
         });
     }
+    let had_dir = args.dir.exists();
     let (made, address) = make(&args, &keys).await.inspect_err(|_| {
         // The new keys can be removed safely, because nothing about them has been published.
         for file in new {
             let _ = std::fs::remove_file(file);
+        }
+        if !had_dir {
+            let _ = std::fs::remove_dir(&args.dir);
         }
     })?;
     let chain_file = keys.chain.as_ref().and_then(|key| key.path());

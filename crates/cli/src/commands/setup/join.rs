@@ -151,15 +151,26 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
         out.line(format!("chain address  {address}"));
     }
     if let Some(other) = contexts.current.filter(|it| *it != joining.context_name()) {
-        out.note(format!("warning: commands still use the context {other}. Switch with `quorate config use-context {}`", joining.context_name()));
+        out.note(format!(
+            "warning: commands still use the context {other}. Switch with \
+             `quorate config use-context {}`",
+            joining.context_name()
+        ));
     }
     let who = match invitation.terms {
         Some(_) => format!("who runs `quorate setup finish {file} …`"),
         None => format!("who runs `quorate rules propose --add {file}`"),
     };
-    out.line(format!("Next, send {file} to the founder, {who}.\nYou will get {0}.cluster back. Then run:\n  quorate setup accept {0}.cluster{1}",
+    out.line(format!(
+        "Next, send {file} to the founder, {who}.\nYou will get {0}.cluster back. Then run:\n  \
+         quorate setup accept {0}.cluster{1}",
         invitation.cluster,
-        if home.is_system() { String::new() } else { format!(" --dir {}", home.dir.display()) }));
+        if home.is_system() {
+            String::new()
+        } else {
+            format!(" --dir {}", home.dir.display())
+        }
+    ));
     Ok(())
 }
 
@@ -255,8 +266,14 @@ impl<'a> Joining<'a> {
     fn check_is_repeated(&self) -> Outcome {
         let (home, now) = (self.home, &self.invitation);
         let refuse = |what: &str| {
-            Err(Failure::usage(format!("{} is already set up with {what}, so nothing was changed", home.dir.display()))
-                .hint("use another --dir. Do not delete this one if its keys are in the rules of a cluster"))
+            Err(Failure::usage(format!(
+                "{} is already set up with {what}, so nothing was changed",
+                home.dir.display()
+            ))
+            .hint(
+                "use another --dir. Do not delete this one if its \
+                 keys are in the rules of a cluster",
+            ))
         };
         let earlier = Invitation::read(&home.invitation()).ok();
         let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
