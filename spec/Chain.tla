@@ -11,6 +11,9 @@ Transaction(id, value, succeeded) == [id |-> id, value |-> value, succeeded |-> 
 Foreign == Transaction(NoId, Value("foreign", ""), TRUE)
 Cancellation == Transaction(NoId, Value("cancellation", ""), TRUE)
 
+\* With `quorate chain repair`, the owners give the Safe to the members of these rules.
+Repair(rules) == Transaction(NoId, Value(rules, "repair"), TRUE)
+
 Paid == {k \in DOMAIN chain : chain[k].succeeded /\ chain[k].id # NoId}
 
 Marker(id, value) ==
@@ -20,9 +23,10 @@ Marked(id, value) == {k \in Paid : Marker(chain[k].id, chain[k].value) = Marker(
 \* All tries of one change of rules have the same payload.
 HasPayload(it, id, value) == it.value = value /\ (it.id = id \/ (it.id.change /\ id.change))
 
-\* The rules whose members own the Safe. A handover replaces them.
+\* The rules whose members own the Safe. A handover or a repair replaces them.
 Owners ==
     LET handovers == {k \in Paid : chain[k].id.change}
+                         \cup {k \in DOMAIN chain : chain[k] = Repair(chain[k].value.what)}
     IN IF handovers = {} THEN cluster.genesis
        ELSE chain[CHOOSE k \in handovers : \A j \in handovers : j <= k].value.what
 

@@ -36,12 +36,13 @@ GiveUp(s, id, operators) ==
             [s EXCEPT !.ballots[id].givenUp = TRUE,
                       !.ballots[id].state = IF Keeps("GivingUpWaits") THEN @ ELSE "FAILED"])
 
+\* The current members observe every ballot. Before protocol 7, the ballot's own trustees did.
 IsObserved(s, id, outcome) ==
     LET b == s.ballots[id]
     IN /\ b.nonce # NoNonce
-       /\ \E round \in IF Keeps("Rounds") THEN {b.round} ELSE 0..b.round :
+       /\ \E round \in IF Keeps("Rounds") THEN {b.round} ELSE 0..b.round, rules \in {s.rules, b.rules} :
               Rule("ObservationQuorum",
-                   HasQuorum(s, Observation(id, b.nonce, round, outcome), b.rules))
+                   HasQuorum(s, Observation(id, b.nonce, round, outcome), rules))
 
 MayRenew(s, b) ==
     /\ ~b.givenUp
@@ -53,6 +54,12 @@ Renew(s, id) ==
     IN When(b.state = "SUBMITTED" /\ MayRenew(s, b) /\ IsObserved(s, id, "NONCE_TAKEN"),
             WithNextNonce(s, id, [b EXCEPT !.proven = FALSE, !.outcome = ""]))
 
+\* After broken finality, two attempts at a change can be under way. If one fails, the other counts.
+OtherAttempt(s, id) ==
+    LET In(state) == {it \in Ids(s) \ {id} : ProposedAs(s, it) # {} /\ s.ballots[it].state = state}
+        best == IF In("CONFIRMED") # {} THEN In("CONFIRMED") ELSE In("SUBMITTED")
+    IN IF best = {} THEN NoId ELSE CHOOSE it \in best : \A other \in best : it.try <= other.try
+
 \* Rows 11 to 13.
 Conclude(s, id, outcome) ==
     LET b == s.ballots[id]
@@ -60,13 +67,13 @@ Conclude(s, id, outcome) ==
                 [] outcome = "UNDONE" -> "SUBMITTED"
                 [] OTHER -> "FAILED"
         changing == IF ProposedAs(s, id) = {} THEN s.changing
-                    ELSE IF to = "FAILED" THEN (IF s.changing = id THEN NoId ELSE s.changing)
+                    ELSE IF to = "FAILED" THEN (IF s.changing = id THEN OtherAttempt(s, id) ELSE s.changing)
                     ELSE IF to = "CONFIRMED" \/ s.changing = NoId THEN id
                     ELSE s.changing
     IN When(/\ b.state \in IF outcome = "UNDONE" THEN {"CONFIRMED", "FAILED"} ELSE {"SUBMITTED"}
             /\ outcome = "CONFIRMED" => b.proven
             /\ outcome = "CANCELLED" => b.givenUp \/ cluster.ethereum
-            /\ outcome = "NONCE_TAKEN" => ~MayRenew(s, b)
+            /\ outcome = "NONCE_TAKEN" => ~MayRenew(s, b) \/ b.rules # s.rules
             /\ IsObserved(s, id, outcome),
             [s EXCEPT !.ballots[id] = [b EXCEPT !.state = to, !.outcome = outcome, !.round = @ + 1],
                       !.changing = changing])

@@ -134,11 +134,9 @@ impl Engine {
         for local in self.locals.values_mut() {
             local.decisions.retain(|by, _| rules.keeps(before, by));
             local.aborts.retain(|by, _| rules.keeps(before, by));
-            local.observations.retain(|by, _| rules.keeps(before, by));
-            local.written.clear();
             local.own_vote_mono = 0;
         }
-        self.touched.extend(self.locals.keys().cloned());
+        self.observe_afresh();
         self.stop_if_removed();
     }
 }

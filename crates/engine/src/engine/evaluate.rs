@@ -56,11 +56,16 @@ impl Engine {
         let ballot = ballot.as_deref();
         if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
             // The ballot is from before this node joined or after it left.
-            if local.parked.is_empty() {
-                self.reject_waiters(tx_id, &self.not_its_ballot(ballot));
-                self.drop_local(tx_id);
+            if !local.parked.is_empty() {
+                return;
             }
-            return;
+            self.reject_waiters(tx_id, &self.not_its_ballot(ballot));
+            if !self.observes(ballot) {
+                return self.drop_local(tx_id);
+            }
+            let wake = self.follow_result(now, ballot);
+            self.nap(now, tx_id, wake);
+            return self.retire(tx_id, Some(ballot));
         }
         if let Some(ballot) = ballot {
             if lacks_guard {
@@ -79,19 +84,21 @@ impl Engine {
             wake = self.follow_own_vote(now, tx_id);
         }
         if let Some(ballot) = ballot {
-            let believes = !matches!(self.signing, Signing::Stopped(_));
-            if believes {
-                self.write_proofs(now, ballot);
-                wake = earlier(wake, self.deliver(now, ballot));
-            }
-            wake = earlier(wake, self.resend_own(now, ballot));
+            wake = earlier(wake, self.follow_result(now, ballot));
             wake = earlier(wake, self.abstain(now, ballot));
-            if believes {
-                wake = earlier(wake, self.watch_chain(now, ballot));
-            }
         }
         self.nap(now, tx_id, wake);
         self.retire(tx_id, ballot);
+    }
+
+    /// Writes a ballot's proofs, delivers it and watches it. Returns when to do so again.
+    fn follow_result(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
+        if matches!(self.signing, Signing::Stopped(_)) {
+            return self.resend_own(now, ballot);
+        }
+        self.write_proofs(now, ballot);
+        let wake = earlier(self.deliver(now, ballot), self.resend_own(now, ballot));
+        earlier(wake, self.watch_chain(now, ballot))
     }
 
     /// Queues each proof for the log once t matching statements have been collected.

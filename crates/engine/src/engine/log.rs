@@ -165,6 +165,9 @@ impl Engine {
                 local.look_mono = Some(now.mono_ms + FIRST_LOOK_MS);
             }
         }
+        if undone && self.is_live() {
+            self.watch_neighbours(now, tx_id);
+        }
         if (state == wire::BallotState::Failed || undone) && self.is_live() {
             self.alert(Alert::Submission {
                 tx_id: tx_id.clone(),

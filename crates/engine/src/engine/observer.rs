@@ -1,11 +1,13 @@
 //! Watches the chain through this node's own endpoint, and turns what it sees into observations.
 
-use quorate_protocol::TxId;
+use std::sync::Arc;
+
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::{BallotState, ChainOutcome};
+use quorate_protocol::{Rules, TxId};
 
-use super::{Engine, Pending, Signing};
+use super::{Engine, Pending, Signing, WATCHED_AFTERWARDS};
 use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, LookHint, Now, Sighting, Ticket};
 
 /// How long the chain's answer is waited for before the request is repeated, in milliseconds.
@@ -17,7 +19,54 @@ const LOOK_MS: (u64, u64) = (50, 2_000);
 /// Between two looks at a transaction that is concluded.
 const LOOK_AFTERWARDS_MS: u64 = 15_000;
 
+/// How many ballots on each side of an undone ballot are checked next.
+const NEIGHBOURS: usize = 8;
+
 impl Engine {
+    /// Whether this node's observations of a ballot count.
+    pub(super) fn observes(&self, ballot: &Ballot) -> bool {
+        let observers = self.state.observers(ballot);
+        ballot.reservation.is_some() && observers.keeps(&self.config.rules, &self.config.node_id)
+    }
+
+    /// The rules under which an observation is signed.
+    pub(super) fn observers_of(&self, tx_id: &TxId) -> Arc<Rules> {
+        let ballot = self.state.ballot(tx_id);
+        Arc::clone(ballot.map_or(self.state.rules(), |it| self.state.observers(it)))
+    }
+
+    /// Discards the observations in hand, because they must be signed under other rules now.
+    pub(super) fn observe_afresh(&mut self) {
+        for local in self.locals.values_mut() {
+            local.observations.clear();
+            local.own_observation = None;
+            local.written.clear();
+        }
+        self.touched.extend(self.locals.keys().cloned());
+    }
+
+    /// Checks the ballots around one that was undone. A node watches only the latest results, but
+    /// the chain may have undone many more, and the oldest of those blocks all the others.
+    pub(super) fn watch_neighbours(&mut self, now: Now, undone: &TxId) {
+        let ballot = self.state.ballot(undone);
+        let Some(nonce) = ballot.and_then(|it| Some(it.reservation.as_ref()?.nonce)) else {
+            return;
+        };
+        let side = |step: fn(u64, u64) -> Option<u64>| {
+            let nonces = (1..=WATCHED_AFTERWARDS as u64).map_while(move |by| step(nonce, by));
+            let nonces = nonces.take_while(|it| self.state.reserved_nonces().contains(it));
+            nonces
+                .filter_map(|it| self.state.sent_with(it))
+                .take(NEIGHBOURS)
+        };
+        let near = side(u64::checked_sub).chain(side(u64::checked_add));
+        let unwatched = near.filter(|it| !self.locals.contains_key(&it.tx_id));
+        for tx_id in unwatched.map(|it| it.tx_id.clone()).collect::<Vec<_>>() {
+            self.local(now, &tx_id);
+            self.touch(&tx_id);
+        }
+    }
+
     /// Looks at the chain for a reservation, through this node's own endpoint.
     pub(super) fn watch_chain(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
         let tx_id = &ballot.tx_id;

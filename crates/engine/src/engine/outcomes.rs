@@ -373,7 +373,7 @@ impl Engine {
         ballot: &Ballot,
     ) -> Option<(&ObservationBody, Vec<&SignedStatement>)> {
         let local = self.locals.get(&ballot.tx_id)?;
-        let t = ballot.rules.threshold();
+        let t = self.state.observers(ballot).threshold();
         if local.observations.len() < t {
             return None;
         }
@@ -391,7 +391,7 @@ impl Engine {
 
     /// Signs what this node saw on the chain, unless it said so already.
     pub(super) fn observe(&mut self, now: Now, tx_id: &TxId, body: ObservationBody) {
-        let rules = self.rules_of(tx_id);
+        let rules = self.observers_of(tx_id);
         let ballot = self.state.ballot(tx_id);
         let reported = ballot.is_some_and(|ballot| self.state.takes_reports(ballot));
         let Some(local) = self.locals.get_mut(tx_id) else {
@@ -420,7 +420,7 @@ impl Engine {
         statement: Vec<u8>,
         result: Result<SignedStatement, String>,
     ) {
-        let rules = self.rules_of(tx_id);
+        let rules = self.observers_of(tx_id);
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };

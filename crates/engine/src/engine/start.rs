@@ -118,6 +118,11 @@ impl Engine {
         self.welcome_members();
         self.learn_habits();
         self.wake_by(Timer::Members, now.mono_ms);
+        self.follow_ballots(now);
+    }
+
+    /// Begins to follow every ballot that has not ended or that the chain may still undo.
+    pub(super) fn follow_ballots(&mut self, now: Now) {
         let (finished, unfinished): (Vec<&Ballot>, Vec<&Ballot>) = self
             .state
             .ballots()
@@ -134,6 +139,10 @@ impl Engine {
         for tx_id in news {
             self.local(now, &tx_id);
             self.touch(&tx_id);
+            let ballot = self.state.ballot(&tx_id);
+            if ballot.is_some_and(|it| it.round > 0 && !is_final(it.state)) {
+                self.watch_neighbours(now, &tx_id);
+            }
         }
     }
 

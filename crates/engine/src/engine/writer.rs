@@ -255,6 +255,7 @@ impl Engine {
 
     /// Reads the next segment.
     fn read_on(&mut self, now: Now, segment: &[u8]) -> Vec<BoardEntry> {
+        let protocol = self.state.protocol();
         let applied = self.state.apply_segment(segment, self.verifier.as_ref());
         let Head { number, digest } = self.state.head();
         // Stored segments were already reported when they were first read.
@@ -280,6 +281,12 @@ impl Engine {
         for entry in &applied.entries {
             for event in &entry.events {
                 self.happened(now, event, entry);
+            }
+        }
+        if protocol != self.state.protocol() && self.state.rules().epoch() > 1 {
+            self.observe_afresh();
+            if self.is_live() {
+                self.follow_ballots(now);
             }
         }
         self.stop_if_outdated();

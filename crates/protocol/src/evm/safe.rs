@@ -88,6 +88,14 @@ impl Mark {
         })
     }
 
+    /// The marker of the handover to the rules with this epoch and digest.
+    pub fn of_handover(epoch: u64, digest: &Word) -> Self {
+        let mut payment = *digest;
+        payment[24..].fill(0);
+        let thing = keccak(&[format!("rules:{epoch}").as_bytes()]);
+        Self { thing, payment }
+    }
+
     /// The courier's storage slot for this marker and `account`.
     pub fn slot(&self, account: &ChainAddress) -> Word {
         keccak(&[&abi::address(account), &self.thing])
@@ -162,15 +170,32 @@ impl Safe {
     /// The payload with which the account calls itself to adopt the rules with this digest. All
     /// tries for one epoch use the same marker, so at most one takes effect.
     pub fn handover(&self, epoch: u64, digest: &Word, calls: &[Vec<u8>]) -> Vec<u8> {
-        let mut mark = [keccak(&[format!("rules:{epoch}").as_bytes()]), *digest];
-        mark[1][24..].fill(0);
-        let mut payload = pack(&COURIER.address, Amount(0), mark.as_flattened());
-        payload.extend(
-            calls
-                .iter()
-                .flat_map(|call| pack(&self.account, Amount(0), call)),
-        );
-        payload
+        let Mark { thing, payment } = Mark::of_handover(epoch, digest);
+        let mark = pack(&COURIER.address, Amount(0), &[thing, payment].concat());
+        [mark, self.own_calls(calls)].concat()
+    }
+
+    fn own_calls(&self, calls: &[Vec<u8>]) -> Vec<u8> {
+        let packed = |call: &Vec<u8>| pack(&self.account, Amount(0), call);
+        calls.iter().flat_map(packed).collect()
+    }
+
+    /// The call data with which `MultiSendCallOnly` makes all of these calls to the account, or none.
+    pub fn together(&self, calls: &[Vec<u8>]) -> Vec<u8> {
+        abi::call("multiSend(bytes)", &[Arg::Bytes(&self.own_calls(calls))])
+    }
+
+    /// A transaction in which the account only calls itself. It signs no gas, so a failure reverts
+    /// it and leaves its nonce unused.
+    pub(super) fn management(&self, calls: &[Vec<u8>], nonce: u64) -> SafeTx {
+        SafeTx {
+            to: MULTI_SEND.address,
+            data: self.together(calls),
+            delegates: true,
+            gas: 0,
+            changes_owners: true,
+            nonce,
+        }
     }
 
     /// The Safe transaction that executes a reservation.

@@ -177,19 +177,28 @@ impl Rules {
     /// The payload that hands the paying account from the previous epoch's owners to this epoch's.
     /// Returns `None` if the trustees do not own an account.
     pub fn handover(&self) -> Option<Vec<u8>> {
-        let addresses = |rules: &Self| -> Vec<ChainAddress> {
-            rules
-                .members()
-                .filter_map(|member| member.chain_address)
-                .collect()
-        };
         let safe = self.safe()?;
-        let mut before: Vec<_> = self.previous()?.history().collect();
-        let mut owners = Owners(addresses(before.pop()?));
-        for rules in before.into_iter().rev() {
-            owners.change(&addresses(rules), rules.threshold);
-        }
-        let calls = owners.change(&addresses(self), self.threshold);
+        let calls = self
+            .previous()?
+            .owners()
+            .change(&self.addresses(), self.threshold);
         Some(safe.handover(self.epoch, &self.digest.0, &calls))
+    }
+
+    /// The members' chain addresses, in the order in which the Safe stores them in this epoch.
+    pub fn owners(&self) -> Owners {
+        let earlier = self.previous().into_iter().flat_map(Self::history);
+        let earlier: Vec<&Self> = earlier.map(Arc::as_ref).collect();
+        let mut owners = Owners(earlier.last().unwrap_or(&self).addresses());
+        for rules in earlier.into_iter().rev().chain([self]) {
+            owners.change(&rules.addresses(), rules.threshold);
+        }
+        owners
+    }
+
+    fn addresses(&self) -> Vec<ChainAddress> {
+        self.members()
+            .filter_map(|member| member.chain_address)
+            .collect()
     }
 }

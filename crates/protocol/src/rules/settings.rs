@@ -98,8 +98,13 @@ impl Rules {
     }
 
     /// The paying account as it was in the epoch that reserved `nonce`. The hash of a payment
-    /// depends on that epoch's `call_gas`. The handover has the last nonce of each epoch.
+    /// depends on that epoch's `call_gas`.
     pub fn safe_at(self: &Arc<Self>, nonce: u64) -> Option<&Safe> {
+        self.at_nonce(nonce).safe()
+    }
+
+    /// The epoch that reserved a nonce of the Safe. The handover has the last nonce of each epoch.
+    pub fn at_nonce(self: &Arc<Self>, nonce: u64) -> &Arc<Self> {
         let handover_nonce = |rules: &Self| {
             let decision = rules.link.justification.as_ref()?.decisions.first()?;
             let body = DecisionStatement::decode(&*decision.statement).ok()?;
@@ -107,7 +112,7 @@ impl Rules {
         };
         let mut epochs = self.history();
         epochs
-            .find(|rules| handover_nonce(rules).is_none_or(|last| last < nonce))?
-            .safe()
+            .find(|rules| handover_nonce(rules).is_none_or(|last| last < nonce))
+            .unwrap_or(self)
     }
 }

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use crate::Domain;
 use crate::ballot::{Ballot, is_final};
 use crate::choice::Choice;
 use crate::fsm::Move;
@@ -19,7 +20,7 @@ use crate::proof::rules_value;
 use crate::rules::{Rules, digest_of};
 use crate::state::step::{Effect, OpContext, malformed, tx_id, unproven};
 use crate::state::votes::release_unstarted;
-use crate::state::{LogState, MemberState, Refusal, WITH_SETTINGS};
+use crate::state::{LogState, MemberState, Refusal, WITH_CURRENT_OBSERVERS, WITH_SETTINGS};
 use crate::statement::{Body, Header, OperatorAct, open_field};
 use crate::wire::board_event::Event;
 use crate::wire::{
@@ -59,16 +60,27 @@ impl LogState {
     /// The rules under which a statement is verified: those of its ballot, or else the current
     /// rules. Returns `None` if the statement names other rules, or if its signer's keys have since
     /// been removed.
-    pub fn rules_for(&self, header: &Header, body: &impl Body) -> Option<&Arc<Rules>> {
+    pub fn rules_for<B: Body>(&self, header: &Header, body: &B) -> Option<&Arc<Rules>> {
         let ballot = self
             .rules
             .previous()
+            .filter(|_| B::DOMAIN != Domain::Observation || self.protocol < WITH_CURRENT_OBSERVERS)
             .and_then(|_| self.ballot(&body.ballot()?));
         if ballot.is_some_and(|ballot| self.has_left(ballot, &header.node_id)) {
             return None;
         }
         let rules = ballot.map_or(&self.rules, |ballot| &ballot.rules);
         (rules.digest() == header.rules_digest).then_some(rules)
+    }
+
+    /// The rules whose members observe a ballot on the chain. The chain can undo a transaction after
+    /// its trustees have left, and its nonce then blocks all later ones. An observation approves
+    /// nothing, so the current members can take that task over.
+    pub fn observers<'a>(&'a self, ballot: &'a Ballot) -> &'a Arc<Rules> {
+        match self.protocol >= WITH_CURRENT_OBSERVERS {
+            true => &self.rules,
+            false => &ballot.rules,
+        }
     }
 
     /// Whether the keys that a member has in the ballot's rules are no longer valid.
@@ -244,13 +256,24 @@ impl LogState {
             BallotState::Confirmed => self.changing = Some(tx_id.clone()),
             _ => self.changing = self.changing.take().or(Some(tx_id.clone())),
         }
+        // After broken finality, two attempts can be under way. The other one still counts.
+        if self.changing.is_none() && self.protocol >= WITH_CURRENT_OBSERVERS {
+            let others = self.proposals.values().filter(|it| it.tx_id != *tx_id);
+            let others = others.filter_map(|it| self.ballot(&it.tx_id));
+            let alive = others.filter(|it| it.is_decided() && it.state != BallotState::Failed);
+            let first = alive
+                .min_by_key(|it| (it.state != BallotState::Confirmed, it.tx_id.rules_change()));
+            self.changing = first.map(|it| it.tx_id.clone());
+        }
     }
 
     /// Whether a ballot gets the next nonce after an unexpected transaction took its own. It does
-    /// not after a handover, because its approvals would come from the old owners.
+    /// not after a handover, because its approvals would come from the old owners. Nor does it if
+    /// other members observe it, because only its own trustees could certify the new nonce.
     pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
         let hands_over = self.changing.is_some() || ballot.rules != self.rules;
         !(ballot.given_up || hands_over && ballot.rules.settlement().has_owners())
+            && *self.observers(ballot) == ballot.rules
     }
 
     /// The change that comes into force now, and its ballot.

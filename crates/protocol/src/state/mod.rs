@@ -21,7 +21,7 @@
 //!
 //! `follow` finds the operations that are due, `view` describes a ballot for clients, and `excerpt`
 //! copies the part of the state that a vote needs. `ballots`, `snapshot` and `stored` move finished
-//! ballots out of memory.
+//! ballots out of memory. `repair` finds what a Safe needs after broken finality.
 
 mod ballots;
 mod clocks;
@@ -32,6 +32,7 @@ mod follow;
 mod members;
 mod moves;
 mod refusal;
+mod repair;
 mod reports;
 mod requests;
 mod segment;
@@ -70,7 +71,9 @@ pub use refusal::Refusal;
 pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
-pub use upgrade::{FIRST_PROTOCOL, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS};
+pub use upgrade::{
+    FIRST_PROTOCOL, WITH_CURRENT_OBSERVERS, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS,
+};
 
 /// The most unstarted ballots that a trustee may have open.
 pub const MAX_UNSTARTED: usize = 10_000;

@@ -290,7 +290,7 @@ impl LogState {
     fn take_observation(&mut self, signed: &SignedStatement, step: &mut BatchContext<'_>) {
         let about = self.about::<ObservationBody>(signed, step, |body| &body.tx_id);
         let Some((ballot, said)) = about else { return };
-        let (seen, threshold) = (said.body.clone(), ballot.rules.threshold());
+        let (seen, threshold) = (said.body.clone(), self.observers(ballot).threshold());
         if !ballot.awaits_observation(&seen) {
             return;
         }

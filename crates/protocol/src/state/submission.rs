@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::ballot::{Ballot, Lease, abort_reason};
 use crate::fsm::Move;
 use crate::ids::NodeId;
+use crate::rules::Rules;
 use crate::state::moves::not_before;
 use crate::state::step::{Effect, OpContext, malformed, node_id, tx_id, unproven};
 use crate::state::votes::{release_unstarted, state_of};
@@ -165,7 +166,7 @@ impl LogState {
                 "the ballot gets no new nonce, because it was given up or the rules are changing",
             );
         }
-        let seen = agreed_observation(ballot, observations, step)?;
+        let seen = agreed_observation(ballot, self.observers(ballot), observations, step)?;
         check_round(ballot, &seen)?;
         match seen.outcome {
             ChainOutcome::NonceTaken => Ok(()),
@@ -229,7 +230,7 @@ impl LogState {
         use BallotState::{Confirmed, Failed, Submitted};
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
-        let seen = agreed_observation(ballot, &op.observations, step)?;
+        let seen = agreed_observation(ballot, self.observers(ballot), &op.observations, step)?;
         let (row, to, what) = match seen.outcome {
             ChainOutcome::Confirmed => (11, Confirmed, "saw it on the chain"),
             ChainOutcome::Reverted if seen.tx_hash.is_empty() => {
@@ -281,7 +282,7 @@ impl LogState {
         };
         let reason = format!(
             "{} trustees {what}, block {}",
-            ballot.rules.threshold(),
+            self.observers(ballot).threshold(),
             seen.block_number
         );
         step.event(Some(&tx_id), Event::Concluded(concluded));
@@ -459,6 +460,7 @@ fn check_round(ballot: &Ballot, seen: &ObservationBody) -> Result<(), Refusal> {
 /// `observations` the reports that the ballot holds.
 fn agreed_observation(
     ballot: &Ballot,
+    observers: &Rules,
     observations: &[SignedStatement],
     step: &OpContext<'_>,
 ) -> Result<ObservationBody, Refusal> {
@@ -471,7 +473,7 @@ fn agreed_observation(
     if let ([], Some(reported)) = (observations, ballot.reported()) {
         return Ok(reported.clone());
     }
-    let opened = step.open_threshold::<ObservationBody>(observations, &ballot.rules)?;
+    let opened = step.open_threshold::<ObservationBody>(observations, observers)?;
     let Some(seen) = opened.first().map(|first| first.body.clone()) else {
         return unproven("there is no observation");
     };

@@ -21,6 +21,9 @@ pub const WITH_REQUESTS: u32 = 5;
 /// The version from which a change of rules can replace timeouts, policies and `call_gas`.
 pub const WITH_SETTINGS: u32 = 6;
 
+/// The version from which the current members observe the ballots of earlier epochs too.
+pub const WITH_CURRENT_OBSERVERS: u32 = 7;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {
@@ -29,7 +32,14 @@ impl LogState {
 
     /// The members whose nodes have not announced `version`, and so keep it from taking effect.
     pub fn holding_back(&self, version: u32) -> impl Iterator<Item = &NodeId> {
-        let members = self.members.iter();
+        // The state can have an entry for a removed member, if an old ballot counted its vote after
+        // it left. Versions before 7 wait for that entry too, so such a cluster must skip them.
+        let skips = self.protocol < version && self.members.len() > self.rules.total();
+        let version = version.max(if skips { WITH_CURRENT_OBSERVERS } else { 0 });
+        let members = self
+            .members
+            .iter()
+            .filter(|(id, _)| self.rules.is_member(id));
         let older = members.filter(move |(_, it)| it.protocol.max(self.protocol) < version);
         older.map(|(node_id, _)| node_id)
     }
@@ -45,7 +55,15 @@ impl LogState {
 
     /// Raises the version in force to the one that all members support.
     pub(super) fn upgrade(&mut self) {
-        let common = self.members.values().map(|member| member.protocol).min();
-        self.protocol = self.protocol.max(common.unwrap_or_default());
+        let members = self
+            .members
+            .iter()
+            .filter(|(id, _)| self.rules.is_member(id));
+        if let Some(common) = members.map(|(_, member)| member.protocol).min()
+            && common > self.protocol
+            && self.holding_back(common).next().is_none()
+        {
+            self.protocol = common;
+        }
     }
 }

@@ -79,6 +79,13 @@ impl Recorder {
             Happening::Mined(mined) => {
                 let tx = match mined.foreign {
                     true if mined.payload.is_empty() => "Cancellation".into(),
+                    // A repair calls the Safe itself. Every other foreign transaction calls a stranger.
+                    true if rules
+                        .safe()
+                        .is_some_and(|it| mined.payload[1..].starts_with(&it.account.0)) =>
+                    {
+                        format!("Repair({})", self.terms.digest(rules.digest()))
+                    }
                     true => "Foreign".into(),
                     false => self.transaction(&mined.payload, mined.succeeded),
                 };

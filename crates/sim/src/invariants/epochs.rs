@@ -11,7 +11,7 @@ use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{BallotState, BoardEvent, SignedStatement};
 use quorate_testkit::FakeVerifier;
 
-use super::verified;
+use super::{observers, verified};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -43,7 +43,9 @@ impl Invariant for Epochs {
             Some(Op::RecordVote(op)) => by_members::<VoteBody>(world, op.vote.as_slice()),
             Some(Op::Certify(op)) => by_members::<DecisionBody>(world, &op.decisions),
             Some(Op::ProveAbort(op)) => by_members::<AbortBody>(world, &op.aborts),
-            Some(Op::Conclude(op)) => by_members::<ObservationBody>(world, &op.observations),
+            Some(Op::Conclude(op)) if observers(world, op) != world.rules() => {
+                by_members::<ObservationBody>(world, &op.observations)
+            }
             _ => Ok(()),
         }
     }

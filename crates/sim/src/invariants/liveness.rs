@@ -143,6 +143,13 @@ impl Liveness {
                     Some(outcome) if world.safe().is_some() => {
                         failed(world, ballot, reservation, outcome)
                     }
+                    // A ballot of an earlier epoch gets no other nonce.
+                    Some(ChainOutcome::NonceTaken) => {
+                        *ballot.rules != *world.rules()
+                            && world
+                                .mined()
+                                .any(|it| it.foreign && it.nonce == reservation.nonce)
+                    }
                     observed => {
                         observed == Some(ChainOutcome::Reverted)
                             && steps.any(|step| reverts(&step.act))
@@ -208,7 +215,7 @@ fn decided(world: &World, ballot: &Ballot) -> Result<(), String> {
     if ballot.tx_id != Tx::LAST.id() || !could || ballot.state == BallotState::Confirmed {
         return Ok(());
     }
-    let by_policy = world.rules().dissent() == DissentPolicy::Abort
+    let by_policy = ballot.rules.dissent() == DissentPolicy::Abort
         && ballot.state == BallotState::AbortedByzantine
         && ballot.votes.keys().any(|id| world.is_liar_id(id));
     match by_policy {

@@ -6,8 +6,9 @@
 //! `docs/protocol.md`.
 
 use quorate_engine::Now;
-use quorate_protocol::statement::{Body, KeyRole};
-use quorate_protocol::wire::{self, BoardEntry, SignedStatement};
+use quorate_protocol::state::WITH_CURRENT_OBSERVERS;
+use quorate_protocol::statement::{Body, KeyRole, ObservationBody};
+use quorate_protocol::wire::{self, BoardEntry, ConcludeOp, SignedStatement};
 use quorate_protocol::{NodeId, Rules, Verifier};
 use quorate_testkit::FakeVerifier;
 
@@ -51,6 +52,18 @@ fn verified<B: Body + Clone + 'static>(
         body.ballot()
             .map_or(world.rules(), |tx_id| world.rules_of(tx_id.as_str()))
     })
+}
+
+/// The rules under which a conclusion's observations must verify. These are the current rules if
+/// the observations name them and protocol 7 is in force, and otherwise the ballot's own.
+fn observers<'a>(world: &'a World, op: &ConcludeOp) -> &'a Rules {
+    let first = op.observations.first();
+    let first = first.and_then(|it| parse::<ObservationBody>(&it.statement).ok());
+    let is_current = first.is_some_and(|(it, _)| it.rules_digest == world.rules().digest());
+    match is_current && world.store().views()[0].state().protocol() >= WITH_CURRENT_OBSERVERS {
+        true => world.rules(),
+        false => world.rules_of(&op.tx_id),
+    }
 }
 
 /// Like [`verified`], under the rules that the caller chooses.

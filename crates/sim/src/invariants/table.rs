@@ -14,7 +14,7 @@ use quorate_protocol::{Choice, Rules, TxId, Value};
 use super::ledger::{Counted, Ledger, Ledgers};
 use super::parsed::parse;
 use super::reported::reporters;
-use super::verified;
+use super::verified_under;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -268,30 +268,31 @@ fn judge(
                 false => wrong("the ballot could have continued"),
             }
         }
-        11..=13 => judge_observers(world, t, entry).or_else(|why| wrong(&why)),
+        11..=13 => judge_observers(world, entry).or_else(|why| wrong(&why)),
         _ => Ok(()),
     }
 }
 
 /// t members say the same.
-fn judge_observers(world: &World, t: usize, entry: &BoardEntry) -> Result<(), String> {
+fn judge_observers(world: &World, entry: &BoardEntry) -> Result<(), String> {
     let op = entry.op.as_ref().and_then(|op| op.op.as_ref());
     let Some(Op::Conclude(op)) = op else {
         return Err("no observation says so".into());
     };
+    let rules = super::observers(world, op);
     let mut observers = std::collections::BTreeSet::new();
     if op.observations.is_empty() {
         observers.extend(reporters(world, entry).into_iter().map(|(_, by)| by));
     }
     let mut first = None;
     for signed in &op.observations {
-        let (by, seen) = verified::<ObservationBody>(world, signed)?;
+        let (by, seen) = verified_under::<ObservationBody>(signed, |_| rules)?;
         if *first.get_or_insert_with(|| seen.clone()) != seen {
             return Err("the observers disagree".into());
         }
         observers.insert(by);
     }
-    match observers.len() >= t {
+    match observers.len() >= rules.threshold() {
         true => Ok(()),
         false => Err(format!("only {} members observed it", observers.len())),
     }

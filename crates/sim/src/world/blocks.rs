@@ -1,7 +1,7 @@
 //! Tracks the heights and hashes of a simulated chain's blocks across reorganisations.
 
 /// Milliseconds between two blocks.
-pub(super) const BLOCK_MS: u64 = 100;
+pub(crate) const BLOCK_MS: u64 = 100;
 
 /// The blocks, each but a number.
 #[derive(Debug, Default)]

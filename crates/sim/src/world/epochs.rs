@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use quorate_engine::{Engine, Event, OperatorAct};
-use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
+use quorate_engine::{Engine, Event, OperatorAct, PROTOCOL_VERSION};
+use quorate_protocol::ballot::{Ballot, is_aborted};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::state::WITH_SETTINGS;
 use quorate_protocol::wire::board_event::Event as Happened;
@@ -74,22 +74,29 @@ impl World {
         !self.epochs.wanted.is_empty()
     }
 
-    /// Whether these members are t of the rules in force, and of each unfinished ballot's.
+    /// Whether these members are t of the rules in force, and of each ballot that lacks its proof.
     pub fn are_enough(&self, able: &[usize]) -> bool {
         let enough = |ballot: &Ballot| {
             let stays =
                 |i: &&usize| !self.has_left(ballot.tx_id.as_str(), self.node_id(**i).as_str());
-            let may_be_undone = ballot.reservation.as_ref().is_some_and(|it| {
-                ballot.observed.is_some() && !self.mined().any(|mined| mined.payload == it.payload)
-            });
-            let is_over = is_final(ballot.state) && ballot.is_proven() && !may_be_undone;
-            is_over || able.iter().filter(stays).count() >= ballot.rules.threshold()
+            ballot.is_proven() || able.iter().filter(stays).count() >= ballot.rules.threshold()
         };
         let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
             && self.plan.liars.len() < self.least_threshold()
             // With old rules a nonce that t falsely see taken ends the ballot.
             && (self.rules().epoch() == 1 || self.sees_clearly() && ballots.all(enough))
+    }
+
+    /// The operators finish their upgrade, so that the current members observe old ballots.
+    pub(super) fn finish_upgrade(&mut self) {
+        if self.rules().epoch() == 1 || self.store.views[0].state().protocol() == PROTOCOL_VERSION {
+            return;
+        }
+        self.announce_for_liars();
+        if self.is_old(0) {
+            self.die(0, Disk::Kept, 1);
+        }
     }
 
     pub(super) fn want_rules(&mut self, act: &Act) {

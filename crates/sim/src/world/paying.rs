@@ -125,10 +125,29 @@ impl World {
 
     /// Once the faults end, operators fix the problems that nodes cannot fix themselves.
     pub(super) fn mend_chain(&mut self) {
+        self.finish_upgrade();
         self.advance_chain();
         match self.safe {
-            Some(_) => self.safe_mend(),
-            None => self.cancel(),
+            Some(_) => self.safe_repair(),
+            None => {
+                self.cancel();
+                self.ledger_repair();
+            }
+        }
+    }
+
+    /// An operator runs `quorate chain repair` if the ledger has lost a collected ballot.
+    fn ledger_repair(&mut self) {
+        let (state, nonce) = (self.store.views[0].state(), self.chain.next_nonce());
+        if state
+            .reserved_for(nonce)
+            .is_some_and(|it| state.collected(it).is_some())
+            && let Some(delivery) = state.ledger_repair(nonce)
+        {
+            match delivery.call.is_empty() {
+                true => self.chain.transact(nonce, delivery.call),
+                false => drop(self.chain.answer(ChainAsk::Deliver(delivery))),
+            }
         }
     }
 }

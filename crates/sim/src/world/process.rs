@@ -77,9 +77,8 @@ impl World {
         if let Some(address) = place.advertises.clone() {
             engine = engine.advertising(address);
         }
-        // In a quarter of all schedules, one node runs the previous version until it restarts. So
-        // these schedules begin with single observations, and many switch to reports under way.
-        let is_old = index == 0 && place.life == 1 && self.plan.seed % 4 == 3;
+        let is_old = self.is_old(index);
+        let place = &mut self.places[index];
         if let Some((least, greatest)) = place
             .speaks
             .or(is_old.then_some((PROTOCOL_MIN, PROTOCOL_MIN)))
@@ -101,6 +100,12 @@ impl World {
                 self.schedule(2, Due::Dial(a, b));
             }
         }
+    }
+
+    /// In a quarter of all schedules, one node runs the oldest version until it restarts. So these
+    /// schedules begin with single observations, and many switch to reports under way.
+    pub(super) fn is_old(&self, index: usize) -> bool {
+        index == 0 && self.places[index].life == 1 && self.plan.seed % 4 == 3
     }
 
     /// The second machine of a twin starts.

@@ -14,7 +14,7 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::evm::{ChainAddress, SafeTx};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, parse};
 use quorate_protocol::{Domain, Rules, TxId};
-use quorate_testkit::Cluster;
+use quorate_testkit::{Cluster, fake_approval};
 
 use super::blocks::{BLOCK_MS, Blocks};
 use super::chain::{Change, Mined};
@@ -207,14 +207,6 @@ impl SafeChain {
         public.approvals.extend(approvals);
     }
 
-    /// Somebody sends by hand what fits next, if anything does.
-    fn send_next(&mut self) -> Option<Mined> {
-        let next = self.account.next_nonce();
-        let (nonce, call) = self.any_public(next).filter(|(nonce, _)| *nonce == next)?;
-        debug_assert_eq!(nonce, next);
-        self.account.take(&call, self.blocks.head, false)
-    }
-
     /// One of `among` deliverers is to see to it that a call arrives.
     fn deliver(&mut self, (place, among): (usize, usize), dawdles: bool, delivery: Delivery) {
         // They take turns; each goes on when the one before it does not.
@@ -363,7 +355,11 @@ impl World {
     pub(super) fn safe_send(&mut self, tx: SafeTx) {
         let Some(safe) = &mut self.safe else { return };
         let message = safe.account.safe.message(&tx);
-        let by = approvals(&self.cluster, 0..self.cluster.n(), &message).take(self.cluster.t());
+        let (owners, threshold) = safe.account.owners();
+        let by = owners
+            .iter()
+            .take(*threshold)
+            .map(|it| (*it, fake_approval(it, &message).to_vec()));
         let signed: BTreeMap<_, _> = by.collect();
         let bytes: Vec<u8> = signed.values().flatten().copied().collect();
         let call = safe.account.safe.execution(&tx, &bytes);
@@ -382,18 +378,18 @@ impl World {
         })
     }
 
-    /// Does what only an operator can fix. An unexpected transaction took a nonce, its ballot moved
-    /// on, and the nonce is free again because final blocks were undone.
-    pub(super) fn safe_mend(&mut self) {
-        // Of a nonce that an unexpected transaction had taken, or another payment's mark had
-        // made useless, nobody notices that it is free again.
-        let has_it = self.has(self.next_nonce()).is_some_and(|ballot| {
-            let seen = ballot.observed.as_ref();
-            seen.is_none_or(|seen| !seen.tx_hash.is_empty())
-        });
-        let Some(safe) = &mut self.safe else { return };
-        if !has_it && let Some(mined) = safe.send_next() {
-            self.tell_change(&Change::Mined(mined));
+    /// After broken finality, the Safe's present owners run `quorate chain repair`.
+    pub(super) fn safe_repair(&mut self) {
+        let state = self.store.views[0].state();
+        let Some(safe) = self.safe.as_ref().filter(|it| it.broken_ms.is_some()) else {
+            return;
+        };
+        let found = safe.account.state(state.rules());
+        let Some(repair) = state.repair(&found) else {
+            return;
+        };
+        for tx in repair.transactions(&found.owners, state.rules()) {
+            self.safe_send(tx);
         }
     }
 

@@ -183,6 +183,21 @@ fn settings_change_only_after_the_switch_and_only_for_new_ballots() {
 }
 
 #[test]
+fn a_removed_member_does_not_hold_back_protocol_7() {
+    let mut log = log(Options::default());
+    log.write(log.votes(3..5, 7));
+    let third = log.votes([2], 7);
+    log.certify(&log.cluster.amended(&[4], &[], 3));
+    // The decision rewards the vote of the removed member.
+    log.write(third);
+    (0..4).for_each(|i| log.start(i, 1, Some(6)));
+    assert_eq!(log.state.protocol(), 3, "stored logs must replay as before");
+    assert_eq!(log.state.holding_back(6).count(), 4);
+    (0..4).for_each(|i| log.start(i, 2, Some(7)));
+    assert_eq!(log.state.protocol(), 7);
+}
+
+#[test]
 fn each_nonce_keeps_the_call_gas_of_its_epoch() {
     let mut log = log(Options::default().ethereum());
     (0..5).for_each(|i| log.start(i, 1, Some(6)));

@@ -9,6 +9,7 @@ use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use super::Draw;
 use crate::liars::LiarKind;
 use crate::plan::{Act, Disk, Shape, TimedAct};
+use crate::world::BLOCK_MS;
 
 /// New timeouts and policies for half of the changes.
 fn settings(seed: u64, shape: &Shape) -> Option<Settings> {
@@ -21,6 +22,33 @@ fn settings(seed: u64, shape: &Shape) -> Option<Settings> {
         call_gas: rng.choice([200_000, 2_000_000])?,
     };
     rng.bool().then_some(settings)
+}
+
+/// After a quarter of the changes, the chain undoes everything since shortly before the change.
+/// Sometimes the handover has failed at first, or another transaction takes the first free nonce.
+fn broken_finality(change_ms: u64) -> Vec<TimedAct> {
+    let mut rng = fastrand::Rng::with_seed(!change_ms);
+    let mut steps = Vec::new();
+    if rng.u32(0..4) > 0 {
+        return steps;
+    }
+    let mut add = |at_ms, act| steps.push(TimedAct { at_ms, act });
+    if rng.bool() {
+        add(
+            change_ms,
+            Act::Poor {
+                for_ms: rng.u64(500..3_000),
+            },
+        );
+    }
+    let blocks = rng.u32(15..80);
+    let at_ms = change_ms + u64::from(blocks) * BLOCK_MS;
+    let (depth, drop) = (blocks + rng.u32(0..10), rng.bool());
+    add(at_ms, Act::Reorganise { depth, drop });
+    if rng.bool() {
+        add(at_ms, Act::Unexpected);
+    }
+    steps
 }
 
 impl Draw {
@@ -71,6 +99,7 @@ impl Draw {
             honest.extend(&renew);
             let threshold = self.rng.usize(liars.len() + 1..=honest.len());
             at_ms += self.rng.u64(0..span_ms / 3);
+            steps.extend(broken_finality(at_ms));
             steps.push(TimedAct {
                 at_ms,
                 act: Act::Rules {

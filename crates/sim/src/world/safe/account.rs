@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::Rules;
 use quorate_protocol::evm::contracts::{COURIER, MULTI_SEND};
-use quorate_protocol::evm::{ChainAddress, Safe, SafeTx, Word, keccak};
+use quorate_protocol::evm::{self, ChainAddress, Mark, Safe, SafeState, SafeTx, Word, keccak};
 use quorate_testkit::fake_approval;
 
 use crate::world::chain::Mined;
@@ -57,6 +57,18 @@ impl Account {
         self.done.len() as u64
     }
 
+    /// What the chain shows to somebody who knows these rules.
+    pub(super) fn state(&self, rules: &Rules) -> SafeState {
+        let (owners, threshold) = self.owners().clone();
+        let next = Mark::of_handover(rules.epoch() + 1, &[0; 32]);
+        SafeState {
+            nonce: self.next_nonce(),
+            owners: evm::Owners(owners),
+            threshold,
+            is_handed_on: self.marks.contains_key(&next.thing),
+        }
+    }
+
     /// What a call would have the account do at a nonce, and its hash, if t of these owners have
     /// signed just that, ascending by who signed.
     pub(super) fn read(
@@ -82,7 +94,10 @@ impl Account {
         let nonce = self.next_nonce();
         let (tx, hash) = self.read(call, nonce, self.owners())?;
         let packed = read_multi_send(&tx);
-        let foreign = packed.is_none();
+        // A repair sets no marker.
+        let foreign = packed
+            .and_then(read_packed)
+            .is_none_or(|(to, ..)| to != COURIER.address);
         let payload = packed.map_or_else(|| tx.data.clone(), <[u8]>::to_vec);
         let payee = packed.and_then(|packed| self.pay(packed, block, poor));
         let mined = Mined {
@@ -117,7 +132,10 @@ impl Account {
                 // A lack of funds stands in for any reason why a handover can fail.
                 manage(owners.get_or_insert_with(|| self.owners().clone()), data)
                     .filter(|()| !poor)?;
-                payee = ChainAddress::try_from(&marks.keys().next()?[..20]).ok();
+                payee = marks
+                    .keys()
+                    .next()
+                    .and_then(|it| ChainAddress::try_from(&it[..20]).ok());
             } else if self.refusing.contains(&to) || poor && amount > 0 {
                 return None;
             } else {
