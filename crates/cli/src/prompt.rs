@@ -48,3 +48,27 @@ pub(crate) fn or_ask<T: FromStr<Err: Display>>(
         )),
     )
 }
+
+/// Asks a question, unless `yes` has answered it.
+///
+/// # Errors
+/// Fails if the user says no, or cannot be asked.
+pub(crate) fn confirm(out: Out, question: &str, yes: bool) -> Outcome {
+    if yes {
+        return Ok(());
+    }
+    // With --json the review was not shown, so the user would confirm blindly.
+    if out.is_json() || !stdin().is_terminal() {
+        let message = "the command cannot ask for confirmation without a terminal or with --json";
+        return Err(Failure::named("NOT_CONFIRMED", message).hint(
+            "read the review, which is printed without --json, and then repeat the command with \
+             --yes. Nothing was signed",
+        ));
+    }
+    match agrees(out, question) {
+        true => Ok(()),
+        false => Err(Failure::failed(
+            "the command was cancelled, and nothing was signed",
+        )),
+    }
+}

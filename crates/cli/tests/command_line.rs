@@ -84,6 +84,7 @@ const COMMANDS: &[&[&str]] = &[
     &["rules", "export"],
     &["chain"],
     &["chain", "check"],
+    &["chain", "repair"],
     &["safe"],
     &["safe", "create"],
     &["certs"],

@@ -18,7 +18,7 @@
 use futures_util::future::try_join_all;
 use quorate_protocol::Rules;
 use quorate_protocol::evm::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE, SAFE_L2};
-use quorate_protocol::evm::{ChainAddress, Word, abi, keccak};
+use quorate_protocol::evm::{ChainAddress, Mark, Owners, SafeState, Word, abi, keccak};
 use serde_json::{Value, json};
 
 use super::rpc::{Endpoints, RpcError};
@@ -71,10 +71,19 @@ pub(super) fn differs_only_in_owners(findings: &[Finding]) -> bool {
 /// The message for an account whose creation is not final yet. The follower matches on this text.
 pub(super) const NOT_FINAL: &str = "was created, but its block is not final yet: wait for finality";
 
+/// The message for an account whose handover was undone. The follower matches on this text.
+pub(super) const REWOUND: &str = "the chain has undone a change of the rules, so the Safe has its \
+    earlier owners again. The nodes send the undone transactions again, and approve nothing new \
+    until those are final. If this lasts, run `quorate chain repair`";
+
+/// A longer list of owners is not read, because it comes from a faulty endpoint.
+const MOST_OWNERS: usize = 1_024;
+
 /// What to do about owners or a threshold that differ from the rules. The rules that this node
 /// knows may be out of date, and then "correcting" the account would restore a removed key.
 const OTHER_OWNERS: &str = "If the rules were changed, this node has not read that change yet: \
-    let it catch up with the replicated log, and change nothing on the chain. Otherwise the \
+    let it catch up with the replicated log, and change nothing on the chain. If the chain \
+    has undone final blocks, run `quorate chain repair`. Otherwise the \
     owners signed a transaction outside Quorate: agree with the other trustees on what \
     happened before anybody undoes it, and never make a removed trustee's key an owner again";
 
@@ -138,6 +147,34 @@ pub(super) async fn nonce(
 ) -> Result<u64, RpcError> {
     let word = endpoints.storage(account, &nonce_slot(), at).await?;
     Ok(number_in(&word).unwrap_or_default())
+}
+
+/// The account at a block, for a cluster in this epoch. Returns `None` if it is not a valid Safe.
+pub(super) async fn state(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+    epoch: u64,
+    at: &Value,
+) -> Result<Option<SafeState>, RpcError> {
+    let read = async |slot: Word| endpoints.storage(account, &slot, at).await;
+    let mut owners = Vec::new();
+    loop {
+        match address_in(&read(entry(slot::OWNERS, owners.last().unwrap_or(&SENTINEL))).await?) {
+            SENTINEL => break,
+            next if next == ChainAddress::ZERO || owners.len() == MOST_OWNERS => return Ok(None),
+            next => owners.push(next),
+        }
+    }
+    let threshold = number_in(&read(abi::number(slot::THRESHOLD)).await?);
+    let marker = Mark::of_handover(epoch + 1, &[0; 32]).slot(account);
+    Ok(Some(SafeState {
+        nonce: nonce(endpoints, account, at).await?,
+        owners: Owners(owners),
+        threshold: threshold
+            .and_then(|it| it.try_into().ok())
+            .unwrap_or(usize::MAX),
+        is_handed_on: endpoints.storage(&COURIER.address, &marker, at).await? != [0; 32],
+    }))
 }
 
 /// Under which word the account keeps its nonce.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_protocol::Rules;
 use quorate_protocol::evm::contracts::{COURIER, FACTORY, FALLBACK, MULTI_SEND, SAFE};
-use quorate_protocol::evm::{Amount, ChainAddress, Word};
+use quorate_protocol::evm::{Amount, ChainAddress, Safe, Word};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -53,7 +53,8 @@ pub enum CreationOutcome {
     Made(Word),
 }
 
-/// The reason why the account was not created. Running the command again resumes where it stopped.
+/// The reason why the account was not created or repaired. Running the command again resumes where
+/// it stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// The rules name no such account, or its genesis is gone.
@@ -62,7 +63,7 @@ pub enum CreateError {
     )]
     NoAccount,
     /// There is nothing to pay for gas with.
-    #[error("creating an account costs gas: configure a wallet with chain.wallet_key_path")]
+    #[error("this command costs gas: configure a wallet with chain.wallet_key_path")]
     NoWallet,
     /// The settings cannot be used.
     #[error(transparent)]
@@ -107,7 +108,7 @@ pub enum CreateError {
     #[error("the wallet cannot sign: {0}")]
     Signer(String),
     /// An endpoint says that it would not work.
-    #[error("{what} cannot be created: {why}")]
+    #[error("the transaction for {what} was refused: {why}")]
     Refused {
         /// Which contract.
         what: &'static str,
@@ -115,7 +116,7 @@ pub enum CreateError {
         why: String,
     },
     /// It is in no block yet.
-    #[error("{what} is still not deployed after {} minutes: it is safe to run the same command \
+    #[error("{what} is still in no block after {} minutes: it is safe to run the same command \
              again, which resumes where this one stopped", PATIENCE.as_secs() / 60)]
     Late {
         /// Which contract.
@@ -154,15 +155,7 @@ pub async fn create_account(options: &Options) -> Result<Created, CreateError> {
     let Ok([courier, account]) = <[_; 2]>::try_from(creation_calls(rules)) else {
         return Err(CreateError::NoAccount);
     };
-    let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
-    let maker = Maker {
-        wallet: GasWallet::new(
-            Arc::new(endpoints.of_chain(safe.chain_id)),
-            options.wallet.clone().ok_or(CreateError::NoWallet)?,
-            safe.chain_id,
-        ),
-        ceiling: u128::from(options.max_fee_gwei) * GWEI,
-    };
+    let maker = Maker::new(options, safe)?;
     for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {
         let found = code_of(&maker.wallet.endpoints, &contract, &json!("latest")).await?;
         if let Err(why) = found.is {
@@ -176,8 +169,9 @@ pub async fn create_account(options: &Options) -> Result<Created, CreateError> {
     })
 }
 
-struct Maker {
-    wallet: GasWallet,
+/// Sends the transactions of a command from the gas wallet.
+pub(super) struct Maker {
+    pub(super) wallet: GasWallet,
     ceiling: u128,
 }
 
@@ -193,6 +187,18 @@ struct Sent {
 }
 
 impl Maker {
+    pub(super) fn new(options: &Options, safe: &Safe) -> Result<Self, CreateError> {
+        let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
+        Ok(Self {
+            wallet: GasWallet::new(
+                Arc::new(endpoints.of_chain(safe.chain_id)),
+                options.wallet.clone().ok_or(CreateError::NoWallet)?,
+                safe.chain_id,
+            ),
+            ceiling: u128::from(options.max_fee_gwei) * GWEI,
+        })
+    }
+
     async fn is_there(&self, at: &ChainAddress) -> Result<bool, RpcError> {
         let code = self.wallet.endpoints.code(at, &json!("latest")).await?;
         Ok(!code.is_empty())
@@ -220,11 +226,22 @@ impl Maker {
             to: by,
             data: &data,
         };
+        self.send(what, call, async || self.is_there(at).await)
+            .await
+    }
+
+    /// Sends a call until the chain shows its effect, whoever has caused that.
+    pub(super) async fn send(
+        &self,
+        what: &'static str,
+        call: Call<'_>,
+        is_done: impl AsyncFn() -> Result<bool, RpcError>,
+    ) -> Result<CreationOutcome, CreateError> {
         let begun = Instant::now();
         let mut sent = None;
         while begun.elapsed() < PATIENCE {
             let pushed = self.push(what, call, sent).await;
-            let is_there = self.is_there(at).await?;
+            let is_there = is_done().await?;
             sent = match pushed {
                 Ok(sent) => Some(sent),
                 Err(_) if is_there => return Ok(CreationOutcome::Was),

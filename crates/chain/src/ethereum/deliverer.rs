@@ -122,6 +122,9 @@ impl Deliverer {
     }
 }
 
+/// The advice for a blocked nonce that `give-up` cannot free.
+const REPAIR: &str = "If the chain has undone final blocks, run `quorate chain repair` instead";
+
 /// A transaction that succeeded in a simulation.
 struct Offer {
     bundle: Bundle,
@@ -327,7 +330,8 @@ impl Worker {
             )),
             GasError::Refused(_) | GasError::TooLarge { .. } => blocked(format!(
                 "what was approved for the account's nonce {nonce} is not sent, and all payments \
-                 behind it wait, because {error}. To cancel it, {} operators run `quorate give-up`",
+                 behind it wait, because {error}. To cancel it, {} operators run `quorate give-up`. \
+                 {REPAIR}",
                 self.terms.threshold()
             )),
         };
@@ -415,7 +419,7 @@ impl Worker {
             troubles.push(blocked(format!(
                 "{} approved payments wait for the payment with nonce {nonce}, which {t} trustees \
                  have not approved yet. They continue when {t} of the trustees' nodes run, or \
-                 when {t} operators cancel that payment with `quorate give-up`",
+                 when {t} operators cancel that payment with `quorate give-up`. {REPAIR}",
                 self.queue.waiting(head)
             )));
         }

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use self::pace::{Demand, Steps};
 use self::trail::{Reading, Trail};
 use super::Head;
-use super::account::{self, NOT_FINAL, nonce_slot, number_in};
+use super::account::{self, NOT_FINAL, REWOUND, nonce_slot, number_in};
 use super::blocks::{self, Header, LeftOut, away, by_hash, trouble};
 use super::encoding::{Bytes, Quantity, data};
 use super::network::Network;
@@ -368,6 +368,12 @@ impl Follower {
         {
             return Ok(None);
         }
+        if rules.previous().is_some() && account::differs_only_in_owners(&findings) {
+            let nonce = account::nonce(&self.endpoints, &self.safe.account, at).await?;
+            if *rules.at_nonce(nonce) != rules {
+                return Ok(Some(Err(REWOUND.into())));
+            }
+        }
         Ok(Some(Err(why)))
     }
 
@@ -507,7 +513,9 @@ impl Follower {
     fn head(&mut self, view: &View) -> Option<Head> {
         let latest = view.latest?;
         let step = self.steps.at(Instant::now(), latest.number.0);
-        let may_send = view.unsure.is_none() && view.account == Some(Ok(()));
+        // Removed keys own a rewound Safe, so its handover must be sent again quickly.
+        let wrong = view.account.as_ref()?.as_ref().err();
+        let may_send = view.unsure.is_none() && wrong.is_none_or(|why| why == REWOUND);
         may_send.then(|| Head {
             number: latest.number.0,
             step,

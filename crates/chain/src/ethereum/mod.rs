@@ -9,6 +9,7 @@
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
+//! | `repair` | what the Safe's owners do after broken finality |
 //! | `source`, `signature` | read the events of another chain for a watcher |
 
 mod account;
@@ -26,6 +27,7 @@ mod gas;
 mod network;
 mod outcome;
 mod refusal;
+mod repair;
 mod rpc;
 mod signature;
 mod simulation;
@@ -55,6 +57,7 @@ pub use follower::forget_final_block;
 pub use gas::GasError;
 pub use network::{network_name, unsupported};
 pub use quorate_http::{BadEndpoint, Endpoint};
+pub use repair::{read_safe, send_repair};
 pub use rpc::{Endpoints, RpcError};
 pub use signature::{Parameter, Signature};
 pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
@@ -263,8 +266,6 @@ impl Ethereum {
 
     async fn look(&self, reservation: Reservation, hint: LookHint) -> Result<Sighting, String> {
         let nonce = reservation.nonce;
-        let safe = self.safe_at(nonce);
-        let hash = safe.hash(&safe.payment(&reservation));
         let question = self.view(|view| {
             let is_open = view.last.is_none_or(|last| nonce >= last.nonce);
             if is_open {
@@ -282,7 +283,7 @@ impl Ethereum {
                 .ok_or("no final block is known yet")?;
             Ok(Question {
                 reservation,
-                hash,
+                hash: Word::default(),
                 hint,
                 last,
                 is_arbitrum: Network::of(self.safe.chain_id, &latest).is_arbitrum,
@@ -290,11 +291,14 @@ impl Ethereum {
                 likely: view.recent.around(nonce),
             })
         });
-        let question = question.await.map_err(|error| error.to_string())??;
+        let mut question = question.await.map_err(|error| error.to_string())??;
         if nonce >= question.last.nonce {
             let final_block = question.last.number;
             return Ok(Sighting::Unused { final_block });
         }
+        // Most looks end above, so the hash is computed only here.
+        let safe = self.safe_at(nonce);
+        question.hash = safe.hash(&safe.payment(&question.reservation));
         let outcome = self.outcomes.of(question).await;
         outcome.map_err(|error| error.to_string())
     }

@@ -1,5 +1,8 @@
 //! `quorate chain check` tests whether a node's Ethereum endpoints, the network and the paying
-//! account can process a payment.
+//! account can process a payment. `quorate chain repair` recovers from broken finality.
+
+mod repair;
+mod repair_file;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +30,7 @@ The command tests everything that a payment needs:
   - the fee, this node's gas wallet, and whether the endpoint accepts such a transaction
 It costs no gas and needs no running node. The exit code is 1 if a payment would not go through.";
 
-/// Check the chain that a cluster pays on
+/// Check the chain that a cluster pays on, or repair the paying account
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ChainArgs {
@@ -44,10 +47,15 @@ enum ChainCommand {
         #[arg(short, long, value_name = "FILE")]
         config: PathBuf,
     },
+    /// Let payments go on after the chain has undone final blocks
+    Repair(repair::RepairArgs),
 }
 
 pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
-    let ChainCommand::Check { config } = args.command;
+    let config = match args.command {
+        ChainCommand::Check { config } => config,
+        ChainCommand::Repair(args) => return repair::run(args, out).await,
+    };
     let (config, rules) = paying(&config)?;
     let options = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
     let found = check_chain(&options).await.map_err(Failure::usage)?;
@@ -72,11 +80,7 @@ pub(super) fn findings(found: Vec<Finding>) -> Findings {
 /// # Errors
 /// Fails if either cannot be read, or if the cluster pays on the embedded ledger.
 pub(super) fn paying(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
-    let config = Config::load(Some(path), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let config = load(path)?;
     let rules = configured_rules(&config).map_err(Failure::usage)?;
     if rules.safe().is_none() {
         return Err(Failure::usage(format!(
@@ -85,4 +89,12 @@ pub(super) fn paying(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
         )));
     }
     Ok((config, rules))
+}
+
+fn load(path: &Path) -> Outcome<Config> {
+    Config::load(Some(path), &[]).map_err(|error| {
+        Failure::usage(error).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
+    })
 }

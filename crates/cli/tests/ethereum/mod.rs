@@ -12,6 +12,7 @@ mod keystores;
 mod no_chain;
 mod owners;
 mod refusals;
+mod repair;
 mod rolling;
 mod spreadsheet;
 mod stored;

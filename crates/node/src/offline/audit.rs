@@ -269,7 +269,7 @@ pub(crate) struct Log {
     verifier: Arc<CachedVerifier>,
     copy: ReplicaCopy,
     replica: SegmentReader,
-    state: LogState,
+    pub(super) state: LogState,
     /// After which entry the segments go on; none while that is not known.
     begins: Option<u64>,
     /// The last entries that were derived: those that were not asked for yet, and some before.

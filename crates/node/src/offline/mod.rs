@@ -5,3 +5,4 @@ pub mod audit;
 pub mod backup;
 pub mod proofs;
 pub mod reconcile;
+pub mod repair;

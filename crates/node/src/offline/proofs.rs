@@ -29,15 +29,7 @@ pub struct Found {
 /// # Errors
 /// [`StartError`] when the rules or the journal cannot be read.
 pub async fn from_journal(config: Config, tx_id: &TxId) -> Result<Option<Found>, StartError> {
-    let mut log = blocking(move || {
-        let (genesis, lineage) = rules_of(&config)?;
-        let dir = &config.node.data_dir;
-        // The audit store is asked only for a log of format 1 that this node never copied.
-        let audit = open_audit(&config.storage, lineage, false)?;
-        let journal = Arc::new(SegmentReader::in_dir(dir));
-        Ok(Log::new(genesis, journal, audit, Arc::default(), dir))
-    })
-    .await?;
+    let mut log = own_log(config).await?;
     let mut proofs = None;
     // A ballot leaves the state a day after its end, so the proofs are taken on the way.
     while log.state().collected(tx_id).is_none()
@@ -54,4 +46,17 @@ pub async fn from_journal(config: Config, tx_id: &TxId) -> Result<Option<Found>,
         rules: state.rules().clone(),
         submitted: submitted.filter_map(|it| state.view(&it.tx_id)).collect(),
     }))
+}
+
+/// Opens the log in a node's journal at its beginning.
+pub(super) async fn own_log(config: Config) -> Result<Log, StartError> {
+    blocking(move || {
+        let (genesis, lineage) = rules_of(&config)?;
+        let dir = &config.node.data_dir;
+        // The audit store is asked only for a log of format 1 that this node never copied.
+        let audit = open_audit(&config.storage, lineage, false)?;
+        let journal = Arc::new(SegmentReader::in_dir(dir));
+        Ok(Log::new(genesis, journal, audit, Arc::default(), dir))
+    })
+    .await
 }

@@ -21,12 +21,7 @@ pub(crate) fn open_chain(
     keys: &Keys,
 ) -> Result<Arc<dyn Chain>, StartError> {
     Ok(match rules.settlement() {
-        Settlement::Ledger => {
-            let key = config.chain.key_path.as_deref();
-            let key = key.filter(|_| config.chain.submit).map(ChainKey::read);
-            let options = LedgerOptions::for_target(rules.chain(), key.transpose()?);
-            Arc::new(Ledger::open(ledger(config), options)?)
-        }
+        Settlement::Ledger => Arc::new(open_ledger(config, rules)?),
         Settlement::Ethereum(_) => {
             let runtime = runtime()?;
             let options = ethereum::Options {
@@ -39,6 +34,17 @@ pub(crate) fn open_chain(
         }
         Settlement::Certificate => Arc::new(NoChain),
     })
+}
+
+/// Opens the embedded ledger, with its key if this node submits. This blocks.
+///
+/// # Errors
+/// [`StartError`] if the ledger or its key is unusable.
+pub fn open_ledger(config: &Config, rules: &Rules) -> Result<Ledger, StartError> {
+    let key = config.chain.key_path.as_deref();
+    let key = key.filter(|_| config.chain.submit).map(ChainKey::read);
+    let options = LedgerOptions::for_target(rules.chain(), key.transpose()?);
+    Ok(Ledger::open(ledger(config), options)?)
 }
 
 /// Opens the chain read-only, whether or not the node is running. Nothing is signed, sent

@@ -27,7 +27,10 @@ pub fn configured_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
 }
 
 /// The rules in a configuration's file, if they are of the cluster that it pins.
-pub(crate) fn pinned_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
+///
+/// # Errors
+/// [`StartError::Rules`].
+pub fn pinned_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
     let (path, pinned) = (&config.consensus.rules_path, config.consensus.cluster_id);
     let wrong = |reason| StartError::Rules {
         path: path.clone(),

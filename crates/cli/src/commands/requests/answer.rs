@@ -321,7 +321,7 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
     }
     if !open.is_empty() {
         let question = format!("Approve {}?", count(open.len(), "request"));
-        review::confirm(out, &question, args.yes)?;
+        crate::prompt::confirm(out, &question, args.yes)?;
     }
     let act = (RequestAct::Approve, "");
     report.answer(&client, act, &open, out).await?;

@@ -177,7 +177,7 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
         review::print(out, &new, &review);
         let is_plain = sheet.is_none() && review.warnings.is_empty() && new[0].warnings.is_empty();
         let question = format!("Create {}?", count(new.len(), "request"));
-        review::confirm(out, &question, args.yes || is_plain)?;
+        crate::prompt::confirm(out, &question, args.yes || is_plain)?;
     }
     let (created, payments) = create(&client, &wanted, args.expires, out).await?;
 

@@ -1,7 +1,7 @@
-//! Has the node review a list of items, shows the result, and asks the user to confirm.
+//! Has the node review a list of items, and shows the result.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal as _, Read as _, stdin};
+use std::io::Read as _;
 use std::path::Path;
 
 use quorate_sheet::{MAX_FILE_LEN, Sheet, SheetError};
@@ -134,28 +134,4 @@ pub(super) fn with_totals(mut json: Value, review: &ReviewResponse) -> Value {
     json["totals"] = json!(totals.collect::<Vec<_>>());
     json["warnings"] = json!(warnings.collect::<Vec<_>>());
     json
-}
-
-/// Asks a question, unless `yes` has answered it.
-///
-/// # Errors
-/// Fails if the user says no, or cannot be asked.
-pub(super) fn confirm(out: Out, question: &str, yes: bool) -> Outcome {
-    if yes {
-        return Ok(());
-    }
-    // With --json the review was not shown, so the user would confirm blindly.
-    if out.is_json() || !stdin().is_terminal() {
-        let message = "the command cannot ask for confirmation without a terminal or with --json";
-        return Err(Failure::named("NOT_CONFIRMED", message).hint(
-            "read the review, which is printed without --json, and then repeat the command with \
-             --yes. Nothing was signed",
-        ));
-    }
-    match crate::prompt::agrees(out, question) {
-        true => Ok(()),
-        false => Err(Failure::failed(
-            "the command was cancelled, and nothing was signed",
-        )),
-    }
 }

@@ -45,6 +45,8 @@ pub(crate) async fn compare(
     if !log_state.rules().settlement().is_observed() {
         return (all, None);
     }
+    // The hash of a payment depends on the rules of its epoch.
+    chain.expect_owners(log_state.rules().clone().into());
     let ballots = log_state.ballots().filter_map(|ballot| {
         let reservation = ballot.reservation.clone()?;
         Some((ballot.tx_id.clone(), ballot.state, reservation))

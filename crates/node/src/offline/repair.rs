@@ -1,0 +1,46 @@
+//! Gives `quorate chain repair` a node's copy of the replicated log, and repairs the ledger.
+
+use quorate_chain::{Chain, ChainError, Ledger};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_log::StoreError;
+use quorate_protocol::state::LogState;
+use quorate_protocol::wire::Reservation;
+
+use crate::config::Config;
+use crate::offline::proofs::own_log;
+pub use crate::run::chains::open_ledger;
+use crate::run::parts::StartError;
+
+/// Replays the node's journal to its end. The node may be running.
+///
+/// # Errors
+/// [`StartError`] if the rules or the journal cannot be read.
+pub async fn own_state(config: Config) -> Result<LogState, StartError> {
+    let mut log = own_log(config).await?;
+    log.read_all().await.map_err(StoreError::Unavailable)?;
+    Ok(log.state)
+}
+
+/// The transactions for all nonces that the ledger has lost and that no node sends again.
+///
+/// # Errors
+/// [`ChainError::Unavailable`] if the ledger cannot be read.
+pub async fn ledger_gaps(ledger: &Ledger, state: &LogState) -> Result<Vec<Delivery>, ChainError> {
+    let mut gaps = Vec::new();
+    for nonce in state.reserved_nonces().rev() {
+        let reservation = Reservation {
+            account: state.rules().chain().account.clone(),
+            nonce,
+            payload: Vec::new(),
+        };
+        let hint = LookHint::default();
+        match ledger.ask(ChainAsk::Look { reservation, hint }).await {
+            ChainAnswer::Seen(Sighting::Included { .. }) => break,
+            ChainAnswer::Seen(Sighting::Nothing) => gaps.extend(state.ledger_repair(nonce)),
+            ChainAnswer::Unavailable(why) => return Err(ChainError::Unavailable(why)),
+            _ => {}
+        }
+    }
+    gaps.reverse();
+    Ok(gaps)
+}
