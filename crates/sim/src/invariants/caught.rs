@@ -164,7 +164,8 @@ impl Caught {
             }
             let (wall, skew) = (world.wall(place), world.rules().clock_skew_ms());
             let calm = NOW + world.plan().calm_ms;
-            let lifetime = world.rules().vote_lifetime_ms();
+            let rules = world.rules_of(body.tx_id.as_str());
+let lifetime = rules.vote_lifetime_ms();
             if body.time_ms > wall + skew / 2 {
                 continue;
             }
@@ -181,7 +182,7 @@ impl Caught {
             let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
             let first = ballot.and_then(|ballot| ballot.votes.get(&by));
             let is_lie = is_new
-                && first.is_some_and(|first| contradict(&first.vote.body, &body, world.rules()));
+                && first.is_some_and(|first| contradict(&first.vote.body, &body, rules));
             if is_lie || body.time_ms + lifetime >= calm + MARGIN_MS {
                 let given = self.given.entry((body.tx_id.clone(), by));
                 given.or_default().push((place, body));
@@ -216,10 +217,9 @@ impl Caught {
             let Some(first) = ballot.votes.get(node_id) else {
                 continue;
             };
-            let rules = world.rules();
             let other = given
                 .iter()
-                .find(|(_, body)| contradict(&first.vote.body, body, rules));
+                .find(|(_, body)| contradict(&first.vote.body, body, &ballot.rules));
             let caught = ballot.violations.iter().any(|violation| {
                 violation.kind == ViolationType::DoubleVoting && violation.node_id == *node_id
             });

@@ -54,7 +54,7 @@ impl Invariant for Order {
         let mut rng = Rng::with_seed(world.plan().seed);
         let state = world.store().views()[0].state();
         // Prefer ballots that contain a violation.
-        let ballots = || state.ballots().filter(|ballot| is_short(world, ballot));
+        let ballots = || state.ballots().filter(|ballot| is_short(ballot));
         let telling = ballots()
             .filter(|ballot| !ballot.violations.is_empty())
             .count();
@@ -74,19 +74,19 @@ impl Invariant for Order {
         if world.has_lost_members(ballot) {
             return Ok(());
         }
-        self.judge(world, ballot, &mut rng)
+        self.judge(ballot, &mut rng)
     }
 }
 
 impl Order {
-    fn judge(&self, world: &World, ballot: &Ballot, rng: &mut Rng) -> Result<(), String> {
+    fn judge(&self, ballot: &Ballot, rng: &mut Rng) -> Result<(), String> {
         let first = ballot.votes.values().map(|recorded| &recorded.vote.signed);
         let second = ballot.second_votes.values().map(|vote| &vote.signed);
         let mut votes: Vec<&SignedStatement> = first.chain(second).collect();
         rng.shuffle(&mut votes);
-        let (state, found) = replay(world, ballot, &votes);
+        let (state, found) = replay(ballot, &votes);
         rng.shuffle(&mut votes);
-        let (other_state, other_found) = replay(world, ballot, &votes);
+        let (other_state, other_found) = replay(ballot, &votes);
         let tx_id = &ballot.tx_id;
         if found != other_found {
             return Err(format!(
@@ -117,7 +117,7 @@ impl Order {
 }
 
 /// No vote is so late that the deadline comes between.
-fn is_short(world: &World, ballot: &Ballot) -> bool {
+fn is_short(ballot: &Ballot) -> bool {
     let times = ballot
         .votes
         .values()
@@ -126,7 +126,7 @@ fn is_short(world: &World, ballot: &Ballot) -> bool {
     let (least, most) = times.fold((u64::MAX, 0), |(least, most), time| {
         (least.min(time), most.max(time))
     });
-    most < least.saturating_add(world.rules().vote_timeout_ms())
+    most < least.saturating_add(ballot.rules.vote_timeout_ms())
 }
 
 /// The violations that the ballot's own votes prove. A ban for a lie in a finished ballot may carry
@@ -154,7 +154,7 @@ fn proven(ballot: &Ballot, votes: &[&SignedStatement]) -> Found {
         .collect()
 }
 
-fn replay(world: &World, ballot: &Ballot, votes: &[&SignedStatement]) -> (BallotState, Found) {
+fn replay(ballot: &Ballot, votes: &[&SignedStatement]) -> (BallotState, Found) {
     let mut state = LogState::new(ballot.rules.clone());
     let times = ballot
         .votes
@@ -165,7 +165,7 @@ fn replay(world: &World, ballot: &Ballot, votes: &[&SignedStatement]) -> (Ballot
     let now_ms = times
         .max()
         .unwrap_or(0)
-        .max(world.rules().vote_timeout_ms());
+        .max(ballot.rules.vote_timeout_ms());
     for vote in votes {
         let op = ops::record_vote((*vote).clone());
         // What is refused leaves no trace, and the comparison shows that.
