@@ -575,6 +575,7 @@ impl Engine {
 
     /// The log has collected a finished ballot, including this trustee's vote.
     pub(super) fn collected(&mut self, tx_id: &TxId, state: BallotState) {
+        self.reports.forget(tx_id);
         if let Some(local) = self.locals.get_mut(tx_id) {
             local.own_vote = None;
         }
