@@ -14,7 +14,8 @@ pub enum Record {
     Generation {
         /// In use.
         generation: u64,
-        /// Acknowledged by the log; 0 for none.
+        /// Acknowledged by the log; 0 for none. A value above `generation` marks the journal as
+        /// old, so that the next start begins with a quarantine.
         acknowledged: u64,
     },
     /// The sign guard: a vote that is about to be signed, or that was adopted from the log. There

@@ -5,7 +5,8 @@
 //! |---|---|---|
 //! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
 //! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for the longest vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
-//! | Neither. | This is a normal restart. | Start without waiting. |
+//! | The journal's acknowledged generation is higher than the one in use. | The node stopped during a quarantine, or the journal is a backup. | Quarantine, whatever the log shows. |
+//! | None of these. | This is a normal restart. | Start without waiting. |
 
 use std::sync::Arc;
 
@@ -100,10 +101,10 @@ impl Engine {
             .state
             .member(&self.config.node_id)
             .map_or(0, |member| member.generation);
-        if in_log > self.durable.generation && self.signing == Signing::Open {
+        let known = in_log.max(self.durable.acknowledged);
+        if known > self.durable.generation && self.signing == Signing::Open {
             self.quarantine(now);
         }
-        let known = in_log.max(self.durable.acknowledged);
         self.generation = known.max(self.durable.generation).saturating_add(1);
         // The journal keeps its old generation while in quarantine: a node that
         // stops meanwhile starts the whole wait again.
@@ -173,9 +174,23 @@ impl Engine {
         let wait = wait + ahead;
         let (wall_ms, mono_ms) = (now.wall_ms + wait, now.mono_ms + wait);
         self.signing = Signing::Quarantined { wall_ms, mono_ms };
+        self.mark_journal_as_old();
         self.forget_approvals(now);
         self.alert(Alert::Quarantine { until_ms: wall_ms });
         self.wake_at(Timer::Quarantine, mono_ms);
+    }
+
+    /// Makes a quarantine durable. After a restart the log may no longer show its reason, for
+    /// example because the store was rolled back.
+    fn mark_journal_as_old(&mut self) {
+        let generation = match self.phase {
+            Phase::InService => self.generation,
+            _ => self.durable.generation,
+        };
+        self.persist(Record::Generation {
+            generation,
+            acknowledged: self.durable.acknowledged.max(generation.saturating_add(1)),
+        });
     }
 
     /// The rules that the node started with count too, because the log may have been rolled back.
