@@ -70,7 +70,7 @@ pub use refusal::Refusal;
 pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
-pub use upgrade::{FIRST_PROTOCOL, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS};
+pub use upgrade::{FIRST_PROTOCOL, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS, WITH_STEPS};
 
 /// The most unstarted ballots that a trustee may have open.
 pub const MAX_UNSTARTED: usize = 10_000;

@@ -21,6 +21,9 @@ pub const WITH_REQUESTS: u32 = 5;
 /// The version from which a change of rules can replace timeouts, policies and `call_gas`.
 pub const WITH_SETTINGS: u32 = 6;
 
+/// The version from which a batch processes only a limited number of overdue finished ballots.
+pub const WITH_STEPS: u32 = 7;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::policy::{Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Event, Mandate, OperatorAct};
-use quorate_protocol::state::WITH_SETTINGS;
+use quorate_engine::{Event, Mandate, OperatorAct, PROTOCOL_VERSION};
 use quorate_protocol::statement::{RequestBody, parse};
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::log_message::Said;
@@ -147,12 +146,12 @@ impl World {
         for liar in self.plan.liars.keys().copied().collect::<Vec<_>>() {
             let (place, state) = (&self.places[liar], self.store.views[0].state());
             let holds_back = state
-                .holding_back(WITH_SETTINGS)
+                .holding_back(PROTOCOL_VERSION)
                 .any(|it| *it == place.node_id);
             if holds_back && !place.runs_engine {
                 let supports = Supports {
                     generation: state.member(&place.node_id).map_or(0, |it| it.generation),
-                    protocol: WITH_SETTINGS,
+                    protocol: PROTOCOL_VERSION,
                 };
                 self.log_compose(liar, vec![Said::Supports(supports)], self.true_wall(), 0);
             }
