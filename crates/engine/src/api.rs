@@ -125,7 +125,8 @@ pub enum Event {
         result: Result<SignedStatement, String>,
     },
     /// The log that this node has stored, in order: first the entries from earlier versions, then
-    /// segments. [`Event::Start`] follows the last of these events.
+    /// segments. [`Event::Start`] follows the last of these events. The engine may read only some
+    /// of the segments, as with [`Event::Segments`].
     Kept {
         /// Entries that this node has applied. They come from the store if no other copy exists.
         entries: Vec<BoardEntry>,
@@ -134,7 +135,8 @@ pub enum Event {
     },
     /// The whole stored log has been fed, and the engine can start.
     Start,
-    /// The next segments of the log, in order.
+    /// The next segments of the log, in order. The engine may read only some of them, so the caller
+    /// continues after [`Engine::position`](crate::Engine::position).
     Segments {
         /// The first one's number.
         from: u64,

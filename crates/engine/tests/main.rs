@@ -11,6 +11,7 @@ mod gossip_peers;
 mod lies;
 mod mesh;
 mod operator;
+mod overdue;
 mod policy;
 mod pressure;
 mod recorded;

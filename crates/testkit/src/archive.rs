@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::state::{Archive, Archived, ListCursor, LogState, Snapshot, Whole};
+use quorate_protocol::state::{Alarm, Archive, Archived, ListCursor, LogState, Snapshot, Whole};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 
@@ -48,12 +48,12 @@ impl Archive for MemoryArchive {
         alarms.filter(|at_ms| *at_ms > after_ms).min()
     }
 
-    fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId> {
-        let times = after_ms + 1..=until_ms;
-        let rung = self
-            .whole()
-            .filter(|(.., whole)| times.contains(&whole.alarm_ms));
-        rung.map(|(tx_id, ..)| tx_id.clone()).collect()
+    fn alarms(&self, after: Option<&Alarm>, until_ms: u64, limit: usize) -> Vec<Alarm> {
+        let all = self.whole().map(|(tx_id, it)| (it.alarm_ms, tx_id.clone()));
+        let rung: BTreeSet<_> = all
+            .filter(|it| Some(it) > after && it.0 <= until_ms)
+            .collect();
+        rung.into_iter().take(limit).collect()
     }
 
     fn list(

@@ -49,6 +49,9 @@ const SHORT_TIMEOUT_MS: u64 = 2_000;
 /// How many recent segment digests are kept for comparison with other members' heads.
 const DIGESTS: usize = 4_096;
 
+/// See [`Engine::has_read_enough`].
+const ENTRIES_AT_ONCE: usize = 1_024;
+
 /// What the log lacks, and what is known of who holds it.
 #[derive(Default)]
 pub(super) struct Writer {
@@ -167,6 +170,9 @@ impl Engine {
         }
         for segment in segments {
             believed.extend(self.read_on(now, segment));
+            if self.has_read_enough(&believed) {
+                break;
+            }
         }
         if !believed.is_empty() {
             self.out.push(Effect::Believed {
@@ -239,6 +245,9 @@ impl Engine {
                 self.ask_for_the_head_again(now);
                 break;
             }
+            if self.has_read_enough(&believed) {
+                break;
+            }
         }
         self.look_at_unheld();
         if self.writer.first != writer {
@@ -251,6 +260,12 @@ impl Engine {
             });
         }
         self.caught_up(now);
+    }
+
+    /// Whether to leave the remaining segments of an event unread, so that the caller can take a
+    /// snapshot. While ballots are overdue, even an empty segment loads hundreds of them.
+    fn has_read_enough(&self, entries: &[BoardEntry]) -> bool {
+        entries.len() >= ENTRIES_AT_ONCE && self.state.has_overdue()
     }
 
     /// Reads the next segment.
@@ -331,6 +346,8 @@ impl Engine {
         // second clock.
         let other = state.awaits_another_clock(&self.config.node_id);
         let due = earlier(due, other.then_some(stalls));
+        // Each batch processes some of the overdue ballots, even if it has no messages.
+        let due = earlier(due, state.has_overdue().then_some(stalls));
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
             let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
             let next = state.next_alarm_ms(passed);

@@ -117,9 +117,9 @@ impl Follower {
             if segments.is_empty() {
                 break;
             }
-            number += segments.len() as u64;
             let segments = self.prewarmer.segments(segments).await;
             revision = self.kept(Vec::new(), segments).await?;
+            number = self.mailbox.look(|engine, _| engine.position()).await? + 1;
         }
         // A journal that was restored from a backup has fewer segments. The rest is derived
         // again.

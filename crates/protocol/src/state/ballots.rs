@@ -22,6 +22,17 @@ const MOST_REMEMBERED: usize = 1_024;
 /// id.
 pub type ListCursor = (Reverse<u64>, TxId);
 
+/// When a ballot is to be looked at again. Alarms are ordered by time, and then by id.
+pub type Alarm = (u64, TxId);
+
+/// Whether a ballot may be archived. A ballot with evidence may not, because that evidence may ban
+/// a member again after an unban. This also decides which overdue ballots may wait, so it is a rule
+/// of the log.
+pub(super) fn rests(ballot: &Ballot) -> bool {
+    let mut found = ballot.violations.iter();
+    is_final(ballot.state) && ballot.is_proven() && found.all(|it| it.misbehaviour.is_none())
+}
+
 /// A ballot that has left memory.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Archived {
@@ -53,8 +64,8 @@ pub trait Archive: Send + Sync {
     fn reserved_for(&self, nonce: u64) -> Option<TxId>;
     /// The earliest alarm after a time.
     fn next_alarm_ms(&self, after_ms: u64) -> Option<u64>;
-    /// The ballots whose alarm is after one time, up to another.
-    fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId>;
+    /// The next `limit` alarms after `after`, in order, up to the time `until_ms`.
+    fn alarms(&self, after: Option<&Alarm>, until_ms: u64, limit: usize) -> Vec<Alarm>;
     /// The next `limit` positions after `after`, among the ballots in `state`.
     fn list(&self, state: BallotState, after: Option<&ListCursor>, limit: usize)
     -> Vec<ListCursor>;
@@ -100,6 +111,17 @@ impl Alarms {
         later.next().map(|(at_ms, _)| *at_ms)
     }
 
+    /// The alarms from one time up to another, in order.
+    pub(super) fn between(
+        &self,
+        from_ms: u64,
+        until_ms: u64,
+    ) -> impl Iterator<Item = (u64, &TxId)> {
+        let times = self.in_order.range(from_ms..);
+        let times = times.take_while(move |(at_ms, _)| **at_ms <= until_ms);
+        times.flat_map(|(at_ms, all)| all.iter().map(|tx_id| (*at_ms, tx_id)))
+    }
+
     /// The ballots whose alarm is due, earliest first.
     pub(super) fn rung(&self, now_ms: u64) -> Vec<TxId> {
         let rung = self.in_order.range(..=now_ms);
@@ -120,8 +142,9 @@ struct Reader {
     rules: Arc<Rules>,
     ballots: FrozenBTreeMap<TxId, Box<Found>>,
     nonces: FrozenBTreeMap<u64, Box<Option<TxId>>>,
-    /// The archive's first alarm after the log's time. Ballots with earlier alarms are already
-    /// loaded.
+    /// The archived ballots up to this alarm are already loaded.
+    loaded: Option<Alarm>,
+    /// No alarm after `loaded` is earlier than this time.
     next_alarm_ms: Option<u64>,
 }
 
@@ -155,6 +178,7 @@ impl Clone for Reader {
             rules: self.rules.clone(),
             ballots: FrozenBTreeMap::new(),
             nonces: FrozenBTreeMap::new(),
+            loaded: self.loaded.clone(),
             next_alarm_ms: self.next_alarm_ms,
         }
     }
@@ -193,10 +217,11 @@ pub(super) struct Ballots {
 }
 
 impl Ballots {
-    /// Starts to read from this archive, with an empty cache. `now_ms` is the log's time.
-    pub(super) fn attach(&mut self, archive: Arc<dyn Archive>, rules: Arc<Rules>, now_ms: u64) {
+    /// Starts to read from this archive, with an empty cache.
+    pub(super) fn attach(&mut self, archive: Arc<dyn Archive>, rules: Arc<Rules>) {
         self.reader = Some(Box::new(Reader {
-            next_alarm_ms: archive.next_alarm_ms(now_ms),
+            loaded: None,
+            next_alarm_ms: archive.next_alarm_ms(0),
             archive,
             rules,
             ballots: FrozenBTreeMap::new(),
@@ -255,16 +280,39 @@ impl Ballots {
         }
     }
 
-    /// Recalls those whose alarm is at this time or before.
-    pub(super) fn recall_until(&mut self, until_ms: u64) {
-        let Some(reader) = &mut self.reader else {
-            return;
-        };
-        if let Some(first_ms) = reader.next_alarm_ms.filter(|at_ms| *at_ms <= until_ms) {
-            reader.next_alarm_ms = reader.archive.next_alarm_ms(until_ms);
-            for tx_id in reader.archive.alarms(first_ms - 1, until_ms) {
-                self.recall(&tx_id);
+    /// Makes the ballots with the `most` earliest alarms up to this time resident.
+    pub(super) fn recall_until(&mut self, until_ms: u64, most: usize) {
+        while let Some(reader) = &mut self.reader
+            && reader.next_alarm_ms.is_some_and(|at_ms| at_ms <= until_ms)
+        {
+            let loaded = reader.loaded.as_ref();
+            let last = loaded.map(|(at_ms, tx_id)| (*at_ms, tx_id));
+            let earliest = self.alarms.between(0, until_ms).take(most);
+            let missing = most - earliest.take_while(|it| Some(*it) <= last).count();
+            if missing == 0 {
+                return;
             }
+            let page = reader.archive.alarms(loaded, until_ms, missing);
+            reader.next_alarm_ms = match page.get(missing - 1) {
+                Some((at_ms, _)) => Some(*at_ms),
+                None => reader.archive.next_alarm_ms(until_ms),
+            };
+            reader.loaded = page.last().or(loaded).cloned();
+            for (_, tx_id) in &page {
+                self.recall(tx_id);
+            }
+        }
+    }
+
+    /// A ballot that [`rests`], with the time of its alarm. It does not become resident.
+    pub(super) fn resting(&self, tx_id: &TxId) -> Option<(&Ballot, u64)> {
+        match self.resident.get(tx_id) {
+            Some(ballot) if rests(ballot) => Some((ballot, *self.alarms.of.get(tx_id)?)),
+            Some(_) => None,
+            None => match self.find(tx_id) {
+                Found::Whole { ballot, alarm_ms } => Some((ballot, *alarm_ms)),
+                _ => None,
+            },
         }
     }
 

@@ -15,6 +15,7 @@
 //! - `submission`: rows 10 to 13 and 18, certificates and leases.
 //! - `reports`: observations that are signed together.
 //! - `requests` and `tries`: approvals, the release of a request, and row 19.
+//! - `overdue`: which of the ballots whose time is up a batch processes.
 //! - `upgrade`: the protocol version in force.
 //! - `members`: bans, accusations and boots.
 //! - `epochs`: rows 16 and 17.
@@ -31,6 +32,7 @@ mod excerpt;
 mod follow;
 mod members;
 mod moves;
+mod overdue;
 mod refusal;
 mod reports;
 mod requests;
@@ -61,11 +63,12 @@ use crate::wire::{
 };
 
 use ballots::Ballots;
-pub use ballots::{Archive, Archived, ListCursor, Whole};
+pub use ballots::{Alarm, Archive, Archived, ListCursor, Whole};
 pub use custody::{Custody, StoreKind};
 pub use epochs::Proposal;
 pub use excerpt::subject;
 pub use follow::Due;
+pub use overdue::BALLOTS_IN_A_STEP;
 pub use refusal::Refusal;
 pub use segment::Applied;
 pub use snapshot::Snapshot;

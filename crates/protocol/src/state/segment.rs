@@ -12,10 +12,11 @@ use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Void, read, unpack};
 use crate::settlement::Settlement;
 use crate::state::clocks::Clocks;
+use crate::state::overdue::Share;
 use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
 use crate::statement::{
-    AbortBody, Body, DecisionBody, HeadBody, ObservationBody, OperatorActBody, Signed, VoteBody,
-    open, open_parsed, parse,
+    AbortBody, Body, DecisionBody, HeadBody, ObservationBody, OperatorActBody, ReportBody, Signed,
+    VoteBody, open, open_parsed, parse,
 };
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
@@ -56,6 +57,7 @@ struct BatchContext<'a> {
     /// The taker's clock.
     written_ms: u64,
     submits: bool,
+    share: Share,
     said: BTreeMap<Matter, BTreeMap<NodeId, SignedStatement>>,
     entries: Vec<BoardEntry>,
     /// Ballots to be looked at.
@@ -111,6 +113,7 @@ impl LogState {
             taker: &batch.taker.node_id,
             written_ms: batch.taker.body.time_ms,
             submits: batch.taker.body.submits,
+            share: self.share(batch.messages.len()),
             said: BTreeMap::new(),
             entries: std::mem::take(&mut applied.entries),
             touched: BTreeSet::new(),
@@ -150,12 +153,12 @@ impl LogState {
             .clocks
             .tell(number, self.time_ms, step.written_ms, &heads, &self.rules);
         if now_ms < self.time_ms {
-            self.ballots.recall_until(u64::MAX);
+            self.ballots.recall_until(u64::MAX, usize::MAX);
+            step.touched.extend(self.ballots.resident.keys().cloned());
             self.turn_back(now_ms);
             self.touch_everything(step);
         }
         self.time_ms = now_ms;
-        self.ballots.recall_until(now_ms);
         // Votes that arrived while the log's time lagged are compared with the next writer's clock.
         // A vote cannot have been signed later than that.
         let latest_ms = now_ms.max(step.written_ms);
@@ -199,6 +202,7 @@ impl LogState {
                 if self.is_ahead(body.time_ms, step.written_ms) {
                     return;
                 }
+                self.catch_up(&body.tx_id, step);
                 let vote = Some(vote.clone());
                 let op = Op::RecordVote(RecordVoteOp { vote, only_first });
                 if self.order(op, step) && self.is_ahead(body.time_ms, self.time_ms) {
@@ -215,7 +219,12 @@ impl LogState {
             }
             Said::Decision(signed) => self.take_decision(signed, step),
             Said::Abort(signed) => self.take_abort(signed, step),
-            Said::Observation(signed) => self.take_observation(signed, step),
+            Said::Observation(signed) => {
+                if let Ok((_, seen)) = parse::<ObservationBody>(&signed.statement) {
+                    self.catch_up(&seen.tx_id, step);
+                }
+                self.take_observation(signed, step);
+            }
             Said::Act(signed) => self.take_act(signed, step),
             Said::Proposal(proposal) => {
                 self.order(Op::Propose(proposal.clone()), step);
@@ -228,7 +237,10 @@ impl LogState {
             Said::Move(act) => self.take_wish(act, step.verifier),
             Said::Supports(supports) => self.take_supports(step.taker, supports),
             Said::Report(signed) => {
-                if let Ok(report) = open(signed, &self.rules, step.verifier) {
+                if let Ok(report) = open::<ReportBody>(signed, &self.rules, step.verifier) {
+                    for seen in &report.body.observations {
+                        self.catch_up(&seen.tx_id, step);
+                    }
                     step.touched.extend(self.take_report(report));
                 }
             }
@@ -237,6 +249,15 @@ impl LogState {
             }
             // Heads were taken with the time.
             Said::Head(_) | Said::Note(_) => {}
+        }
+    }
+
+    /// Processes a deferred ballot before a statement that could change it, so that the statement
+    /// gains nothing from the delay.
+    fn catch_up(&mut self, tx_id: &TxId, step: &mut BatchContext<'_>) {
+        if self.was_deferred(tx_id, &step.share) {
+            self.look(tx_id, step);
+            self.look_at_requests(&tx_id.user_id(), step);
         }
     }
 
@@ -390,6 +411,7 @@ impl LogState {
             .ballots
             .resident
             .keys()
+            .filter(|tx_id| !self.awaits_its_step(tx_id))
             .chain(self.requests.by_id.keys());
         step.touched.extend(all.cloned());
         // A try's id decides when its request moves, and that must not depend on whether a snapshot
@@ -402,7 +424,7 @@ impl LogState {
     /// Makes the moves that follow: first of the ballots whose time is up, by that time,
     /// then of those that were touched.
     fn follow(&mut self, step: &mut BatchContext<'_>) {
-        for tx_id in self.ballots.alarms.rung(self.time_ms) {
+        for tx_id in self.load_share(&step.share) {
             self.look(&tx_id, step);
             self.look_at_requests(&tx_id.user_id(), step);
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::LogState;
 use super::ballots::{Archive, Archived, Ballots, Whole};
 use super::stored::{WithRules, seal, unseal};
-use crate::ballot::{Ballot, is_final};
+use crate::ballot::Ballot;
 use crate::ids::TxId;
 use crate::rules::Rules;
 
@@ -85,21 +85,13 @@ impl LogState {
     }
 
     fn over(mut self, archive: Arc<dyn Archive>) -> Self {
-        self.ballots
-            .attach(archive, self.rules.clone(), self.time_ms);
+        self.ballots.attach(archive, self.rules.clone());
         self
     }
 
     /// The time until which a finished ballot can stay in the archive, unless a statement names it.
-    /// A ballot with evidence is never archived, because that evidence may ban a member again after
-    /// an unban.
     fn rests_until(&self, ballot: &Ballot) -> Option<u64> {
-        let lies = ballot
-            .violations
-            .iter()
-            .any(|found| found.misbehaviour.is_some());
-        let alarm_ms = *self.ballots.alarms.of.get(&ballot.tx_id)?;
-        let rests = is_final(ballot.state) && ballot.is_proven() && !lies;
-        (rests && alarm_ms > self.time_ms).then_some(alarm_ms)
+        let (_, alarm_ms) = self.ballots.resting(&ballot.tx_id)?;
+        (alarm_ms > self.time_ms || self.takes_steps()).then_some(alarm_ms)
     }
 }

@@ -3,6 +3,7 @@
 
 mod custody;
 mod epochs;
+mod overdue;
 mod reports;
 mod requests;
 

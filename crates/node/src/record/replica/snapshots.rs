@@ -8,7 +8,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use quorate_log::packed::{pack, unpack};
 use quorate_protocol::segment::Head;
-use quorate_protocol::state::{Archive, Archived, ListCursor, LogState, Snapshot, Whole};
+use quorate_protocol::state::{Alarm, Archive, Archived, ListCursor, LogState, Snapshot, Whole};
 use quorate_protocol::wire::{Ballot, BallotState};
 use quorate_protocol::{Rules, TxId};
 use rusqlite::types::FromSqlError;
@@ -140,9 +140,14 @@ impl Archive for Replica {
             .pop()
     }
 
-    fn alarms(&self, after_ms: u64, until_ms: u64) -> Vec<TxId> {
-        let sql = "SELECT tx_id FROM ballots WHERE alarm_ms > ?1 AND alarm_ms <= ?2";
-        self.select(sql, [after_ms, until_ms].map(column), tx_id)
+    fn alarms(&self, after: Option<&Alarm>, until_ms: u64, limit: usize) -> Vec<Alarm> {
+        let sql = "SELECT tx_id, alarm_ms FROM ballots
+                   WHERE alarm_ms BETWEEN ?1 AND ?2 AND (alarm_ms > ?1 OR tx_id > ?3)
+                   ORDER BY alarm_ms, tx_id LIMIT ?4";
+        let (from_ms, after) = after.map_or((0, ""), |(at_ms, tx_id)| (*at_ms, tx_id.as_str()));
+        let [from_ms, until_ms, limit] = [from_ms, until_ms, limit as u64].map(column);
+        let params = params![from_ms, until_ms, after, limit];
+        self.select(sql, params, |row| Ok((time(row, 1)?, tx_id(row)?)))
     }
 
     fn list(
@@ -234,6 +239,17 @@ mod tests {
             assert_eq!(most, 6);
             assert!(kept.failure().is_none());
         }
+    }
+
+    #[test]
+    fn alarms_are_read_in_pages_by_time_and_then_by_id() {
+        let (_dir, kept, _) = stored(&a_day(&cluster())[..18], 3);
+        let until_ms = NOW + 300_001;
+        let first = kept.alarms(None, until_ms, 3);
+        let rest = kept.alarms(first.last(), until_ms, usize::MAX);
+        let ids = |page: Vec<Alarm>| page.into_iter().map(|it| it.1).collect::<Vec<_>>();
+        assert_eq!(ids(first), ["a", "b", "c"].map(tx));
+        assert_eq!(ids(rest), [tx("d")]);
     }
 
     #[test]
