@@ -37,8 +37,9 @@ const RETRY_MS: u64 = 500;
 /// How often a node says at least how far it holds the log.
 const HEAD_EVERY_MS: u64 = 10_000;
 
-/// How long votes wait for the heads that bring the log's time up to the clocks.
-const HEADS_MS: u64 = 250;
+/// How long votes wait for the heads that bring the log's time up to the clocks: usually, and at
+/// most.
+const HEADS_MS: (u64, u64) = (250, 1_000);
 
 /// A writer that has left a message out of so many segments is skipping it, and is not just busy.
 const SKIPS: usize = 4;
@@ -109,6 +110,15 @@ struct Writing {
 
 fn message(said: Said) -> LogMessage {
     LogMessage { said: Some(said) }
+}
+
+/// How long votes wait for fresh heads while the log's time lags by `lag_ms`. They wait longer if
+/// dating them back by that much would put their deadline at risk.
+fn wait_for_heads(lag_ms: u64, timeout_ms: u64) -> u64 {
+    match lag_ms > timeout_ms / 2 {
+        true => (timeout_ms / 4).clamp(HEADS_MS.0, HEADS_MS.1),
+        false => HEADS_MS.0,
+    }
 }
 
 impl Writer {
@@ -337,7 +347,13 @@ impl Engine {
         // Votes that are written while the log's time lags can be dated back by the next writer.
         let lags = writer.backlog.has_first_votes(state, now)
             && state.is_ahead(now.wall_ms, state.time_by(now.wall_ms, &news));
-        let wait_ms = patience + if lags { HEADS_MS } else { 0 };
+        let mut wait_ms = patience;
+        if lags {
+            let lag_ms = now
+                .wall_ms
+                .saturating_sub(state.time_by(now.wall_ms, &news));
+            wait_ms += wait_for_heads(lag_ms, state.rules().vote_timeout_ms());
+        }
         let due = writer
             .backlog
             .oldest(state, now)
