@@ -37,8 +37,9 @@ const RETRY_MS: u64 = 500;
 /// How often a node says at least how far it holds the log.
 const HEAD_EVERY_MS: u64 = 10_000;
 
-/// How long votes wait for the heads that bring the log's time up to the clocks.
-const HEADS_MS: u64 = 250;
+/// How long votes wait for the heads that bring the log's time up to the clocks: usually, and at
+/// most.
+const HEADS_MS: (u64, u64) = (250, 1_000);
 
 /// A writer that has left a message out of so many segments is skipping it, and is not just busy.
 const SKIPS: usize = 4;
@@ -48,6 +49,9 @@ const SHORT_TIMEOUT_MS: u64 = 2_000;
 
 /// How many recent segment digests are kept for comparison with other members' heads.
 const DIGESTS: usize = 4_096;
+
+/// See [`Engine::has_read_enough`].
+const ENTRIES_AT_ONCE: usize = 1_024;
 
 /// What the log lacks, and what is known of who holds it.
 #[derive(Default)]
@@ -106,6 +110,15 @@ struct Writing {
 
 fn message(said: Said) -> LogMessage {
     LogMessage { said: Some(said) }
+}
+
+/// How long votes wait for fresh heads while the log's time lags by `lag_ms`. They wait longer if
+/// dating them back by that much would put their deadline at risk.
+fn wait_for_heads(lag_ms: u64, timeout_ms: u64) -> u64 {
+    match lag_ms > timeout_ms / 2 {
+        true => (timeout_ms / 4).clamp(HEADS_MS.0, HEADS_MS.1),
+        false => HEADS_MS.0,
+    }
 }
 
 impl Writer {
@@ -167,6 +180,9 @@ impl Engine {
         }
         for segment in segments {
             believed.extend(self.read_on(now, segment));
+            if self.has_read_enough(&believed) {
+                break;
+            }
         }
         if !believed.is_empty() {
             self.out.push(Effect::Believed {
@@ -239,6 +255,9 @@ impl Engine {
                 self.ask_for_the_head_again(now);
                 break;
             }
+            if self.has_read_enough(&believed) {
+                break;
+            }
         }
         self.look_at_unheld();
         if self.writer.first != writer {
@@ -251,6 +270,12 @@ impl Engine {
             });
         }
         self.caught_up(now);
+    }
+
+    /// Whether to leave the remaining segments of an event unread, so that the caller can take a
+    /// snapshot. While ballots are overdue, even an empty segment loads hundreds of them.
+    fn has_read_enough(&self, entries: &[BoardEntry]) -> bool {
+        entries.len() >= ENTRIES_AT_ONCE && self.state.has_overdue()
     }
 
     /// Reads the next segment.
@@ -329,7 +354,13 @@ impl Engine {
         // Votes that are written while the log's time lags can be dated back by the next writer.
         let lags = writer.backlog.has_first_votes(state, now)
             && state.is_ahead(now.wall_ms, state.time_by(now.wall_ms, &news));
-        let wait_ms = patience + if lags { HEADS_MS } else { 0 };
+        let mut wait_ms = patience;
+        if lags {
+            let lag_ms = now
+                .wall_ms
+                .saturating_sub(state.time_by(now.wall_ms, &news));
+            wait_ms += wait_for_heads(lag_ms, state.rules().vote_timeout_ms());
+        }
         let due = writer
             .backlog
             .oldest(state, now)
@@ -338,6 +369,8 @@ impl Engine {
         // second clock.
         let other = state.awaits_another_clock(&self.config.node_id);
         let due = earlier(due, other.then_some(stalls));
+        // Each batch processes some of the overdue ballots, even if it has no messages.
+        let due = earlier(due, state.has_overdue().then_some(stalls));
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
             let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
             let next = state.next_alarm_ms(passed);

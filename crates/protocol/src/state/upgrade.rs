@@ -24,6 +24,9 @@ pub const WITH_SETTINGS: u32 = 6;
 /// The version from which the current members observe the ballots of earlier epochs too.
 pub const WITH_CURRENT_OBSERVERS: u32 = 7;
 
+/// The version from which a batch processes only a limited number of overdue finished ballots.
+pub const WITH_STEPS: u32 = 7;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {
