@@ -38,6 +38,19 @@ pub fn serve(archive: &mut impl Archive, fetch: &PbftFetch) -> Vec<Message> {
     parts_of(&header, fetch, |digest| archive.batch(fetch.number, digest))
 }
 
+/// What to [`serve`] for a message of an instance that does not run here. Its sender has not seen
+/// the end of that instance yet, so a report of its progress counts as a request for more.
+pub fn fetch_after_the_end(message: Message) -> Option<PbftFetch> {
+    match message {
+        Message::Fetch(fetch) => Some(fetch),
+        Message::Progress(it) => Some(PbftFetch {
+            number: it.number.saturating_add(1),
+            digests: Vec::new(),
+        }),
+        _ => None,
+    }
+}
+
 /// The parts of one segment that a request asks for.
 pub(crate) fn parts_of(
     header: &Header,

@@ -24,13 +24,15 @@ mod api;
 mod archive;
 mod committee;
 mod handover;
+mod memory;
 mod parts;
 mod replica;
 
 pub use api::{Cause, Config, Notice, Output, Signer, To};
-pub use archive::{Archive, serve};
+pub use archive::{Archive, fetch_after_the_end, serve};
 pub use committee::{MAX_MEMBERS, quorum, tolerated};
 pub use handover::vouched_handover;
+pub use memory::MemoryDisk;
 pub use parts::MAX_PAYLOAD;
 pub use quorate_protocol::wire::pbft_message::Kind as Message;
 pub use quorate_protocol::wire::pbft_record::Kind as Record;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use prost::bytes::Bytes;
-use quorate_pbft::{Archive, Config, Digest, Message, Notice, Output, Record, Replica, To, serve};
+use quorate_pbft::{
+    Config, Digest, MemoryDisk, Message, Notice, Output, Record, Replica, To, serve,
+};
 use quorate_protocol::segment::{Head, batch_digest, header_digest};
 use quorate_protocol::statement::{KeyRole, PbftVoteBody};
 use quorate_protocol::wire::{
@@ -16,25 +18,9 @@ use quorate_testkit::{Cluster, FakeVerifier, fake_signature};
 
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
-    records: Vec<Record>,
-    parts: BTreeMap<Bytes, Bytes>,
-    commits: BTreeMap<u64, PbftVotes>,
+    files: MemoryDisk,
     pub(crate) log: Vec<Bytes>,
     pub(crate) ordered: BTreeSet<Bytes>,
-}
-
-impl Archive for Disk {
-    fn header(&mut self, number: u64) -> Option<Bytes> {
-        Some(self.parts[self.log.get(number.checked_sub(1)? as usize)?].clone())
-    }
-
-    fn batch(&mut self, _: u64, digest: &Digest) -> Option<Bytes> {
-        Some(self.parts[&digest[..]].clone())
-    }
-
-    fn commits(&mut self, number: u64) -> Option<PbftVotes> {
-        self.commits.get(&number).cloned()
-    }
 }
 
 #[derive(Default)]
@@ -146,7 +132,7 @@ impl World {
             challenge: std::array::from_fn(|_| self.rng.u8(..)),
             started_ms: self.now_ms,
         });
-        replica.replay(machine.disk.records.iter().cloned());
+        replica.replay(machine.disk.files.records().to_vec());
         if machine.marked {
             replica.distrust_disk();
         }
@@ -245,7 +231,7 @@ impl World {
             return;
         };
         let served = match &message {
-            Message::Fetch(fetch) => serve(&mut machine.disk, fetch),
+            Message::Fetch(fetch) => serve(&mut machine.disk.files, fetch),
             _ => Vec::new(),
         };
         replica.receive(self.now_ms - machine.started_ms, from, message);
@@ -308,37 +294,23 @@ impl World {
             ..
         } = &mut self.machines[at];
         *marked = false;
+        disk.files.write(&records, replica.as_ref().unwrap());
         for record in &records {
-            match record {
-                Record::Batch(part) | Record::Header(part) => {
-                    drop(disk.parts.insert(part.digest.clone(), part.content.clone()))
+            if let Record::Delivered(it) = record {
+                assert_eq!(it.number as usize, disk.log.len() + 1);
+                assert!(disk.files.segment(it.number).is_some());
+                if self.log.len() == disk.log.len() {
+                    self.log.push(it.digest.clone());
                 }
-                Record::Goal(commits) => drop(disk.commits.insert(commits.number, commits.clone())),
-                Record::Delivered(it) => {
-                    assert_eq!(it.number as usize, disk.log.len() + 1);
-                    assert!(
-                        it.batches
-                            .iter()
-                            .all(|batch| disk.parts.contains_key(batch))
-                    );
-                    if self.log.len() == disk.log.len() {
-                        self.log.push(it.digest.clone());
-                    }
-                    assert_eq!(
-                        self.log[disk.log.len()],
-                        it.digest,
-                        "a fork at {}",
-                        it.number
-                    );
-                    disk.log.push(it.digest.clone());
-                    disk.ordered.extend(it.batches.iter().cloned());
-                }
-                _ => {}
+                assert_eq!(
+                    self.log[disk.log.len()],
+                    it.digest,
+                    "a fork at {}",
+                    it.number
+                );
+                disk.log.push(it.digest.clone());
+                disk.ordered.extend(it.batches.iter().cloned());
             }
-        }
-        disk.records.extend(records);
-        if disk.records.len() > 100 {
-            disk.records = replica.as_ref().unwrap().image();
         }
     }
 

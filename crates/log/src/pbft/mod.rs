@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use async_trait::async_trait;
 use prost::Message as _;
 use quorate_engine::Written;
-use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice};
+use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice, fetch_after_the_end};
 use quorate_protocol::segment::{Head, MAX_SEGMENT_LEN};
 use quorate_protocol::wire::{BoardEntry, PbftFetch, PbftFrame, PbftMessage, PbftStatus, Segment};
 use quorate_protocol::{Domain, NodeId, Rules, Verifier};
@@ -280,16 +280,9 @@ impl Pbft {
             return;
         };
         let Some(instance) = self.instance().ok().filter(|it| it.base == base) else {
-            // It has not seen the end of an earlier instance yet.
-            let fetch = match message {
-                Message::Fetch(fetch) => fetch,
-                Message::Progress(it) => PbftFetch {
-                    number: it.number.saturating_add(1),
-                    digests: Vec::new(),
-                },
-                _ => return,
-            };
-            if let Some(reader) = self.archive(base) {
+            if let Some(fetch) = fetch_after_the_end(message)
+                && let Some(reader) = self.archive(base)
+            {
                 self.serve(peer, base, reader, fetch).await;
             }
             return;
