@@ -21,6 +21,16 @@ pub fn vouched_handover(reported: &[Head], rules: &Rules, restart_at: Option<u64
     reported.iter().filter(is_vouched).max().copied()
 }
 
+/// The last segment that a node knows to exist when it enters the instance of `rules`. A replica
+/// whose files end before that segment must not trust them.
+///
+/// A node that has `latest` rules of a later epoch knows that the log goes on after its own
+/// `position`. After a lost disk, it could otherwise order the log of an ended instance a second
+/// time, because no peer runs that instance and shows it its earlier votes.
+pub fn known_end(position: u64, rules: &Rules, latest: &Rules) -> u64 {
+    position + u64::from(latest.epoch() > rules.epoch())
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_testkit::Cluster;

@@ -49,7 +49,7 @@ pub(super) struct Shown {
 
 pub(super) struct Instance {
     pub(super) base: Head,
-    /// The last segment that the node had at the start.
+    /// The last segment that the node knew of at the start.
     pub(super) held: u64,
     pub(super) members: Vec<NodeId>,
     /// Bytes that each member may have in the inbox.
@@ -85,7 +85,7 @@ pub(super) fn patient(signer: Signer, stopping: Arc<AtomicBool>) -> quorate_pbft
 }
 
 impl Instance {
-    /// Starts the replica. `held` is the last segment in the node's own copy of the log. If the
+    /// Starts the replica. `held` is the last segment that the node knows to exist. If the
     /// PBFT files end before it, they are out of date and the replica does not trust them.
     pub(super) fn start(
         dir: &Path,

@@ -115,8 +115,8 @@ impl Pbft {
             .join(format!("{}-{}", base.number, hex::encode(base.digest)))
     }
 
-    /// Starts an instance that orders the segments after `base`. `held` is the last segment in the
-    /// node's own copy of the log. Blocks.
+    /// Starts an instance that orders the segments after `base`. `held` is the last segment that
+    /// the node knows to exist. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Unavailable`] names the file that cannot be used.

@@ -24,7 +24,8 @@ struct Told {
     restarts: bool,
     rules: Arc<Rules>,
     is_member: bool,
-    position: u64,
+    /// The last segment that is known to exist.
+    known_end: u64,
 }
 
 /// Opens a store of a cluster with this genesis. Blocks.
@@ -72,7 +73,7 @@ impl Switch {
     }
 
     /// Learns of handovers and bans. The driver calls this before it carries out any effect.
-    pub(crate) fn follow(&self, engine: &Engine) {
+    pub(crate) fn follow(&self, engine: &Engine, latest: &Rules) {
         let (state, position) = (engine.state(), engine.position());
         let (custody, rules) = (state.custody(), state.rules());
         let restarts = self
@@ -91,7 +92,11 @@ impl Switch {
                 restarts,
                 rules: rules.clone(),
                 is_member: engine.is_member(),
-                position,
+                // A restart gives up whatever followed, including later epochs.
+                known_end: match restarts {
+                    true => position,
+                    false => quorate_pbft::known_end(position, rules, latest),
+                },
             }));
         }
         let banned: Vec<_> = rules
@@ -168,7 +173,7 @@ impl Switch {
         }
         let store: Arc<dyn LogStore> = if kind == StoreKind::Pbft && told.is_member {
             // In place, for a caller that gives up must not leave this half done.
-            tokio::task::block_in_place(|| self.pbft.enter(&told.rules, base, told.position))?;
+            tokio::task::block_in_place(|| self.pbft.enter(&told.rules, base, told.known_end))?;
             self.pbft.set_banned(&self.banned.borrow());
             self.pbft.clone()
         } else {

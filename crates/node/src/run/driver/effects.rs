@@ -166,7 +166,9 @@ impl Driver {
     fn follow_rules(&mut self) {
         let state = self.engine.state();
         self.ports.rules.learn(state.rules());
-        self.ports.switch.follow(&self.engine);
+        self.ports
+            .switch
+            .follow(&self.engine, &self.ports.rules.get());
         let next = state.changing().map(|change| change.rules.clone());
         let owners = Ownership {
             rules: self.ports.rules.get(),
