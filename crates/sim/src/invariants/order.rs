@@ -54,7 +54,7 @@ impl Invariant for Order {
         let mut rng = Rng::with_seed(world.plan().seed);
         let state = world.store().views()[0].state();
         // Prefer ballots that contain a violation.
-        let ballots = || state.ballots().filter(|ballot| is_short(world, ballot));
+        let ballots = || state.ballots().filter(|ballot| is_short(ballot));
         let telling = ballots()
             .filter(|ballot| !ballot.violations.is_empty())
             .count();
@@ -117,7 +117,7 @@ impl Order {
 }
 
 /// No vote is so late that the deadline comes between.
-fn is_short(world: &World, ballot: &Ballot) -> bool {
+fn is_short(ballot: &Ballot) -> bool {
     let times = ballot
         .votes
         .values()
@@ -126,7 +126,7 @@ fn is_short(world: &World, ballot: &Ballot) -> bool {
     let (least, most) = times.fold((u64::MAX, 0), |(least, most), time| {
         (least.min(time), most.max(time))
     });
-    most < least.saturating_add(world.rules().vote_timeout_ms())
+    most < least.saturating_add(ballot.rules.vote_timeout_ms())
 }
 
 /// The violations that the ballot's own votes prove. A ban for a lie in a finished ballot may carry
