@@ -6,6 +6,7 @@ mod documented;
 mod golden;
 mod large;
 mod liars;
+mod pbft;
 mod seeds;
 mod shrink;
 mod text;

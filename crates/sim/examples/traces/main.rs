@@ -52,7 +52,9 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
     for script in golden::scripts() {
         plans.push((format!("--scenario {}", script.name), script.plan()?));
     }
-    for (family, first) in Family::ALL.iter().zip((1..).step_by(1_000)) {
+    // The specification does not model how the log is ordered.
+    let families = Family::ALL.iter().filter(|it| **it != Family::Pbft);
+    for (family, first) in families.zip((1..).step_by(1_000)) {
         for chain in [ChainKind::Ledger, ChainKind::Safe] {
             // The length of a trace grows with the square of the number of nodes.
             let fits =

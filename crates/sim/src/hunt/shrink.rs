@@ -193,8 +193,9 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         }
     }
 
-    /// Tries simpler rules and the simpler kind of chain.
+    /// Tries simpler rules, the simpler kind of chain, and a store in place of PBFT.
     fn rules(&mut self) {
+        self.keeps_changed(|plan| plan.pbft = None);
         self.keeps_changed(|plan| plan.chain = ChainKind::Ledger);
         self.keeps_changed(|plan| plan.shape.confirmations = 1);
         self.keeps_changed(|plan| plan.shape.submitters = plan.shape.nodes);

@@ -140,6 +140,7 @@ invariants! {
     order Order,
     bounded Bounded,
     epochs Epochs,
+    ordered Ordered,
     liveness Liveness,
     snapshots Snapshots,
 }

@@ -19,6 +19,7 @@ fn world() -> (World, Arc<Cluster>) {
     let plan = Plan {
         seed: 1,
         chain: ChainKind::Ledger,
+        pbft: None,
         shape: Shape {
             nodes: 4,
             threshold: 3,

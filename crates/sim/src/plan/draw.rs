@@ -13,6 +13,7 @@ use crate::tx::Tx;
 
 mod faults;
 mod limits;
+mod pbft;
 mod requests;
 mod rules;
 mod safe;
@@ -42,6 +43,8 @@ pub enum Family {
     Collected,
     /// The rules change under load and faults.
     Rules,
+    /// The members order the log by PBFT, under all kinds of faults.
+    Pbft,
 }
 
 impl Family {
@@ -58,6 +61,7 @@ impl Family {
         Self::LyingStore,
         Self::Collected,
         Self::Rules,
+        Self::Pbft,
     ];
 
     /// Its name on the command line.
@@ -74,6 +78,7 @@ impl Family {
             Self::LyingStore => "lying-store",
             Self::Collected => "collected",
             Self::Rules => "rules",
+            Self::Pbft => "pbft",
         }
     }
 
@@ -96,6 +101,7 @@ impl Family {
             Self::LyingStore => "the store itself lies; only safety is checked",
             Self::Collected => "finished ballots are collected, and clients vote on them again",
             Self::Rules => "members, keys and t change under load; a node misses several epochs",
+            Self::Pbft => "PBFT orders the log while primaries die or lie and the members change",
         }
     }
 }
@@ -115,7 +121,8 @@ pub fn plan(seed: u64) -> Plan {
 pub fn family(seed: u64) -> Family {
     let mut rng = Rng::with_seed(seed);
     match rng.u32(0..100) {
-        0..32 => Family::Mixed,
+        0..27 => Family::Mixed,
+        27..32 => Family::Pbft,
         32..40 => Family::Rules,
         40..52 => Family::Crashes,
         52..60 => Family::Partitions,
@@ -181,8 +188,10 @@ impl Draw {
 
     fn plan(&mut self, seed: u64) -> Plan {
         let mut shape = self.shape();
-        let liars = self.liars(&shape);
-        let noise = self.noise(&shape);
+        let mut liars = self.liars(&shape);
+        let mut noise = self.noise(&shape);
+        let pbft =
+            (self.family == Family::Pbft).then(|| self.pbft(&mut shape, &mut liars, &mut noise));
         let mut steps = Vec::new();
         let span_ms = self.pick(&[1_500, 3_000, 6_000]);
         self.ballots(&shape, &liars, span_ms, &mut steps);
@@ -204,7 +213,10 @@ impl Draw {
                 steps.push(TimedAct { at_ms, act });
             }
         }
-        if self.family == Family::Rules {
+        if pbft.is_some() {
+            self.pbft_faults(&shape, span_ms, &mut steps);
+        }
+        if self.family == Family::Rules || pbft.is_some() && self.rng.bool() {
             shape.submitters = shape.nodes;
             self.changes(&shape, &liars, span_ms, &mut steps);
         }
@@ -212,15 +224,21 @@ impl Draw {
             self.collection(&shape, span_ms, &mut steps);
         }
         steps.sort_by_key(|step| step.at_ms);
+        if pbft.is_some() {
+            pbft::trim_changes(shape.nodes, &liars, &mut steps);
+        }
         let ends = steps.iter().map(|step| match step.act {
             // Paused nodes resume as soon as the faults end.
             Act::Pause { for_ms, .. } => step.at_ms + for_ms,
+            // A node that is down may take the quorum, and so the log, with it.
+            Act::Crash { down_ms, .. } if pbft.is_some() => step.at_ms + down_ms,
             _ => step.at_ms,
         });
         let last = ends.max().unwrap_or(0);
         Plan {
             seed,
             chain: ChainKind::Ledger,
+            pbft,
             shape,
             liars,
             noise,

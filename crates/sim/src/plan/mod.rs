@@ -23,6 +23,8 @@ pub struct Plan {
     pub seed: u64,
     /// Where decided values go.
     pub chain: ChainKind,
+    /// The settings of PBFT, if the members order the log themselves.
+    pub pbft: Option<Pbft>,
     /// The rules.
     pub shape: Shape,
     /// Members that lie, by index (0 is the first).
@@ -37,6 +39,16 @@ pub struct Plan {
     /// Whether all honest trustees vote for the same value on one more ballot ([`Tx::LAST`]) once
     /// the world is idle. That ballot must be decided.
     pub once_more: bool,
+}
+
+/// How the members of a plan run PBFT.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pbft {
+    /// How long a batch may wait before the primary is replaced.
+    pub view_timeout_ms: u64,
+    /// Whether the world keeps liars and lost disks within what PBFT tolerates. Only a script that
+    /// shows a known limit turns this off.
+    pub is_bounded: bool,
 }
 
 /// The amounts that fall under a rolling limit. A schedule's other ballots are not affected by it.

@@ -7,6 +7,7 @@
 //! ```text
 //! nodes 5               # N
 //! chain safe            # where decided values are sent; ledger if left out
+//! pbft 200              # PBFT orders the log, with this view timeout; `unbounded` may follow
 //! threshold 4           # t; two thirds of N, rounded up, if left out
 //! dissent abort         # or outvote
 //! silence mark          # or ban
@@ -91,6 +92,9 @@ pub enum Problem {
     /// The number of nodes must be known before anything else is read.
     #[error("the first line must be `nodes` and a number from 1 to 100")]
     NodesFirst,
+    /// With PBFT there is no store that could lie.
+    #[error("a script with `pbft` has no store; remove its `forge`, `fork` and `roll back` steps")]
+    NoStore,
 }
 
 /// The id of a member by its index, as the cluster of so many nodes has it.
@@ -277,6 +281,10 @@ impl fmt::Display for Plan {
         let nodes = self.shape.nodes;
         write!(f, "{}", self.shape)?;
         writeln!(f, "chain {}", self.chain.name())?;
+        if let Some(pbft) = self.pbft {
+            let bounds = if pbft.is_bounded { "" } else { " unbounded" };
+            writeln!(f, "pbft {}{bounds}", pbft.view_timeout_ms)?;
+        }
         writeln!(f, "seed {}", self.seed)?;
         for (index, kind) in &self.liars {
             let index = *index;

@@ -38,6 +38,8 @@ pub struct Client {
     pub refused: Option<Reject>,
     /// The machine that it talks to, of a twin.
     place: usize,
+    /// The last segment of the log when it asked first.
+    log_end: u64,
     /// The request under way, and the life of the process that has it.
     request: Option<(u64, u64)>,
     /// When it looks after its question next; it has one alarm.
@@ -69,6 +71,7 @@ impl World {
             acknowledged: None,
             refused: None,
             place,
+            log_end: self.store.views[0].stored(),
             request: None,
             due_at: None,
         });
@@ -199,12 +202,18 @@ impl World {
         });
         let now = self.now;
         let client = &mut self.clients[index];
+        // Trustees hear of a proposal when the first replica delivers it, often before their own.
+        let engine = self.places[client.place].engine();
+        let is_early = self.plan.pbft.is_some()
+            && client.tx.id().is_rules()
+            && engine.is_some_and(|it| it.position() < client.log_end);
         client.request = None;
         match result {
             Ok(answer) => client.acknowledged = Some((now, answer)),
             Err(Reject::Unavailable { retry_ms, .. }) => {
                 self.ask_in(index, retry_ms.clamp(1, LONGEST_MS));
             }
+            Err(Reject::Invalid { .. }) if is_early => self.ask_in(index, AGAIN_MS),
             Err(reject) => client.refused = Some(reject),
         }
     }
@@ -218,7 +227,11 @@ impl World {
             acts,
         };
         self.operate(Op::GiveUp(op));
-        let ballot = self.store.views[0].state().ballot(&tx_id);
+        self.cancel_if_given_up(&tx_id);
+    }
+
+    pub(super) fn cancel_if_given_up(&mut self, tx_id: &TxId) {
+        let ballot = self.store.views[0].state().ballot(tx_id);
         let given_up = ballot.filter(|ballot| ballot.given_up);
         if let Some(reservation) = given_up.and_then(|ballot| ballot.reservation.clone()) {
             self.cancellations.push(reservation.nonce);

@@ -1,6 +1,6 @@
 //! Carries out the engines' effects on the simulated keys, journal, log and chain.
 
-use quorate_engine::{ChainAnswer, Effect, Event};
+use quorate_engine::{Alert, ChainAnswer, Effect, Event};
 
 use super::World;
 
@@ -45,6 +45,8 @@ impl World {
                 batch,
                 time_ms,
             } => self.log_write(place, ticket, head, &batch, time_ms),
+            // PBFT accepts a segment only from a quorum.
+            Effect::PutBack { .. } if self.has_pbft() => {}
             Effect::PutBack { held } => self.log_put_back(place, held),
             Effect::Leave { after } => self.log_leave(place, after),
             Effect::ReadHead { ticket } => self.ask_head(place, ticket, lag),
@@ -65,7 +67,12 @@ impl World {
             | Effect::Believed { .. }
             | Effect::Ruled(_)
             | Effect::Reach { .. } => {}
-            Effect::Alert(alert) => self.places[place].alerts.push(alert),
+            Effect::Alert(alert) => {
+                if matches!(alert, Alert::NewerSelf { .. }) {
+                    self.pbft_retire(place);
+                }
+                self.places[place].alerts.push(alert);
+            }
         }
     }
 }

@@ -57,6 +57,7 @@ impl Deref for ByHand {
 fn quiet_plan(cluster: &Cluster) -> Plan {
     let rules = cluster.rules();
     Plan {
+        pbft: None,
         seed: 0,
         chain: match rules.chain().kind() {
             ChainKind::Ethereum => plan::ChainKind::Safe,

@@ -1,6 +1,8 @@
 //! The events that a world reports to its invariants, and the trait that invariants implement.
 
 use quorate_engine::{Answer, Effect, Event, Reject};
+use quorate_pbft::{Notice, Record};
+use quorate_protocol::Rules;
 use quorate_protocol::wire::BoardEntry;
 
 use crate::liars::Lie;
@@ -32,6 +34,17 @@ pub enum Happening<'a> {
         place: usize,
         /// The effect.
         effect: &'a Effect,
+    },
+    /// A PBFT replica has taken a step, and its records are durable.
+    Stepped {
+        /// Where it runs.
+        place: usize,
+        /// The rules that name its committee.
+        rules: &'a Rules,
+        /// What it has written.
+        records: &'a [Record],
+        /// What it reports.
+        notices: &'a [Notice],
     },
     /// A liar does something.
     Lied {
@@ -88,6 +101,7 @@ impl Happening<'_> {
                 Effect::Believed { .. } => Sort::Believed,
                 _ => Sort::OtherEffect,
             },
+            Self::Stepped { .. } => Sort::Stepped,
             Self::Lied { .. } => Sort::Lied,
             Self::Answered { .. } => Sort::Answered,
             Self::Mined(_) => Sort::Mined,
@@ -157,6 +171,8 @@ sorts! {
     Believed,
     /// Any other effect.
     OtherEffect,
+    /// [`Happening::Stepped`].
+    Stepped,
     /// [`Happening::Lied`].
     Lied,
     /// [`Happening::Answered`].

@@ -2,6 +2,7 @@
 //! each node derives the state itself. The invariants see the state of the store's own log. If the
 //! store is rolled back, the nodes restore the missing segments.
 
+use prost::Message as _;
 use quorate_engine::{Event, Ticket, Written};
 use quorate_protocol::segment::{Head, compose};
 use quorate_protocol::wire::log_message::Said;
@@ -9,6 +10,7 @@ use quorate_protocol::wire::{BoardEntry, BoardOp, LogBatch};
 use quorate_testkit::messages_of;
 
 use super::effects::REPLY_MS;
+use super::pbft::{Call, Input};
 use super::{Due, World, mix};
 use crate::plan::{Disk, Forgery};
 use crate::world::happening::Happening;
@@ -40,6 +42,10 @@ impl World {
     ) {
         let late = self.places[place].lag_ms;
         let wait = self.span(self.plan.noise.store_ms) + self.lag(place) + late;
+        if self.has_pbft() {
+            let call = Call::Append(ticket, head.number + 1, batch.encode_to_vec().into());
+            return self.pbft_post(wait, place, Input::Call(call));
+        }
         let turn = Turn::Write {
             ticket: Some(ticket),
             number: head.number + 1,
@@ -79,6 +85,9 @@ impl World {
         let head = self.store.views[view].state().head();
         let member = self.places[place].member;
         let segment = self.cluster.segment(member, &head, said, time_ms);
+        if self.has_pbft() {
+            return self.pbft_inject(place, &segment);
+        }
         let turn = Turn::Write {
             ticket: None,
             number: head.number + 1,
@@ -125,7 +134,7 @@ impl World {
         self.post(wait, place, Event::Written { ticket, result });
     }
 
-    fn log_append(&mut self, index: usize, number: u64, segment: Vec<u8>) -> Written {
+    pub(super) fn log_append(&mut self, index: usize, number: u64, segment: Vec<u8>) -> Written {
         let view = &mut self.store.views[index];
         let last = view.kept as u64;
         if number <= last {
@@ -191,6 +200,9 @@ impl World {
     /// An engine asks where the log ends.
     pub(super) fn ask_head(&mut self, place: usize, ticket: Ticket, lag: u64) {
         let wait = 2 * self.span(self.plan.noise.store_ms) + lag;
+        if self.has_pbft() {
+            return self.pbft_post(wait, place, Input::Call(Call::Last(ticket)));
+        }
         let result = match self.faults.store_away(self.places[place].member, self.now) {
             true => Err("the store is unavailable".into()),
             false => Ok(self.store.views[self.places[place].view].kept as u64),
@@ -231,6 +243,10 @@ impl World {
             place.feed_due = true;
             self.schedule(500, Due::Feed(index, life));
             return;
+        }
+        if self.plan.pbft.is_some() {
+            let from = engine.position() + 1;
+            return self.pbft_feed(index, from);
         }
         let view = &self.store.views[place.view];
         let read = match self.faults.re_reads.remove(&index) {

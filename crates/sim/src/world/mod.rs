@@ -5,7 +5,7 @@
 //! faults, and `net` carries frames. `clients`, `people` and `liars` drive the actors.
 //! `place`, `store` and `chain` model the machines and services, and all requests to the
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
-//! without a plan.
+//! without a plan. In some plans, `pbft` takes the place of the store.
 
 mod blocks;
 pub mod chain;
@@ -21,6 +21,7 @@ mod look;
 mod net;
 pub(crate) mod panics;
 mod paying;
+mod pbft;
 mod people;
 mod place;
 mod process;
@@ -124,7 +125,7 @@ pub struct World {
     /// gone. If the store has lost data too, nothing may remain of what they signed.
     forgetful: BTreeSet<usize>,
     /// A reader that read less than there was has told its engine so: from here on there
-    /// are two logs, and nothing can be said.
+    /// are two logs, and nothing can be said. The same holds if PBFT has too many liars.
     split: bool,
     /// Who was able to decide the last ballot when it was asked for.
     once_more: Option<Vec<usize>>,
@@ -232,6 +233,7 @@ impl World {
 
     fn live(&mut self) {
         self.settle_in();
+        self.check_committee();
         let shape = &self.plan.shape;
         // The longest that anything lasts by itself, and as much again: a vote's
         // lifetime, quarantine, lease patience, the pauses between retries.
@@ -280,6 +282,9 @@ impl World {
 
     /// All that can end has ended.
     fn rests(&self) -> bool {
+        if self.awaits_keys() {
+            return false;
+        }
         if !self.is_live() && self.now >= self.plan.calm_ms + UNSURE_MS {
             return true;
         }
@@ -297,6 +302,7 @@ impl World {
         let alive = self.is_live();
         alive
             && self.unexplained_refusal().is_none()
+            && self.pbft_straggler().is_none()
             && !self.holds_votes()
             && self.store.views.iter().all(|view| {
                 view.state().ballots().all(|ballot| {
@@ -366,7 +372,10 @@ impl World {
     /// The process that must run for this to happen.
     fn needs(due: &Due) -> Option<usize> {
         match due {
-            Due::Event(place, ..) | Due::Tick(place, _) | Due::Feed(place, _) => Some(*place),
+            Due::Event(place, ..)
+            | Due::Tick(place, _)
+            | Due::Feed(place, _)
+            | Due::Pbft(place, ..) => Some(*place),
             _ => None,
         }
     }
@@ -380,7 +389,13 @@ impl World {
         match due {
             Due::Rules => self.pursue_rules(),
             Due::People => self.pursue_intentions(),
+            Due::Epoch if self.is_handover_unread() => self.schedule(REST_MS, Due::Epoch),
             Due::Epoch => self.begin_epoch(),
+            Due::Pbft(place, life, input) => {
+                if self.places[place].life == life {
+                    self.pbft_input(place, *input);
+                }
+            }
             Due::Resume(place) => self.resume(place),
             Due::Event(place, life, event) => {
                 if self.places[place].life == life {
@@ -495,15 +510,8 @@ impl World {
             if self.places[index].idles && self.safe.is_none() && delivers(&effect) {
                 continue;
             }
-            if let Some(doom) = self.places[index].doom {
-                if doom.effects == 0 {
-                    self.die(index, doom.disk, doom.down_ms);
-                    return;
-                }
-                self.places[index].doom = Some(place::Doom {
-                    effects: doom.effects - 1,
-                    ..doom
-                });
+            if !self.survives(index) {
+                return;
             }
             let fate = self.hand.as_mut().map(|hand| hand.fate(index, &effect));
             if fate == Some(Fate::Dies) {

@@ -134,6 +134,7 @@ pub struct Machine {
     /// Counts the starts of its process: what was meant for an earlier one is lost.
     pub(super) life: u64,
     pub(super) journal: Journal,
+    pub(super) pbft: super::pbft::Host,
     pub(super) mandate: Mandate,
     pub(super) unsynced: Vec<Record>,
     pub(super) backup: Journal,
@@ -215,6 +216,7 @@ impl Machine {
             Disk::Restored => self.journal = self.backup.clone(),
         }
         self.unsynced.clear();
+        self.pbft.lose(disk);
         self.engine = None;
         self.life += 1;
         self.doom = None;

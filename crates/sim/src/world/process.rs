@@ -28,6 +28,7 @@ impl World {
             liar: kind.filter(|_| !second).map(|kind| kind.make()),
             life: 0,
             journal: Journal::default(),
+            pbft: Default::default(),
             mandate: Default::default(),
             unsynced: Vec::new(),
             backup: Journal::default(),
@@ -92,6 +93,7 @@ impl World {
         let entries = Vec::new();
         self.feed(index, Event::Kept { entries, segments });
         self.feed(index, Event::Start);
+        self.pbft_follow(index);
         if self.places[index].liar.is_some() {
             self.start_liar(index);
         }
@@ -114,6 +116,7 @@ impl World {
         };
         if copied {
             self.places[second].journal = self.places[member].journal.clone();
+            self.places[second].pbft = self.places[member].pbft.copied();
         }
         self.start(second);
     }
@@ -125,10 +128,25 @@ impl World {
         }
     }
 
+    /// Counts one effect towards a scheduled crash. Returns false if the process dies before it.
+    pub(super) fn survives(&mut self, index: usize) -> bool {
+        match &mut self.places[index].doom {
+            Some(doom) if doom.effects > 0 => doom.effects -= 1,
+            Some(doom) => {
+                let (disk, down_ms) = (doom.disk, doom.down_ms);
+                self.die(index, disk, down_ms);
+                return false;
+            }
+            None => {}
+        }
+        true
+    }
+
     pub(super) fn die(&mut self, index: usize, disk: Disk, down_ms: u64) {
         if self.places[index].engine.is_none() {
             return;
         }
+        let disk = self.bound_loss(index, disk);
         if matches!(disk, Disk::Lost | Disk::Restored) {
             self.forgetful.insert(self.places[index].member);
         }

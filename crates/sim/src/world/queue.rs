@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use quorate_engine::Event;
 
-use super::{log, net};
+use super::{log, net, pbft};
 
 /// A scheduled event. Most are engine events, which are stored inline and do not move until they
 /// are taken out.
@@ -24,6 +24,8 @@ pub(super) enum Due {
         life: u64,
         turn: Box<log::Turn>,
     },
+    /// Something reaches the PBFT host of a place, in one life of its process.
+    Pbft(usize, u64, Box<pbft::Input>),
     /// The plan's next step.
     Step(usize),
     /// A client asks again.

@@ -19,6 +19,7 @@ use crate::world::chain::Mined;
 use crate::world::happening::Happening;
 
 mod faults;
+mod pbft;
 mod words;
 
 /// So many different lies of one liar are told.
@@ -44,6 +45,8 @@ pub struct Story {
     refused: BTreeSet<(usize, NodeId)>,
     /// Streams that a machine closed, and why.
     closed: BTreeSet<(usize, NodeId, String)>,
+    /// What was last told of each machine's PBFT view.
+    views: BTreeMap<usize, String>,
     /// What ends when: milliseconds from the start.
     ends: BTreeMap<(u64, usize), String>,
     /// The last moment when all were shut down together.
@@ -125,6 +128,12 @@ impl Story {
                 }
             }
             Happening::Effect { place, effect } => self.effect(world, *place, effect),
+            Happening::Stepped {
+                place,
+                rules,
+                records,
+                notices,
+            } => self.stepped(world, *place, rules, records, notices),
             Happening::Lied { place, lie } => self.lie(world, *place, lie),
             Happening::Answered { client, result } => {
                 let asker = &world.clients()[*client];

@@ -1,6 +1,7 @@
 //! Parses a script into a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::str::{FromStr, SplitWhitespace};
 
 use quorate_protocol::rules::Settings;
@@ -13,6 +14,7 @@ use super::{
 };
 use crate::calls;
 use crate::liars::LiarKind;
+use crate::plan::Pbft;
 
 /// The most nodes of a plan.
 const MOST_NODES: usize = 100;
@@ -36,7 +38,11 @@ impl FromStr for Plan {
                 problem,
             })?;
         }
-        reader.plan().map_err(|problem| PlanTextError {
+        let plan = reader.plan().and_then(|plan| match plan.pbft {
+            Some(_) if plan.has_lying_store() => Err(Problem::NoStore),
+            _ => Ok(plan),
+        });
+        plan.map_err(|problem| PlanTextError {
             line: last,
             problem,
         })
@@ -191,6 +197,7 @@ struct Reader {
     said: BTreeSet<String>,
     seed: u64,
     chain: ChainKind,
+    pbft: Option<Pbft>,
     threshold: Option<usize>,
     dissent: Option<DissentPolicy>,
     silence: Option<SilencePolicy>,
@@ -244,6 +251,12 @@ impl Reader {
             "threshold" => self.threshold = Some(from_one_to_n(self, words)?),
             "submitters" => self.submitters = Some(from_one_to_n(self, words)?),
             "chain" => self.chain = words.one_of(ChainKind::ALL, ChainKind::name)?,
+            "pbft" => {
+                self.pbft = Some(Pbft {
+                    view_timeout_ms: words.parse::<NonZeroU32>("a timeout above 0")?.get().into(),
+                    is_bounded: !words.takes("unbounded"),
+                });
+            }
             "dissent" => {
                 let all = [DissentPolicy::Abort, DissentPolicy::Outvote];
                 self.dissent = Some(words.one_of(&all, super::dissent_name)?);
@@ -270,7 +283,7 @@ impl Reader {
             }
             "noise" => self.noise = Some(noise(words)?),
             _ => {
-                let right = "at, nodes, chain, threshold, dissent, silence, timeout, settle, \
+                let right = "at, nodes, chain, pbft, threshold, dissent, silence, timeout, settle, \
                              skew, confirmations, submitters, seed, liar, noise, calm or once-more";
                 return Err(unexpected(first, right));
             }
@@ -526,6 +539,7 @@ impl Reader {
         Ok(Plan {
             seed: self.seed,
             chain: self.chain,
+            pbft: self.pbft,
             shape: Shape {
                 nodes,
                 threshold: self.threshold.unwrap_or((2 * nodes).div_ceil(3)),

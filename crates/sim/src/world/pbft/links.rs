@@ -1,0 +1,157 @@
+//! Carries PBFT messages between machines. They suffer the same faults as the engines' frames, but
+//! they have streams of their own, which bans do not close.
+
+use prost::Message as _;
+use quorate_pbft::{Message, To, fetch_after_the_end, serve};
+use quorate_protocol::Domain;
+use quorate_protocol::segment::{Head, header_digest};
+use quorate_protocol::statement::{KeyRole, PbftVoteBody, bytes_to_sign};
+use quorate_protocol::wire::{PbftPrePrepare, Segment, SegmentHeader};
+
+use super::Input;
+use crate::liars::LiarKind;
+use crate::world::World;
+
+impl World {
+    /// Whether messages get from one machine to another. The handshake admits the members of the
+    /// last two epochs, each with its latest key.
+    pub(super) fn is_linked(&self, from: usize, to: usize) -> bool {
+        let (from, to) = (&self.places[from], &self.places[to]);
+        let are_admitted = || {
+            [from, to].iter().all(|machine| {
+                let mut latest = self.cluster.rules().history().take(2);
+                let rules = latest.find(|it| it.is_member(&machine.node_id));
+                rules.is_some_and(|it| it.keeps(machine.keys.rules(), &machine.node_id))
+            })
+        };
+        from.member != to.member
+            && to.engine.is_some()
+            && !self.faults.blocked(from.member, to.member, self.now)
+            && (self.rules().epoch() == 1 || are_admitted())
+    }
+
+    /// Sends a replica's messages. Returns `None` if its process dies in the meantime.
+    pub(super) fn send_messages(
+        &mut self,
+        place: usize,
+        messages: Vec<(To, Message)>,
+    ) -> Option<()> {
+        for (to, message) in messages {
+            let instance = self.places[place].pbft.instance.as_ref()?;
+            let (base, members) = match to {
+                To::All => (instance.base, instance.members.clone()),
+                To::Member(index) => (instance.base, vec![instance.members[index]]),
+            };
+            for member in members {
+                self.survives(place).then_some(())?;
+                let lie = self.equivocate(place, &message).map(Message::PrePrepare);
+                self.transmit(place, member, base, lie.as_ref().unwrap_or(&message));
+            }
+        }
+        Some(())
+    }
+
+    /// As the primary, a tamperer sometimes tells a member of a second valid segment for the same
+    /// number, in which a batch appears twice.
+    fn equivocate(&mut self, place: usize, message: &Message) -> Option<PbftPrePrepare> {
+        let Message::PrePrepare(proposal) = message else {
+            return None;
+        };
+        let machine = &self.places[place];
+        if self.plan.liars.get(&machine.member) != Some(&LiarKind::Tamperer) || self.rng.u8(..3) > 0
+        {
+            return None;
+        }
+        let mut header = SegmentHeader::decode(&*proposal.header).ok()?;
+        header.batches.push(header.batches.first()?.clone());
+        let (header, mut vote) = (header.encode_to_vec(), proposal.vote.clone()?);
+        let instance = machine.pbft.instance.as_ref()?;
+        let body = PbftVoteBody {
+            base: instance.base.digest,
+            phase: vote.phase(),
+            view: vote.view,
+            number: vote.number,
+            digest: header_digest(&header),
+            lock_view: 0,
+        };
+        let statement = bytes_to_sign(&instance.rules, &machine.node_id, &body);
+        let signed = machine
+            .keys
+            .sign(machine.member, KeyRole::Node, Domain::Pbft, statement);
+        vote.digest = body.digest.to_vec().into();
+        vote.signatures.first_mut()?.signature = signed.signature.into();
+        Some(PbftPrePrepare {
+            vote: Some(vote),
+            header: header.into(),
+        })
+    }
+
+    /// Sends the replicas a segment's batches that no engine has made, in a member's name.
+    pub(in crate::world) fn pbft_inject(&mut self, place: usize, segment: &[u8]) {
+        let base = self.latest_base();
+        for batch in Segment::decode(segment).unwrap_or_default().batches {
+            let instance = self.places[place].pbft.instance.as_mut();
+            if let Some(it) = instance.filter(|it| it.base == base) {
+                it.replica.submit(self.now - it.started_ms, batch.into());
+                self.step_soon(place);
+                continue;
+            }
+            let message = Message::Batch(batch.into());
+            for member in 0..self.cluster.n() {
+                self.transmit(place, member, base, &message);
+            }
+        }
+    }
+
+    fn transmit(&mut self, place: usize, to: usize, base: Head, message: &Message) {
+        let from = self.places[place].member;
+        for other in 0..self.places.len() {
+            if self.places[other].member != to
+                || !self.is_linked(place, other)
+                || self.faults.full(from, self.now)
+                || self.chance(self.plan.noise.lost)
+            {
+                continue;
+            }
+            let wait = self.span(self.plan.noise.frame_ms) + self.lag(place) + self.lag(other);
+            let last = self.places[place].pbft.arrivals.entry(other).or_default();
+            *last = (self.now + wait).max(*last);
+            let mut wait = *last - self.now;
+            if self.chance(self.plan.noise.overtaken) {
+                wait = 4 * wait + 5;
+            }
+            if self.chance(self.plan.noise.twice) {
+                self.pbft_post(2 * wait, other, Input::Message(from, base, message.clone()));
+            }
+            self.pbft_post(wait, other, Input::Message(from, base, message.clone()));
+        }
+    }
+
+    pub(super) fn take_message(&mut self, place: usize, from: usize, base: Head, message: Message) {
+        let instance = self.places[place].pbft.instance.as_mut();
+        let fetch = match instance.filter(|it| it.base == base) {
+            None => fetch_after_the_end(message),
+            Some(instance) => {
+                let Some(index) = instance.members.iter().position(|it| *it == from) else {
+                    return;
+                };
+                let fetch = match &message {
+                    Message::Fetch(fetch) => Some(fetch.clone()),
+                    _ => None,
+                };
+                instance
+                    .replica
+                    .receive(self.now - instance.started_ms, index, message);
+                self.step_soon(place);
+                fetch
+            }
+        };
+        if let Some(fetch) = fetch
+            && let Some(disk) = self.places[place].pbft.disks.get_mut(&base)
+        {
+            for message in serve(disk, &fetch) {
+                self.transmit(place, from, base, &message);
+            }
+        }
+    }
+}
