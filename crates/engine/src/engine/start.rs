@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::statement::BootBody;
+use quorate_protocol::statement::{BootBody, parse};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::{Domain, Rules, TxId, wire};
 
@@ -199,6 +199,12 @@ impl Engine {
     /// same generation, so the statement's bytes tell whose boot it is.
     pub(super) fn booted(&mut self, now: Now, generation: u64, statement: &[u8]) {
         let ours = self.boots.iter().any(|boot| boot == statement);
+        // PBFT can order the boot of a dead process after ours. That process is not a newer one.
+        let dated = |boot: &[u8]| parse::<BootBody>(boot).ok().map(|(_, body)| body.time_ms);
+        let is_older = dated(statement) < self.boots.first().and_then(|boot| dated(boot));
+        if is_older && !ours && generation >= self.generation && !self.is_stopped() {
+            self.phase = Phase::Booting;
+        }
         if self.phase == Phase::Booting && ours {
             self.phase = Phase::InService;
             self.unset(Timer::Start);
