@@ -152,7 +152,10 @@ impl World {
         view.kept += 1;
         let before_ms = view.state.time_ms();
         let entries = view.apply(&segment);
-        view.turned_back |= view.state.time_ms() < before_ms;
+        // A segment of PBFT has several batches, so the time can go back and forth within it.
+        let times = entries.iter().map(|entry| entry.time_ms);
+        let times = [before_ms].into_iter().chain(times);
+        view.turned_back |= !times.chain([view.state.time_ms()]).is_sorted();
         self.fingerprint = mix(self.fingerprint, self.store.views[index].state().time_ms());
         self.log_judge(index, &news);
         for entry in entries {
