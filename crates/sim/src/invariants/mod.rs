@@ -153,6 +153,7 @@ invariants! {
     order Order,
     bounded Bounded,
     epochs Epochs,
+    ordered Ordered,
     liveness Liveness,
     snapshots Snapshots,
 }
