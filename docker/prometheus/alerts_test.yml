@@ -296,7 +296,7 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id."
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
               runbook: docs/alerts.md#quoratesubmissionstuck
   # With a finality time of 100 s, the limit is 200 s higher.
   - interval: 5s
@@ -316,7 +316,7 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id."
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
               runbook: docs/alerts.md#quoratesubmissionstuck
   # Node 1 raised the alert.
   - interval: 5s

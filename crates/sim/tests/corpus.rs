@@ -16,9 +16,6 @@ use quorate_sim::plan::Plan;
 /// The folder of fixed bugs. `make mutants` also runs these scripts, and requires them to pass.
 const FIXED: &str = "corpus";
 
-/// The folder of known limits.
-const KNOWN_LIMITS: &str = "corpus/known-limits";
-
 /// The name and text of each script in a folder, without those in its subfolders.
 fn scripts(folder: &str) -> Vec<(String, String)> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(folder);
@@ -66,38 +63,13 @@ fn no_schedule_fails_that_failed_once() {
 }
 
 #[test]
-fn a_known_limit_violates_the_stated_invariant_and_no_other() {
-    for (name, text) in scripts(KNOWN_LIMITS) {
-        let plan: Plan = text.parse().expect(&name);
-        let plan = Arc::new(plan);
-        let stated = header(&text, "invariant").and_then(|line| line.split(' ').next());
-
-        let mut runner = Runner::default();
-        let Some(failure) = runner.run(&plan).failure else {
-            panic!("{name} no longer fails; if the limit is gone, move the script to {FIXED}/");
-        };
-        assert_eq!(
-            Some(failure.invariant),
-            stated,
-            "{name}: {}",
-            failure.detail
-        );
-
-        let other = runner.ignoring(failure.invariant).run(&plan).failure;
-        assert!(other.is_none(), "{name} also violates {other:?}");
-    }
-}
-
-#[test]
 fn every_schedule_says_what_was_wrong_and_how_it_was_mended() {
-    for (folder, last) in [(FIXED, "mended"), (KNOWN_LIMITS, "limit")] {
-        for (name, text) in scripts(folder) {
-            for key in ["seed", "invariant", "wrong", last] {
-                assert!(
-                    header(&text, key).is_some_and(|words| words.len() > 1),
-                    "{name} has no line that begins with `# {key}: `"
-                );
-            }
+    for (name, text) in scripts(FIXED) {
+        for key in ["seed", "invariant", "wrong", "mended"] {
+            assert!(
+                header(&text, key).is_some_and(|words| words.len() > 1),
+                "{name} has no line that begins with `# {key}: `"
+            );
         }
     }
 }

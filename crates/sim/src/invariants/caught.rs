@@ -165,7 +165,7 @@ impl Caught {
             let (wall, skew) = (world.wall(place), world.rules().clock_skew_ms());
             let calm = NOW + world.plan().calm_ms;
             let rules = world.rules_of(body.tx_id.as_str());
-let lifetime = rules.vote_lifetime_ms();
+            let lifetime = rules.vote_lifetime_ms();
             if body.time_ms > wall + skew / 2 {
                 continue;
             }
@@ -181,8 +181,8 @@ let lifetime = rules.vote_lifetime_ms();
             let engine = world.places()[place].engine();
             let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
             let first = ballot.and_then(|ballot| ballot.votes.get(&by));
-            let is_lie = is_new
-                && first.is_some_and(|first| contradict(&first.vote.body, &body, rules));
+            let is_lie =
+                is_new && first.is_some_and(|first| contradict(&first.vote.body, &body, rules));
             if is_lie || body.time_ms + lifetime >= calm + MARGIN_MS {
                 let given = self.given.entry((body.tx_id.clone(), by));
                 given.or_default().push((place, body));

@@ -162,10 +162,7 @@ fn replay(ballot: &Ballot, votes: &[&SignedStatement]) -> (BallotState, Found) {
         .map(|recorded| recorded.vote.body.time_ms);
     let times = times.chain(ballot.second_votes.values().map(|vote| vote.body.time_ms));
     // All of them can be recorded at the time of the last.
-    let now_ms = times
-        .max()
-        .unwrap_or(0)
-        .max(ballot.rules.vote_timeout_ms());
+    let now_ms = times.max().unwrap_or(0).max(ballot.rules.vote_timeout_ms());
     for vote in votes {
         let op = ops::record_vote((*vote).clone());
         // What is refused leaves no trace, and the comparison shows that.

@@ -30,10 +30,17 @@ impl Invariant for Ordered {
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
         match *what {
-            Happening::Stepped { place, rules, records, notices } if !world.is_liar(place) => {
+            Happening::Stepped {
+                place,
+                rules,
+                records,
+                notices,
+            } if !world.is_liar(place) => {
                 let name = world.node_id(place);
                 for record in records {
-                    let Record::Delivered(it) = record else { continue };
+                    let Record::Delivered(it) = record else {
+                        continue;
+                    };
                     let first = self.delivered.entry((rules.epoch(), it.number));
                     if *first.or_insert_with(|| it.digest.clone()) != it.digest {
                         return Err(format!("{name} delivers a second segment {}", it.number));
@@ -44,19 +51,27 @@ impl Invariant for Ordered {
                         && let Some(accused) = rules.members().nth(*index).map(|it| &it.node_id)
                         && !world.is_liar_id(accused)
                     {
-                        return Err(format!("{name} holds conflicting PBFT votes of {accused}, which is honest"));
+                        return Err(format!(
+                            "{name} holds conflicting PBFT votes of {accused}, which is honest"
+                        ));
                     }
                 }
                 Ok(())
             }
             Happening::Effect {
                 place,
-                effect: Effect::Persist(quorate_engine::Record::Segment { number, segment, .. }),
+                effect:
+                    Effect::Persist(quorate_engine::Record::Segment {
+                        number, segment, ..
+                    }),
             } if world.plan().pbft.is_some() && !world.is_liar(place) => {
                 let log = world.store().views()[0].segments();
                 match log.get(*number as usize - 1) == Some(segment) {
                     true => Ok(()),
-                    false => Err(format!("{} stores a segment {number} that is not in the log", world.node_id(place))),
+                    false => Err(format!(
+                        "{} stores a segment {number} that is not in the log",
+                        world.node_id(place)
+                    )),
                 }
             }
             _ => Ok(()),
@@ -65,7 +80,10 @@ impl Invariant for Ordered {
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
         match world.pbft_straggler().filter(|_| is_asked(world)) {
-            Some(member) => Err(format!("{} never returns to service with a current replica", world.node_id(member))),
+            Some(member) => Err(format!(
+                "{} never returns to service with a current replica",
+                world.node_id(member)
+            )),
             None => Ok(()),
         }
     }

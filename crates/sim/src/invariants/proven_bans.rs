@@ -68,12 +68,17 @@ fn judge(world: &World, ledger: &Ledger, banned: &Banned) -> Result<(), String> 
     };
     match proof {
         Kind::Misbehaviour(lie) => {
-let vote = accused_vote(lie).ok_or("there is no vote")?;
-// A PBFT vote belongs to no ballot, and counts only under the rules in force.
-let rules = if verified::<PbftVoteBody>(world, vote).is_ok() { rules } else {
-let (by, vote) = verified::<VoteBody>(world, vote)?;
-if world.has_left(vote.tx_id.as_str(), by.as_str()) { return Err("that key is no longer its key".into()); }
-world.rules_of(vote.tx_id.as_str()) };
+            let vote = accused_vote(lie).ok_or("there is no vote")?;
+            // A PBFT vote belongs to no ballot, and counts only under the rules in force.
+            let rules = if verified::<PbftVoteBody>(world, vote).is_ok() {
+                rules
+            } else {
+                let (by, vote) = verified::<VoteBody>(world, vote)?;
+                if world.has_left(vote.tx_id.as_str(), by.as_str()) {
+                    return Err("that key is no longer its key".into());
+                }
+                world.rules_of(vote.tx_id.as_str())
+            };
             let found = convict(lie, rules, &FakeVerifier).map_err(|error| error.to_string())?;
             if found.node_id.as_str() != banned.node_id || found.kind != banned.r#type() {
                 return Err(format!(
