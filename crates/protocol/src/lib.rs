@@ -32,6 +32,7 @@ pub mod fsm;
 pub mod ids;
 pub mod log;
 pub mod proof;
+pub mod repair;
 pub mod request;
 pub mod rules;
 pub mod segment;

@@ -2,9 +2,6 @@
 //!
 //! The scripts in `corpus/` failed because of a bug that is now fixed, and must never fail again.
 //! A few of them catch a mutant that random schedules rarely find.
-//! The scripts in `corpus/known-limits/` show a documented limit of the protocol. Each of them must
-//! still violate the invariant that it names, and no other. When a limit is removed, move its
-//! script up to `corpus/`.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use std::path::PathBuf;

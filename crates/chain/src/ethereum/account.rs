@@ -18,7 +18,8 @@
 use futures_util::future::try_join_all;
 use quorate_protocol::Rules;
 use quorate_protocol::evm::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE, SAFE_L2};
-use quorate_protocol::evm::{ChainAddress, Mark, Owners, SafeState, Word, abi, keccak};
+use quorate_protocol::evm::{ChainAddress, Mark, Owners, Word, abi, keccak};
+use quorate_protocol::repair::SafeState;
 use serde_json::{Value, json};
 
 use super::rpc::{Endpoints, RpcError};

@@ -1,8 +1,9 @@
 //! Reads who owns the Safe now, and sends the transactions with which those owners repair it.
 
 use quorate_protocol::Rules;
+use quorate_protocol::evm::Safe;
 use quorate_protocol::evm::contracts::MULTI_SEND;
-use quorate_protocol::evm::{Safe, SafeState};
+use quorate_protocol::repair::SafeState;
 use serde_json::json;
 
 use super::blocks::{Header, by_hash};

@@ -12,14 +12,12 @@ pub mod amount;
 pub mod call;
 pub mod contracts;
 mod owners;
-mod repair;
 pub mod safe;
 
 pub use address::{ChainAddress, ChainAddressError};
 pub use amount::{Amount, AmountError};
 pub use call::{Call, CallError, Template};
 pub use owners::Owners;
-pub use repair::{Repair, SafeState};
 pub use safe::{ChainTransaction, Creation, Mark, Safe, SafeTx};
 
 /// A 32-byte EVM word: a hash or a big-endian number.

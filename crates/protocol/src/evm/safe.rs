@@ -187,7 +187,7 @@ impl Safe {
 
     /// A transaction in which the account only calls itself. It signs no gas, so a failure reverts
     /// it and leaves its nonce unused.
-    pub(super) fn management(&self, calls: &[Vec<u8>], nonce: u64) -> SafeTx {
+    pub(crate) fn management(&self, calls: &[Vec<u8>], nonce: u64) -> SafeTx {
         SafeTx {
             to: MULTI_SEND.address,
             data: self.together(calls),

@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::LogState;
 use crate::ballot::Ballot;
 use crate::delivery::Delivery;
-use crate::evm::{Repair, SafeState};
+use crate::repair::{Repair, SafeState};
 use crate::wire::BallotState;
 
 impl LogState {

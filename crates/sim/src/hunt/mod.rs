@@ -28,8 +28,6 @@ const KEPT: usize = 256;
 pub struct Runner {
     clusters: BTreeMap<String, Arc<Cluster>>,
     invariants: fn() -> Vec<Box<dyn Invariant>>,
-    /// The name of an invariant that is not checked.
-    ignored: Option<&'static str>,
 }
 
 impl Default for Runner {
@@ -45,15 +43,7 @@ impl Runner {
         Self {
             clusters: BTreeMap::new(),
             invariants,
-            ignored: None,
         }
-    }
-
-    /// The same runner without the invariant of this name. A run reports only its first failure,
-    /// so this shows whether a failing plan also violates another invariant.
-    pub fn ignoring(mut self, invariant: &'static str) -> Self {
-        self.ignored = Some(invariant);
-        self
     }
 
     /// Checks that a plan's rules are valid. Generated plans always pass, but a plan from a file
@@ -85,8 +75,7 @@ impl Runner {
 
     fn world(&mut self, plan: &Arc<Plan>, story: Option<Story>) -> World {
         let cluster = self.cluster(&plan.shape, plan.chain);
-        let mut invariants = (self.invariants)();
-        invariants.retain(|invariant| Some(invariant.name()) != self.ignored);
+        let invariants = (self.invariants)();
         World::new(plan.clone(), cluster, invariants, story)
     }
 

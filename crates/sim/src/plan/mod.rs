@@ -16,6 +16,9 @@ use crate::tx::Tx;
 pub mod draw;
 pub mod text;
 
+/// Milliseconds between two blocks.
+pub(crate) const BLOCK_MS: u64 = 100;
+
 /// One schedule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {

@@ -1,7 +1,6 @@
 //! Tracks the heights and hashes of a simulated chain's blocks across reorganisations.
 
-/// Milliseconds between two blocks.
-pub(crate) const BLOCK_MS: u64 = 100;
+pub(super) use crate::plan::BLOCK_MS;
 
 /// The blocks, each but a number.
 #[derive(Debug, Default)]

@@ -51,7 +51,6 @@ use queue::{Due, Queue};
 use safe::SafeChain;
 use store::Store;
 
-pub(crate) use blocks::BLOCK_MS;
 pub use clients::Client;
 pub use place::{Journal, Machine};
 

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use quorate_crypto::CachedVerifier;
-use quorate_protocol::evm::{ChainAddress, Repair};
+use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::proof::verify_rules;
+use quorate_protocol::repair::Repair;
 use quorate_protocol::{ClusterId, Rules, Verifier as _, wire};
 use serde::{Deserialize, Serialize};
 

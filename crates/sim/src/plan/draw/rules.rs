@@ -8,8 +8,7 @@ use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 
 use super::Draw;
 use crate::liars::LiarKind;
-use crate::plan::{Act, Disk, Shape, TimedAct};
-use crate::world::BLOCK_MS;
+use crate::plan::{Act, BLOCK_MS, Disk, Shape, TimedAct};
 
 /// New timeouts and policies for half of the changes.
 fn settings(seed: u64, shape: &Shape) -> Option<Settings> {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::Rules;
 use quorate_protocol::evm::contracts::{COURIER, MULTI_SEND};
-use quorate_protocol::evm::{self, ChainAddress, Mark, Safe, SafeState, SafeTx, Word, keccak};
+use quorate_protocol::evm::{self, ChainAddress, Mark, Safe, SafeTx, Word, keccak};
+use quorate_protocol::repair::SafeState;
 use quorate_testkit::fake_approval;
 
 use crate::world::chain::Mined;

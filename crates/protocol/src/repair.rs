@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::{Owners, SafeTx};
+use crate::evm::{Owners, SafeTx};
 use crate::rules::Rules;
 
 /// What the chain shows of the Safe at one block.
