@@ -103,7 +103,8 @@ impl Rules {
         self.at_nonce(nonce).safe()
     }
 
-    /// The epoch that reserved a nonce of the Safe. The handover has the last nonce of each epoch.
+    /// The epoch that reserved a nonce of the Safe. An epoch is taken to end with the handover that
+    /// the next epoch's proof names.
     pub fn at_nonce(self: &Arc<Self>, nonce: u64) -> &Arc<Self> {
         let handover_nonce = |rules: &Self| {
             let decision = rules.link.justification.as_ref()?.decisions.first()?;

@@ -58,15 +58,21 @@ impl LogState {
     /// The repair that a Safe in this state needs, or `None` if the nodes can go on by themselves.
     pub fn repair(&self, safe: &SafeState) -> Option<Repair> {
         let left = safe.nonce..self.reserved_nonces().end;
+        // These differ if an epoch's proof names an earlier attempt at its handover than the last.
+        let epochs = |nonce| {
+            let by_proof = self.rules.at_nonce(nonce);
+            let ballot = self.reserved_for(nonce).and_then(|it| self.ballot(it));
+            [by_proof, ballot.map_or(by_proof, |it| &it.rules)]
+        };
         let (cancelled, sets_owners) = if safe.is_handed_on {
             // Whatever follows the handover was signed for the previous owners. The next epoch
             // begins when those ballots have ended.
             (left.count(), false)
-        } else if safe.is_owned_by(self.rules.at_nonce(safe.nonce)) {
+        } else if epochs(safe.nonce).iter().all(|it| safe.is_owned_by(it)) {
             let gap = left.take_while(|nonce| self.sent_with(*nonce).is_none());
             (gap.count(), false)
         } else {
-            let earlier = left.take_while(|nonce| *self.rules.at_nonce(*nonce) != self.rules);
+            let earlier = left.take_while(|nonce| epochs(*nonce) != [&self.rules; 2]);
             (earlier.count(), !safe.is_owned_by(&self.rules))
         };
         (cancelled > 0 || sets_owners).then_some(Repair {
