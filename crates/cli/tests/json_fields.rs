@@ -362,6 +362,7 @@ fn with_ethereum(seen: &mut Seen) {
     seen.run(home, "info", &[]);
     let config = ["--config", "cluster/node1/config.toml"];
     seen.run(home, "chain check", &config);
+    seen.run(home, "chain repair", &config);
     seen.run(home, "safe create", &config);
     let calls = [&config[..], &["--transaction"]].concat();
     seen.run(home, "safe create", &calls);
