@@ -143,7 +143,9 @@ fn refuses_edited_files(home: &Home) {
         let mut edited = file.clone();
         edited[field] = value;
         std::fs::write(home.path().join("edited.json"), edited.to_string()).expect("a file");
-        let refused = repair(home, "erin", &["--file", "edited.json", "--yes", "--json"]);
+        let command = ["chain", "repair", "--config", "erin/node.toml"];
+        let refused =
+            home.run(&[&command[..], &["--file", "edited.json", "--yes", "--json"]].concat());
         assert_eq!(refused.expect(2).error()["reason"], reason, "{field}");
     }
     // The file still counts after an editor on Windows has saved it.

@@ -221,7 +221,7 @@ fn until_info(home: &Home, node: &str, is_so: impl Fn(&Value) -> bool) -> Value 
 /// Checks what `info` and `doctor` say at an upgraded node while `older` have not been upgraded.
 fn names_the_old_members(home: &Home, node: &str, older: &[&str]) {
     let info = until_info(home, node, |it| it["holding_back"] == json!(older));
-    let in_force = if older.is_empty() { 5 } else { 3 };
+    let in_force = if older.is_empty() { 7 } else { 3 };
     assert_eq!([&info["protocol"], &info["protocol_max"]], [in_force, 7]);
     let report = home.run(&["doctor", "--node", node, "--json"]).json();
     let mut findings = report["findings"].as_array().expect("findings").iter();
