@@ -58,6 +58,15 @@ fn five_changes_of_the_rules_with_pbft() {
 }
 
 #[test]
+fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
+    is_true(&[
+        "QUORATE_STORAGE_COORDINATOR=pbft",
+        "docs/setup.md",
+        "crates/cli/tests/late_members.md",
+    ]);
+}
+
+#[test]
 fn audit_backup_and_certificates() {
     is_true(&[
         "docs/setup.md",

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_log::pbft::{Options, Pbft};
+use quorate_log::pbft::{Options, Pbft, Role};
 use quorate_log::{LogStore, StoreError};
 use quorate_pbft::Message;
 use quorate_protocol::segment::Head;
@@ -72,7 +72,13 @@ impl Members {
 
     fn enter(&self, i: usize) {
         self.all[i]
-            .enter(self.cluster.rules(), BASE, BASE.number)
+            .enter(
+                self.cluster.rules(),
+                BASE,
+                Role::Voter {
+                    known_end: BASE.number,
+                },
+            )
             .unwrap();
     }
 

@@ -21,14 +21,46 @@ pub fn vouched_handover(reported: &[Head], rules: &Rules, restart_at: Option<u64
     reported.iter().filter(is_vouched).max().copied()
 }
 
-/// The last segment that a node knows to exist when it enters the instance of `rules`. A replica
-/// whose files end before that segment must not trust them.
-///
-/// A node that has `latest` rules of a later epoch knows that the log goes on after its own
-/// `position`. After a lost disk, it could otherwise order the log of an ended instance a second
-/// time, because no peer runs that instance and shows it its earlier votes.
-pub fn known_end(position: u64, rules: &Rules, latest: &Rules) -> u64 {
-    position + u64::from(latest.epoch() > rules.epoch())
+/// The part that a node takes in one instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The node has the key that the instance's rules name.
+    Voter {
+        /// The last segment that the node knows to exist. A replica whose files end before that
+        /// segment does not trust them.
+        known_end: u64,
+    },
+    /// The node got new keys before it had read the handover. It signs nothing, and fetches the
+    /// rest of the instance under COMMIT certificates, for which one peer is enough. If many members
+    /// get new keys at once, too few peers could otherwise be left to vouch for the handover.
+    ///
+    /// Only a node that has files of the instance takes this role. A node with an empty disk waits
+    /// for a [`vouched_handover`], so that it does not rely on keys that were retired long ago.
+    Learner,
+}
+
+impl Role {
+    /// The role in the instance of `rules`, for a node that has read the log up to `position`.
+    ///
+    /// A node that has `latest` rules of a later epoch knows that the log goes on. After a lost
+    /// disk, it could otherwise order the log of an ended instance a second time, because no peer
+    /// runs that instance and shows it its earlier votes.
+    pub fn of(has_key: bool, position: u64, rules: &Rules, latest: &Rules) -> Option<Self> {
+        let has_ended = latest.epoch() > rules.epoch();
+        let known_end = position + u64::from(has_ended);
+        match has_key {
+            true => Some(Self::Voter { known_end }),
+            false => has_ended.then_some(Self::Learner),
+        }
+    }
+
+    /// The last segment that the instance must have before the node can write to it.
+    pub const fn known_end(self) -> u64 {
+        match self {
+            Self::Voter { known_end } => known_end,
+            Self::Learner => 0,
+        }
+    }
 }
 
 #[cfg(test)]

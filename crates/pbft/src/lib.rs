@@ -31,7 +31,7 @@ mod replica;
 pub use api::{Cause, Config, Notice, Output, Signer, To};
 pub use archive::{Archive, fetch_after_the_end, serve};
 pub use committee::{MAX_MEMBERS, quorum, tolerated};
-pub use handover::{known_end, vouched_handover};
+pub use handover::{Role, vouched_handover};
 pub use memory::MemoryDisk;
 pub use parts::MAX_PAYLOAD;
 pub use quorate_protocol::wire::pbft_message::Kind as Message;

@@ -354,3 +354,19 @@ fn a_banned_member_leads_no_view_and_still_counts() {
     assert!(world.orders(2, 100));
     assert_eq!(world.status(2).view, 1);
 }
+
+#[test]
+fn a_learner_follows_the_log_and_signs_nothing() {
+    for is_quiet in [false, true] {
+        let mut world = World::new(4);
+        world.stop(3);
+        world.order(0, 100);
+        (world.machines[3].is_learner, world.machines[3].marked) = (true, is_quiet);
+        world.start(3);
+        // A peer that starts again asks every member for a signed welcome.
+        world.start(1);
+        assert!(world.orders(0, 5_000));
+        assert_eq!(world.machines[3].disk.log, world.log);
+        assert!(!world.replica(3).is_current());
+    }
+}

@@ -30,6 +30,8 @@ pub(crate) struct Machine {
     pub(crate) disk: Disk,
     /// The disk is a backup, and says so until the replica has written that down.
     pub(crate) marked: bool,
+    /// It has lost its key, so the test fails if its replica signs anything.
+    pub(crate) is_learner: bool,
     /// It loses power after so many more writes or sends, and starts again at once.
     pub(crate) fuse: Option<usize>,
     started_ms: u64,
@@ -122,17 +124,24 @@ impl World {
     pub(crate) fn start(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let key = self.cluster.key(machine.member, KeyRole::Node).clone();
+        let is_learner = machine.is_learner;
         let mut replica = Replica::new(Config {
             rules: self.cluster.rules().clone(),
             base: Head::first(self.cluster.rules().cluster_id()),
             own: machine.member,
-            signer: Arc::new(move |domain, statement| fake_signature(&key, domain, statement)),
+            signer: Arc::new(move |domain, statement| {
+                assert!(!is_learner, "a learner has signed");
+                fake_signature(&key, domain, statement)
+            }),
             verifier: Arc::new(FakeVerifier),
             view_timeout_ms: self.timeout_ms,
             challenge: std::array::from_fn(|_| self.rng.u8(..)),
             started_ms: self.now_ms,
         });
         replica.replay(machine.disk.files.records().to_vec());
+        if is_learner {
+            replica.assume(quorate_pbft::Role::Learner);
+        }
         if machine.marked {
             replica.distrust_disk();
         }

@@ -70,3 +70,16 @@ fn every_schedule_says_what_was_wrong_and_how_it_was_mended() {
         }
     }
 }
+
+/// A node watches only its latest 256 results. This script is too long to keep as a file.
+#[test]
+fn payments_resume_when_the_chain_undoes_more_than_the_nodes_watch() {
+    let mut script = "nodes 3\nthreshold 2\ntimeout 10000\nchain safe\nonce-more\n".to_owned();
+    for tx in 0..300 {
+        let at = 500 + 10 * tx;
+        script += &format!("at {at} vote node1 tx-{tx} 1\nat {at} vote node2 tx-{tx} 1\n");
+    }
+    script += "at 30000 reorganise 10000 lost";
+    let outcome = Runner::default().run(&Arc::new(script.parse().unwrap()));
+    assert_eq!(outcome.failure, None);
+}

@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_pbft::{Config, Digest, Message, Notice, Replica, To};
+use quorate_pbft::{Config, Digest, Message, Notice, Replica, Role, To};
 use quorate_protocol::NodeId;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::PbftStatus;
@@ -85,12 +85,11 @@ pub(super) fn patient(signer: Signer, stopping: Arc<AtomicBool>) -> quorate_pbft
 }
 
 impl Instance {
-    /// Starts the replica. `held` is the last segment that the node knows to exist. If the
-    /// PBFT files end before it, they are out of date and the replica does not trust them.
+    /// Restores the replica from its files, and starts its thread.
     pub(super) fn start(
         dir: &Path,
         config: Config,
-        held: u64,
+        role: Role,
         ports: Ports,
         stopping: Arc<AtomicBool>,
     ) -> io::Result<Self> {
@@ -101,9 +100,7 @@ impl Instance {
             .collect();
         let (base, mut replica) = (config.base, Replica::new(config));
         let wal = Writer::open(dir, &mut replica)?;
-        if held > replica.head().number {
-            replica.distrust_disk();
-        }
+        replica.assume(role);
         let ((inbox, inputs), reader) = (mpsc::channel(), wal.reader.clone());
         let (show, shown) = watch::channel(Shown {
             status: replica.status(),
@@ -139,7 +136,7 @@ impl Instance {
             .map(|_| Semaphore::new(2 * MAX_FRAME).into())
             .collect();
         Ok(Self {
-            held,
+            held: role.known_end(),
             base,
             members,
             room,

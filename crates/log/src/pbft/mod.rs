@@ -25,6 +25,7 @@ use tokio::sync::{oneshot, watch};
 use crate::{Derived, LogStore, StoreError};
 use instance::{Input, Instance, Ports, patient};
 pub use links::Outbox;
+pub use quorate_pbft::Role;
 use wal::Reader;
 
 /// The most bytes in a frame.
@@ -115,14 +116,17 @@ impl Pbft {
             .join(format!("{}-{}", base.number, hex::encode(base.digest)))
     }
 
-    /// Starts an instance that orders the segments after `base`. `held` is the last segment that
-    /// the node knows to exist. Blocks.
+    /// Starts an instance that orders the segments after `base`. A [`Role::Learner`] without
+    /// files of that instance starts nothing. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Unavailable`] names the file that cannot be used.
-    pub fn enter(&self, rules: &Arc<Rules>, base: Head, held: u64) -> Result<(), StoreError> {
+    pub fn enter(&self, rules: &Arc<Rules>, base: Head, role: Role) -> Result<(), StoreError> {
         self.leave(Some(base));
         let (dir, options) = (self.dir(base), &self.options);
+        if role == Role::Learner && !dir.exists() {
+            return Ok(());
+        }
         let own = rules.members().position(|it| it.node_id == options.own);
         let Some(own) = own.filter(|_| rules.epoch() > 1 || rules.total() <= MAX_MEMBERS) else {
             return Err(StoreError::Unavailable(format!(
@@ -150,7 +154,7 @@ impl Pbft {
             return Ok(());
         }
         *instance = Some(
-            Instance::start(&dir, config, held, self.ports.clone(), stopping)
+            Instance::start(&dir, config, role, self.ports.clone(), stopping)
                 .map_err(|error| failed(&dir, &error))?
                 .into(),
         );

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_engine::{Engine, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, Pbft, StoreError};
+use quorate_pbft::Role;
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{Custody, StoreKind};
 use quorate_protocol::wire::BoardEntry;
@@ -23,9 +24,8 @@ struct Told {
     /// The log has reached `pbft.restart_at`, so a new PBFT committee begins there.
     restarts: bool,
     rules: Arc<Rules>,
-    is_member: bool,
-    /// The last segment that is known to exist.
-    known_end: u64,
+    /// This node's part in PBFT, if PBFT holds the log.
+    role: Option<Role>,
 }
 
 /// Opens a store of a cluster with this genesis. Blocks.
@@ -87,16 +87,13 @@ impl Switch {
             .as_ref()
             .is_none_or(|it| (it.custody, it.restarts) != (custody, restarts));
         if is_news && engine.has_replayed() {
+            // A restart gives up whatever followed, including later epochs.
+            let latest = if restarts { rules } else { latest };
             self.told.send_replace(Some(Told {
                 custody,
                 restarts,
                 rules: rules.clone(),
-                is_member: engine.is_member(),
-                // A restart gives up whatever followed, including later epochs.
-                known_end: match restarts {
-                    true => position,
-                    false => quorate_pbft::known_end(position, rules, latest),
-                },
+                role: Role::of(engine.is_member(), position, rules, latest),
             }));
         }
         let banned: Vec<_> = rules
@@ -171,9 +168,9 @@ impl Switch {
                 .iter()
                 .fold(before, |head, segment| head.next(segment));
         }
-        let store: Arc<dyn LogStore> = if kind == StoreKind::Pbft && told.is_member {
+        let store: Arc<dyn LogStore> = if let (StoreKind::Pbft, Some(role)) = (kind, told.role) {
             // In place, for a caller that gives up must not leave this half done.
-            tokio::task::block_in_place(|| self.pbft.enter(&told.rules, base, told.known_end))?;
+            tokio::task::block_in_place(|| self.pbft.enter(&told.rules, base, role))?;
             self.pbft.set_banned(&self.banned.borrow());
             self.pbft.clone()
         } else {

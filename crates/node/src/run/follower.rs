@@ -265,14 +265,22 @@ impl Follower {
         answers: bool,
         alerted: &mut Option<Instant>,
     ) -> Result<Option<Head>, Ended> {
-        let moved = self
-            .switch
-            .vouched(&self.streams.bases(), &self.streams.rules());
+        let bases = self.streams.bases();
+        let moved = self.switch.vouched(&bases, &self.streams.rules());
         if let Some(base) = moved.filter(|base| base.number >= next) {
             return Ok(Some(base));
         }
+        let is_pbft = self.switch.kind() == StoreKind::Pbft;
+        if is_pbft
+            && !answers
+            && let Some(base) = bases.iter().max().filter(|base| base.number >= next)
+        {
+            let how = "too few peers confirm that the rules or the store changed there. Start the \
+                       nodes of the previous members, or see \"Change the members\" in docs/pbft.md";
+            self.tell(next, base.number, how);
+        }
         // PBFT's replica may be behind, and catches up by itself.
-        if !answers || self.switch.kind() == StoreKind::Pbft {
+        if !answers || is_pbft {
             return Ok(None);
         }
         let theirs = self.mailbox.look(|engine, _| engine.head_of_others());

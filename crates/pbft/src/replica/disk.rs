@@ -18,7 +18,7 @@ use super::Replica;
 use super::catch_up::delivery;
 use crate::committee::{Point, digest, voter};
 use crate::parts::Header;
-use crate::{Digest, Message, Record, To};
+use crate::{Digest, Message, Record, Role, To};
 
 /// The replica is quiet and does not know yet until which view.
 const UNKNOWN: u64 = u64::MAX;
@@ -180,13 +180,21 @@ impl Replica {
         records
     }
 
+    /// Gives the replica its role. Call this after [`Replica::replay`] and before the first step.
+    pub fn assume(&mut self, role: Role) {
+        self.is_learner = role == Role::Learner;
+        if role.known_end() > self.head.number {
+            self.distrust_disk();
+        }
+    }
+
     /// Marks the disk as outdated or lost, which makes the replica quiet.
     pub fn distrust_disk(&mut self) {
         (self.promises.quiet_until, self.promised) = (UNKNOWN, true);
     }
 
     pub(super) fn is_welcome(&self) -> bool {
-        self.welcomed() >= self.committee.quorum
+        !self.is_learner && self.welcomed() >= self.committee.quorum
     }
 
     pub(super) fn welcomed(&self) -> usize {

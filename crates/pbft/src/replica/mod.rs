@@ -56,6 +56,8 @@ struct Peer {
 pub struct Replica {
     committee: Committee,
     own: usize,
+    /// See [`crate::Role::Learner`].
+    is_learner: bool,
     now_ms: u64,
     promises: disk::Promises,
     /// Whether the promises have changed since they were written to disk.
@@ -86,6 +88,7 @@ impl Replica {
         peers[config.own].welcomed = true;
         Self {
             own: config.own,
+            is_learner: false,
             now_ms: 0,
             promises: disk::Promises::new(config.base),
             promised: false,
@@ -212,6 +215,9 @@ impl Replica {
 
     /// Puts a message of its own into the log.
     fn log(&mut self, said: Said) -> Option<Digest> {
+        if self.is_learner {
+            return None;
+        }
         let (messages, _) = pack(vec![LogMessage { said: Some(said) }]);
         self.submit(self.now_ms, self.seal(self.now_ms, messages))
     }
@@ -321,7 +327,7 @@ impl Replica {
                 .messages
                 .push((To::Member(from), Message::Votes(commits)));
         }
-        if !challenge.is_empty() {
+        if !challenge.is_empty() && !self.is_learner {
             self.welcome(from, &challenge);
         }
     }

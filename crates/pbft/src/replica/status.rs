@@ -32,7 +32,11 @@ impl Replica {
     fn trouble(&self) -> Option<String> {
         let (total, quorum) = (self.peers.len(), self.committee.quorum);
         let (view, reached) = (self.promises.view, self.reached().min(self.welcomed()));
-        Some(if reached < quorum {
+        Some(if self.is_learner {
+            "catching up: this node has new keys, and needs a peer that has read the change of the \
+             rules"
+                .to_owned()
+        } else if reached < quorum {
             format!(
                 "waits for {} more: {reached} of {total} members reached, {quorum} needed",
                 quorum - reached

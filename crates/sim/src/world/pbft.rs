@@ -12,7 +12,7 @@ mod links;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_pbft::{Config, Digest, MemoryDisk, Message, Replica, known_end};
+use quorate_pbft::{Config, Digest, MemoryDisk, Message, Replica, Role};
 use quorate_protocol::Rules;
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::KeyRole;
@@ -159,9 +159,11 @@ impl World {
 
     fn enter_instance(&mut self, place: usize, base: Head, view_timeout_ms: u64) -> Option<()> {
         let machine = &self.places[place];
-        let engine = machine.engine().filter(|it| it.is_member())?;
+        let engine = machine.engine()?;
         let rules = engine.state().rules().clone();
-        let held = known_end(engine.position(), &rules, machine.keys.rules());
+        let latest = machine.keys.rules();
+        let role = Role::of(engine.is_member(), engine.position(), &rules, latest)
+            .filter(|it| *it != Role::Learner || machine.pbft.disks.contains_key(&base))?;
         let members = self.committee(&rules);
         let key = machine.keys.key(machine.member, KeyRole::Node).clone();
         let mut replica = Replica::new(Config {
@@ -176,15 +178,13 @@ impl World {
         });
         let host = &mut self.places[place].pbft;
         replica.replay(host.disks.entry(base).or_default().records().to_vec());
-        if held > replica.head().number {
-            replica.distrust_disk();
-        }
+        replica.assume(role);
         host.instance = Some(Box::new(Instance {
             replica,
             rules,
             base,
             members,
-            held,
+            held: role.known_end(),
             started_ms: self.now,
             step_at: None,
             early: Vec::new(),

@@ -79,7 +79,8 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
         view_timeout_ms: 2_000,
         observer: Arc::new(|_, _| ()),
     }));
-    pbft.enter(&home.rules, Head::first(home.rules.cluster_id()), 0)
+    let role = quorate_log::pbft::Role::Voter { known_end: 0 };
+    pbft.enter(&home.rules, Head::first(home.rules.cluster_id()), role)
         .map_err(Failure::failed)?;
     let socket = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
     let socket = socket.map_err(|error| {

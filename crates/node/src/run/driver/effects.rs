@@ -166,12 +166,11 @@ impl Driver {
     fn follow_rules(&mut self) {
         let state = self.engine.state();
         self.ports.rules.learn(state.rules());
-        self.ports
-            .switch
-            .follow(&self.engine, &self.ports.rules.get());
+        let rules = self.ports.rules.get();
+        self.ports.switch.follow(&self.engine, &rules);
         let next = state.changing().map(|change| change.rules.clone());
         let owners = Ownership {
-            rules: self.ports.rules.get(),
+            rules,
             next,
             is_current: self.engine.is_in_service(),
         };

@@ -60,8 +60,7 @@ impl Draw {
     }
 }
 
-/// Trims the changes of the rules, so that each committee tolerates its liars and members replace
-/// their keys one at a time.
+/// Trims the changes of the rules, so that each committee tolerates its liars.
 pub(super) fn trim_changes(
     nodes: usize,
     liars: &BTreeMap<usize, LiarKind>,
@@ -78,8 +77,7 @@ pub(super) fn trim_changes(
         else {
             continue;
         };
-        let first = renew.iter().copied().find(|it| members.contains(it));
-        renew.retain(|it| Some(*it) == first || !members.contains(it) && !liars.contains_key(it));
+        renew.retain(|it| members.contains(it) || !liars.contains_key(it));
         members.extend(renew.iter());
         let staying = members.iter().filter(|it| !remove.contains(it));
         let lying = staying.clone().filter(|it| liars.contains_key(it));
