@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::{Effect, Event, OperatorAct};
 use quorate_protocol::statement::{RequestBody, VoteBody};
 use quorate_protocol::wire::RequestAct;
+use quorate_protocol::wire::board_event::Event as Happened;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::{Domain, NodeId, TxId, Value};
 
@@ -97,6 +98,13 @@ impl Invariant for Approved {
             {
                 if let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|it| it.op.as_ref()) {
                     return self.recorded(*view, &signed.statement);
+                }
+                // New keys count afresh, and the log accepts no answer of the old keys again.
+                for event in &entry.events {
+                    if let Some(Happened::RulesChanged(changed)) = &event.event {
+                        let has_left = |by: &NodeId| changed.left.contains(&by.to_string());
+                        self.counters.retain(|(_, by, ..), _| !has_left(by));
+                    }
                 }
             }
             _ => {}

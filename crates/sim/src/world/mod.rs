@@ -531,6 +531,10 @@ impl World {
                 Some(fate) => self.meet(index, effect, fate),
                 None => self.carry_out(index, effect, 0),
             }
+            // A node that leaves its branch exits, and carries out no further effect.
+            if self.places[index].engine.is_none() {
+                return;
+            }
         }
         // A process that is doomed dies before the disk has caught up.
         if self.places[index].doom.is_none_or(|doom| doom.effects > 0) {
