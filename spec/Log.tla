@@ -18,13 +18,14 @@ EmptyLog ==
      approvals |-> {},     \* Pairs of a member and a request.
      counters  |-> <<>>,   \* The counter of the last answer, by member and tx_id.
      releases  |-> {},     \* The releases in force.
-     history   |-> {}]     \* Every outcome and release that this log has ever had.
+     history   |-> {}]     \* Every outcome, release and prefix that this log has ever had.
 
 Ids(s) == DOMAIN s.ballots
 Active(s) == Members(s.rules) \ s.banned
 IsAtRest(s, id) == DueMoves(s.ballots[id], Active(s)) = {}
 ProposedAs(s, id) == {p.value : p \in {q \in Range(s.proposals) : q.id = id}}
 ReleasesOf(s, id) == {r \in s.releases : r.id = id}
+Facts(s, kinds) == {it \in s.history : "kind" \in DOMAIN it /\ it.kind \in kinds}
 
 \* Keys that have left the rules count for nothing, even in a ballot of their own epoch.
 HasQuorum(s, statement, rules) == IsQuorum(Signers(statement) \cap Members(s.rules), rules)

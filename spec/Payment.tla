@@ -13,6 +13,9 @@ IsObsolete(s, id) ==
 WithNextNonce(s, id, b) ==
     [Store(s, id, [b EXCEPT !.nonce = s.nextNonce]) EXCEPT !.nextNonce = @ + 1]
 
+\* A head covers the whole log before it. For a change of rules, the earlier outcomes matter.
+Prefix(s, id) == [kind |-> "prefix", id |-> id, outcomes |-> Facts(s, {"decision", "abort"})]
+
 \* Row 10, the point of no return. A change of rules takes a nonce only on Ethereum.
 Reserve(s, id) ==
     LET b == [s.ballots[id] EXCEPT !.state = "SUBMITTED"]
@@ -21,7 +24,8 @@ Reserve(s, id) ==
             /\ ~IsObsolete(s, id)
             /\ Rule("MoveBeforeNonce", IsAtRest(s, id))
             /\ Rule("NoNonceDuringChange", s.changing = NoId),
-            [next EXCEPT !.changing = IF id.change THEN id ELSE @])
+            IF id.change THEN [next EXCEPT !.changing = id, !.history = @ \cup {Prefix(s, id)}]
+            ELSE next)
 
 \* The decision certificate or the abort proof enters the log.
 Prove(s, id) ==

@@ -79,12 +79,22 @@ OneBranchSigns ==
 -----------------------------------------------------------------------------
 (* The last properties hold only while the chain undoes no final block.      *)
 
+\* The chain has not decided a ballot that failed because its nonce was taken or the rules changed.
+\* Another branch of a fork can still pay that ballot, so the failure counts once t of the
+\* ballot's own trustees show it.
 ResultIsTrue ==
-    EveryBallot(LAMBDA s, id, b : b.nonce # NoNonce /\ b.state # "SUBMITTED" =>
-        (b.state = "CONFIRMED" <=> \E k \in Paid : HasPayload(chain[k], id, b.value)))
+    EveryBallot(LAMBDA s, id, b :
+        LET isPaid == \E k \in Paid : HasPayload(chain[k], id, b.value)
+            agreeing == {n \in Honest : BallotOrNew(log[n], id).state = "FAILED"}
+        IN /\ b.state = "CONFIRMED" /\ b.nonce # NoNonce => isPaid
+           /\ b.state = "FAILED" /\ isPaid =>
+                  /\ b.outcome \notin {"REVERTED", "CANCELLED"}
+                  /\ Keeps("FailureIsShared") /\ ~IsQuorum(agreeing \cup Liars, b.rules))
 
 \* A payment never waits for the signatures of former owners, or the reports of former members.
+\* Only a payment that t members hold counts, because no node signs on the losing branch of a fork.
 NoStrandedPayment ==
-    EveryBallot(LAMBDA s, id, b : cluster.ethereum /\ b.state = "SUBMITTED" =>
-        b.rules = s.rules /\ (b.nonce >= Len(chain) => b.rules = Owners))
+    EveryBallot(LAMBDA s, id, b :
+        cluster.ethereum /\ b.state = "SUBMITTED" /\ IsHeld(s, OutcomeOf(id, b)) =>
+            b.rules = s.rules /\ (b.nonce >= Len(chain) => b.rules = Owners))
 =============================================================================

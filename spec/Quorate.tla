@@ -13,6 +13,13 @@ VARIABLES
     forgotten   \* forgotten[n] is the part of signed[n] that was lost with a disk.
 vars == <<cluster, signed, chain, log, abandoned, forgotten>>
 
+\* t members may have signed a head that covers this outcome, release or prefix.
+IsHeld(s, fact) ==
+    IsQuorum(Liars \cup {m \in Honest : fact \in log[m].history \/ fact \in abandoned[m]}, s.rules)
+
+\* The certificate of a change is not enough, because the store can copy it to any branch.
+IsChangeHeld(s, id) == Rule("ChangeIsHeld", \E p \in Facts(s, {"prefix"}) : p.id = id /\ IsHeld(s, p))
+
 Apply(s, e) ==
     CASE e.op = "vote"    -> RecordVote(s, e.by, e.vote)
       [] e.op = "exclude" -> Exclude(s, e.member)
@@ -33,7 +40,7 @@ Apply(s, e) ==
               [] e.op = "give up"   -> GiveUp(s, e.id, e.operators)
               [] e.op = "renew"     -> Renew(s, e.id)
               [] e.op = "conclude"  -> Conclude(s, e.id, e.outcome)
-              [] e.op = "enact"     -> Enact(s, e.id)
+              [] e.op = "enact"     -> {next \in Enact(s, e.id) : IsChangeHeld(s, e.id)}
               [] e.op = "supersede" -> Supersede(s, e.id)
 
 RECURSIVE ApplyAll(_, _)
@@ -51,10 +58,6 @@ IsSettled(s) ==
 (* What an honest node signs. The code is in crates/engine/src/engine.       *)
 
 Journal(n, kinds) == {it \in signed[n] \ forgotten[n] : it.kind \in kinds}
-
-\* t members may have signed a head that covers this outcome or release.
-IsHeld(s, fact) ==
-    IsQuorum(Liars \cup {m \in Honest : fact \in log[m].history \/ fact \in abandoned[m]}, s.rules)
 
 MayVote(n, vote) ==
     LET Differs(old) == old.kind = "vote" /\ old.id = vote.id /\ old.choice # vote.choice

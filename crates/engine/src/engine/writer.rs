@@ -371,6 +371,9 @@ impl Engine {
         let due = earlier(due, other.then_some(stalls));
         // Each batch processes some of the overdue ballots, even if it has no messages.
         let due = earlier(due, state.has_overdue().then_some(stalls));
+        // New rules wait for heads in the log.
+        let awaits_holders = state.awaits_holders();
+        let due = earlier(due, state.would_enact(&news).then_some(stalls));
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
             let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
             let next = state.next_alarm_ms(passed);
@@ -396,7 +399,7 @@ impl Engine {
             writer.rests = Some(Rests {
                 position: state.head().number,
                 arrived: writer.backlog.arrived,
-                heard: (lags || rung.is_some_and(|at_ms| at_ms <= now.wall_ms))
+                heard: (lags || awaits_holders || rung.is_some_and(|at_ms| at_ms <= now.wall_ms))
                     .then_some(writer.heard),
                 until_mono: next.unwrap_or(0),
             });
@@ -404,7 +407,7 @@ impl Engine {
             return;
         }
         let mut messages = Vec::new();
-        if rings || state.certain_ms().is_none_or(|at_ms| at_ms < now.wall_ms) {
+        if rings || awaits_holders || state.certain_ms().is_none_or(|at_ms| at_ms < now.wall_ms) {
             let heads = news.into_iter();
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | proposed | one member | `rules:<epoch>:<try>` takes votes for the document's digest, and abstentions |
 //! | SUBMITTED | t votes, the settle window | no other ballot gets a nonce |
-//! | enacted | the certificate, on Ethereum CONFIRMED; no other ballot is SUBMITTED | the new rules hold, and keys that they lack count for nothing |
+//! | enacted | the certificate, on Ethereum CONFIRMED; no other ballot is SUBMITTED; the heads of t members | the new rules hold, and keys that they lack count for nothing |
 //!
 //! Every ballot that has a nonce is therefore finished by the members that decided it. A ballot
 //! without a nonce continues under its own rules if it can, and is superseded otherwise (row 16).
@@ -332,7 +332,7 @@ impl LogState {
             member.accusations.clear();
             member.further_accusations.clear();
         }
-        (self.rules, self.changing) = (Arc::new(next), None);
+        (self.rules, self.changing, self.holders) = (Arc::new(next), None, None);
         self.proposals.clear();
         step.event(Some(&tx_id), Event::RulesChanged(changed));
         Ok(Effect::Changed)

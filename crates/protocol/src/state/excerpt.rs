@@ -71,6 +71,7 @@ impl LogState {
             ahead: BTreeMap::new(),
             proposals: BTreeMap::new(),
             changing: None,
+            holders: None,
             wishes: BTreeMap::new(),
             ..*self
         }

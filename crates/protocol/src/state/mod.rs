@@ -30,6 +30,7 @@ mod custody;
 mod epochs;
 mod excerpt;
 mod follow;
+mod holders;
 mod members;
 mod moves;
 mod overdue;
@@ -75,7 +76,8 @@ pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
 pub use upgrade::{
-    FIRST_PROTOCOL, WITH_CURRENT_OBSERVERS, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS, WITH_STEPS,
+    FIRST_PROTOCOL, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS,
+    WITH_SETTINGS, WITH_STEPS,
 };
 
 /// The most unstarted ballots that a trustee may have open.
@@ -222,6 +224,8 @@ pub struct LogState {
     proposals: BTreeMap<NodeId, Proposal>,
     /// The change of rules that is decided, and neither in force nor failed.
     changing: Option<TxId>,
+    /// Who holds the log up to that change.
+    holders: Option<holders::Holders>,
     custody: Custody,
     /// Each member's latest request to move the log, with its time.
     wishes: BTreeMap<NodeId, (u64, StoreKind)>,
@@ -242,6 +246,7 @@ impl LogState {
             ahead: BTreeMap::new(),
             proposals: BTreeMap::new(),
             changing: None,
+            holders: None,
             custody: Custody {
                 store: None,
                 base: Head::first(rules.cluster_id()),

@@ -104,6 +104,9 @@ impl LogState {
                 break;
             }
         }
+        if let Some(holders) = &mut self.holders {
+            holders.add_segment(self.head);
+        }
         applied
     }
 
@@ -119,15 +122,19 @@ impl LogState {
             touched: BTreeSet::new(),
             members: false,
         };
-        self.tell_time(&batch, &mut step);
+        let heads = self.heads_in(&batch, verifier);
+        self.tell_time(&heads, &mut step);
         for message in &batch.messages {
             if let Some(said) = &message.said {
                 self.take(said, &mut step);
             }
         }
         self.follow(&mut step);
+        self.count_holders(&heads);
         // The rules change last, so that each segment is applied under one document.
-        if let Some((change, _)) = self.due_change() {
+        if let Some((change, _)) = self.due_change()
+            && !self.awaits_holders()
+        {
             let tx_id = change.tx_id.to_string();
             self.order(Op::Enact(EnactOp { tx_id }), &mut step);
             self.follow(&mut step);
@@ -139,19 +146,22 @@ impl LogState {
         applied.messages.extend(batch.messages);
     }
 
-    fn tell_time(&mut self, batch: &Read, step: &mut BatchContext<'_>) {
-        let heads: Vec<Signed<HeadBody>> = batch
+    fn heads_in(&self, batch: &Read, verifier: &dyn Verifier) -> Vec<Signed<HeadBody>> {
+        batch
             .messages
             .iter()
             .filter_map(|message| match &message.said {
-                Some(Said::Head(head)) => open(head, &self.rules, step.verifier).ok(),
+                Some(Said::Head(head)) => open(head, &self.rules, verifier).ok(),
                 _ => None,
             })
-            .collect();
+            .collect()
+    }
+
+    fn tell_time(&mut self, heads: &[Signed<HeadBody>], step: &mut BatchContext<'_>) {
         let number = self.head.number;
         let now_ms = self
             .clocks
-            .tell(number, self.time_ms, step.written_ms, &heads, &self.rules);
+            .tell(number, self.time_ms, step.written_ms, heads, &self.rules);
         if now_ms < self.time_ms {
             self.ballots.recall_until(u64::MAX, usize::MAX);
             step.touched.extend(self.ballots.resident.keys().cloned());

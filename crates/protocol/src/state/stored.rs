@@ -11,6 +11,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use super::ballots::{Alarms, Ballots};
 use super::clocks::Clocks;
 use super::custody::{Custody, StoreKind};
+use super::holders::Holders;
 use super::requests::Requests;
 use super::{Ban, LogState, MemberState, Proposal};
 use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
@@ -27,7 +28,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v5\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v6\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -322,7 +323,7 @@ macro_rules! structures {
 
 structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
-        head, clocks, ahead, proposals, changing, custody, wishes, protocol, requests;
+        head, clocks, ahead, proposals, changing, holders, custody, wishes, protocol, requests;
     Requests: by_id, alarms, counts;
     Requested: all, counters, release;
     Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,
@@ -331,6 +332,7 @@ structures! {
     Release: digest, ballot, value, segment;
     Custody: store, base;
     Head: number, digest;
+    Holders: subject, recent, members;
     Clocks: heads, moved;
     MemberState: ban, reputation, generation, total_votes, latest_vote_ms, violations, absences,
         unstarted, accusations, further_accusations, boot, protocol;

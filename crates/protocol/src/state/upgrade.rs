@@ -27,6 +27,9 @@ pub const WITH_CURRENT_OBSERVERS: u32 = 7;
 /// The version from which a batch processes only a limited number of overdue finished ballots.
 pub const WITH_STEPS: u32 = 7;
 
+/// The version from which new rules wait until the log shows that t members hold their decision.
+pub const WITH_HELD_CHANGES: u32 = 8;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

@@ -137,6 +137,13 @@ impl LogState {
             return format!("{why}; it waits until {change} has changed the rules, or has failed");
         }
         let threshold = ballot.rules.threshold();
+        let is_change = self.changing.as_ref() == Some(&ballot.tx_id);
+        if is_change && self.awaits_holders() && self.due_change().is_some() {
+            return format!(
+                "{why}; the new rules wait until {threshold} trustees confirm that they hold this \
+                 node's replicated log"
+            );
+        }
         match ballot.state {
             BallotState::Collecting => {
                 let votes = match tally.first() {

@@ -3,6 +3,7 @@
 
 mod custody;
 mod epochs;
+mod holders;
 mod overdue;
 mod reports;
 mod requests;

@@ -1,0 +1,79 @@
+//! Keeps new rules from taking effect on a branch of the log that fewer than t members hold.
+//!
+//! A decision certificate names no place in the log, so a store can copy the certificate of a change
+//! to another branch. With the new members, that branch could have a quorum that knows nothing of
+//! the outcomes that the old members have signed, and could pay a ballot that has an abort proof.
+//! An epoch therefore ends only after the log shows that t of its members hold the decided change.
+
+use std::collections::BTreeSet;
+
+use super::{LogState, WITH_HELD_CHANGES};
+use crate::ids::{NodeId, TxId};
+use crate::segment::Head;
+use crate::statement::SignedHead;
+
+/// How many segments a head may lag. A member whose head comes too late signs another within 10 s.
+const RECENT: usize = 256;
+
+/// The members that hold the log up to a decided change of the rules.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Holders {
+    /// The change, and how many nonces were reserved. The count starts again if either differs.
+    pub(super) subject: (TxId, u64),
+    /// The latest segments since the count started.
+    pub(super) recent: Vec<Head>,
+    /// The members that have signed a head for such a segment.
+    pub(super) members: BTreeSet<NodeId>,
+}
+
+impl Holders {
+    pub(super) fn add_segment(&mut self, head: Head) {
+        self.recent.truncate(RECENT - 1);
+        self.recent.insert(0, head);
+    }
+
+    /// The holders, together with those that these heads add.
+    fn with(&self, heads: &[SignedHead]) -> BTreeSet<NodeId> {
+        let holding = heads.iter().filter(|head| {
+            self.recent.contains(&Head {
+                number: head.body.number,
+                digest: head.body.segment_digest,
+            })
+        });
+        let signers = holding.map(|head| &head.node_id);
+        signers.chain(&self.members).cloned().collect()
+    }
+}
+
+impl LogState {
+    /// Counts the heads of a batch, after the rest of that batch has been applied.
+    pub(super) fn count_holders(&mut self, heads: &[SignedHead]) {
+        let change = self.changing.clone();
+        let subject = change
+            .filter(|_| self.protocol >= WITH_HELD_CHANGES)
+            .map(|tx_id| (tx_id, self.reservations));
+        match &mut self.holders {
+            Some(it) if Some(&it.subject) == subject.as_ref() => it.members = it.with(heads),
+            holders => {
+                *holders = subject.map(|subject| Holders {
+                    subject,
+                    recent: Vec::new(),
+                    members: BTreeSet::new(),
+                });
+            }
+        }
+    }
+
+    /// Whether the log still needs heads for a decided change.
+    pub fn awaits_holders(&self) -> bool {
+        let holders = self.holders.as_ref();
+        holders.is_some_and(|it| it.members.len() < self.rules.threshold())
+    }
+
+    /// Whether these heads are all that new rules still wait for.
+    pub fn would_enact(&self, heads: &[SignedHead]) -> bool {
+        let holders = self.holders.as_ref().filter(|_| self.awaits_holders());
+        holders.is_some_and(|it| it.with(heads).len() >= self.rules.threshold())
+            && self.due_change().is_some()
+    }
+}
