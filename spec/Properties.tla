@@ -80,8 +80,8 @@ OneBranchSigns ==
 (* The last properties hold only while the chain undoes no final block.      *)
 
 \* The chain has not decided a ballot that failed because its nonce was taken or the rules changed.
-\* Another branch of a fork can still pay that ballot, so the failure counts once t of the
-\* ballot's own trustees show it.
+\* Another branch of a fork can still pay that ballot, so the failure counts once t trustees
+\* show it, under both the ballot's rules and the current rules.
 ResultIsTrue ==
     EveryBallot(LAMBDA s, id, b :
         LET isPaid == \E k \in Paid : HasPayload(chain[k], id, b.value)
@@ -89,7 +89,8 @@ ResultIsTrue ==
         IN /\ b.state = "CONFIRMED" /\ b.nonce # NoNonce => isPaid
            /\ b.state = "FAILED" /\ isPaid =>
                   /\ b.outcome \notin {"REVERTED", "CANCELLED"}
-                  /\ Keeps("FailureIsShared") /\ ~IsQuorum(agreeing \cup Liars, b.rules))
+                  /\ Keeps("FailureIsShared")
+                  /\ \E rules \in {b.rules, s.rules} : ~IsQuorum(agreeing \cup Liars, rules))
 
 \* A payment never waits for the signatures of former owners, or the reports of former members.
 \* Only a payment that t members hold counts, because no node signs on the losing branch of a fork.
