@@ -33,6 +33,8 @@ pub(super) struct Approved {
     signed: BTreeSet<(usize, TxId)>,
     /// The highest counter in the log, by view, member and request.
     counters: BTreeMap<(usize, NodeId, TxId, u64), u64>,
+    /// The time of the last entry.
+    time_ms: u64,
 }
 
 impl Invariant for Approved {
@@ -96,6 +98,12 @@ impl Invariant for Approved {
             Happening::Entry { view, entry }
                 if honest_store(world) && !world.plan().has_lying_store() =>
             {
+                // An expired request can be made again if the log's time goes back.
+                let before_ms = std::mem::replace(&mut self.time_ms, entry.time_ms);
+                if entry.time_ms < before_ms {
+                    self.counters
+                        .retain(|(.., expires_ms), _| *expires_ms > before_ms);
+                }
                 if let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|it| it.op.as_ref()) {
                     return self.recorded(*view, &signed.statement);
                 }

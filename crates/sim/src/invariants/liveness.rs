@@ -23,8 +23,6 @@ const START_MS: u64 = 10_000;
 /// Every ballot that can end does end.
 #[derive(Default)]
 pub(super) struct Liveness {
-    /// When the chain last took something back.
-    undone_ms: Option<u64>,
     /// When each machine's process last started.
     started: BTreeMap<usize, u64>,
 }
@@ -35,16 +33,12 @@ impl Invariant for Liveness {
     }
 
     fn watches(&self) -> &'static [Sort] {
-        &[Sort::Undone, Sort::Started]
+        &[Sort::Started]
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
-        match what {
-            Happening::Undone(_) => self.undone_ms = Some(world.now_ms()),
-            Happening::Started { place } => {
-                self.started.insert(*place, world.now_ms());
-            }
-            _ => {}
+        if let Happening::Started { place } = what {
+            self.started.insert(*place, world.now_ms());
         }
         Ok(())
     }
@@ -102,9 +96,7 @@ impl Invariant for Liveness {
             if let Some(due) = state.due(ballot, state.time_ms()).ops.first() {
                 return Err(format!("{} waits for {due:?}", ballot.tx_id));
             }
-            let fine = self
-                .judge(world, ballot)
-                .and_then(|()| decided(world, ballot));
+            let fine = Self::judge(world, ballot).and_then(|()| decided(world, ballot));
             fine.map_err(|why| {
                 format!(
                     "{} is {:?} ({}): {why}",
@@ -117,7 +109,7 @@ impl Invariant for Liveness {
 }
 
 impl Liveness {
-    fn judge(&self, world: &World, ballot: &Ballot) -> Result<(), String> {
+    fn judge(world: &World, ballot: &Ballot) -> Result<(), String> {
         if !is_final(ballot.state) {
             return Err("it never reaches a final state".into());
         }
@@ -164,7 +156,7 @@ impl Liveness {
                 // Of a Safe only final blocks count, and the world waits until that is noticed.
                 let pays = world.safe().is_some();
                 let noticed = |at| world.now_ms() >= at + NOTICED_MS;
-                if !pays && !self.undone_ms.is_none_or(noticed) {
+                if !pays && !world.undone_ms.is_none_or(noticed) {
                     return Ok(());
                 }
                 // An approval for an earlier nonce may have paid it.

@@ -25,6 +25,8 @@ const SLOW_TRY: usize = 3;
 #[derive(Default)]
 pub(super) struct Single {
     requested: BTreeSet<TxId>,
+    /// When new rules last lowered the threshold. A request may have had t approvals only since then.
+    lowered_ms: u64,
 }
 
 impl Invariant for Single {
@@ -43,12 +45,18 @@ impl Invariant for Single {
             _ => return Ok(()),
         };
         for event in &entry.events {
+            if let Some(Event::RulesChanged(_)) = &event.event
+                && let Some(before) = world.rules().previous()
+                && before.threshold() > world.rules().threshold()
+            {
+                self.lowered_ms = world.now_ms();
+            }
             if let Some(Event::RequestChanged(changed)) = &event.event {
                 self.requested.extend(TxId::new(&event.tx_id));
                 changed
                     .request
                     .iter()
-                    .try_for_each(|it| in_time(world, it))?;
+                    .try_for_each(|it| in_time(world, it, self.lowered_ms))?;
             }
         }
         Ok(())
@@ -88,10 +96,10 @@ fn may_have_rival(world: &World, request: &Request) -> bool {
         && values.collect::<BTreeSet<_>>().len() > 1
 }
 
-fn in_time(world: &World, request: &Request) -> Result<(), String> {
+fn in_time(world: &World, request: &Request, lowered_ms: u64) -> Result<(), String> {
     let is_honest = |name: &&String| NodeId::new(name).is_ok_and(|it| !world.is_liar_id(&it));
     let is_neglected = request.state() == RequestState::Expired
-        && world.now_ms() > world.plan().calm_ms + PAID_WITHIN_MS
+        && world.now_ms() > world.plan().calm_ms.max(lowered_ms) + PAID_WITHIN_MS
         && request.tries.len() < SLOW_TRY
         && request.approved_by.iter().filter(is_honest).count() >= world.rules().threshold();
     match is_neglected && is_asked(world) && !may_have_rival(world, request) {

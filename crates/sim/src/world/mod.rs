@@ -121,6 +121,8 @@ pub struct World {
     events: u64,
     fingerprint: u64,
     calm: bool,
+    /// When the chain last took something back.
+    pub(crate) undone_ms: Option<u64>,
     /// Members that lost data from their disks. Whatever they signed that never reached the log is
     /// gone. If the store has lost data too, nothing may remain of what they signed.
     forgetful: BTreeSet<usize>,
@@ -171,6 +173,7 @@ impl World {
             events: 0,
             fingerprint: plan.seed,
             calm: false,
+            undone_ms: None,
             split: false,
             once_more: None,
             story,
@@ -297,6 +300,14 @@ impl World {
         // What was undone is noticed in the end.
         let broken_ms = self.safe.as_ref().and_then(SafeChain::broken_ms);
         if broken_ms.is_some_and(|at| self.now < at + NOTICED_MS) {
+            return false;
+        }
+        // A node that could not reach the chain until the faults ended needs one more look.
+        let looking = |at| at + NOTICED_MS..self.plan.calm_ms + NOTICED_MS / 2;
+        if self
+            .undone_ms
+            .is_some_and(|at| looking(at).contains(&self.now))
+        {
             return false;
         }
         let alive = self.is_live();

@@ -22,7 +22,10 @@ impl World {
     pub(super) fn tell_change(&mut self, change: &Change) {
         match change {
             Change::Mined(mined) => self.judge(&Happening::Mined(mined)),
-            Change::Undone(mined) => self.judge(&Happening::Undone(mined)),
+            Change::Undone(mined) => {
+                self.undone_ms = Some(self.now);
+                self.judge(&Happening::Undone(mined));
+            }
         }
     }
 
