@@ -48,6 +48,10 @@ const ALERT_AGAIN: Duration = Duration::from_secs(60);
 /// How many entries the engine may be ahead of `log.db`. Those entries stay in memory.
 const AHEAD: u64 = 2 * RECENT as u64;
 
+/// What a new member of PBFT waits for before it can ask for segments.
+const UNCONFIRMED: &str = "too few peers confirm that the rules or the store changed there. Start \
+    the nodes of the previous members, or see \"Change the members\" in docs/pbft.md";
+
 /// Why the log cannot be fed any more.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
@@ -275,9 +279,7 @@ impl Follower {
             && !answers
             && let Some(base) = bases.iter().max().filter(|base| base.number >= next)
         {
-            let how = "too few peers confirm that the rules or the store changed there. Start the \
-                       nodes of the previous members, or see \"Change the members\" in docs/pbft.md";
-            self.tell(next, base.number, how);
+            self.tell(next, base.number, UNCONFIRMED);
         }
         // PBFT's replica may be behind, and catches up by itself.
         if !answers || is_pbft {
@@ -353,7 +355,9 @@ impl Follower {
     /// Fetches and feeds the segments from `next` up to the head `before`.
     async fn download(&self, mut next: u64, before: Head) -> Result<u64, Ended> {
         let tell = move |how: String| self.tell(next, before.number, &how);
-        if self.lacks.borrow().is_none() {
+        // The reason why the last attempt failed stays visible during this one.
+        let shown = self.lacks.borrow().clone();
+        if shown.is_none_or(|it| it.ends_with(UNCONFIRMED)) {
             tell("the node is asking its peers for them".to_owned());
         }
         let mut download = Download::new(&self.data_dir, next, before)?;
