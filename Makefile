@@ -144,11 +144,11 @@ mutants: ## Check that the simulator and the PBFT tests find every deliberately 
 	tools/mutants
 	tools/pbft-mutants
 
-# How long to fuzz each of the five targets, in seconds on one core.
+# How long to fuzz each of the six targets, in seconds on one core.
 FUZZ_SECONDS ?= 60
 
 .PHONY: fuzz
-fuzz: ## Fuzz decoders, statements, rules, proofs and engines for a minute each (FUZZ_SECONDS)
+fuzz: ## Fuzz decoders, statements, rules, proofs, engines and spreadsheets for a minute each (FUZZ_SECONDS)
 	@tools/setup fuzz
 	tools/fuzz $(FUZZ_SECONDS)
 
@@ -271,6 +271,11 @@ spreadsheet: ## Pay a spreadsheet of 200 rows on geth, with one row tampered wit
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_rows
 
+.PHONY: libreoffice
+libreoffice: ## Have LibreOffice Calc save 200 workbooks of payments, and read them (needs soffice)
+	@tools/setup build
+	cargo test --workspace --locked --test sheet -- --ignored libreoffice
+
 .PHONY: bridge-load
 bridge-load: ## Let a watcher catch up on 100,000 blocks, and on 1,000 events in one block
 	@tools/setup test
@@ -299,17 +304,20 @@ load-test: ## Run 1,000 ballots on ten nodes with t = 7 and three liars, and che
 	@tools/setup build
 	cargo test --workspace --locked --test cli -- --ignored --nocapture three_liars_among_ten
 
-# The commit that `make upgrade-test` upgrades from. Set OLD_QUORATE to use an existing binary instead.
+# The commits that `make upgrade-test` upgrades from. Set OLD_QUORATE and LAST_QUORATE to use
+# existing binaries instead.
 OLD_COMMIT := 8165bff
 export OLD_QUORATE ?= $(TARGET)/$(OLD_COMMIT)/target/debug/quorate
 
-$(OLD_QUORATE):
-	mkdir -p $(TARGET)/$(OLD_COMMIT)
-	git archive $(OLD_COMMIT) | tar -x -C $(TARGET)/$(OLD_COMMIT)
-	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --target-dir target -p quorate-cli
+export LAST_QUORATE ?= $(TARGET)/e773596/target/debug/quorate
+
+$(TARGET)/%/target/debug/quorate:
+	mkdir -p $(TARGET)/$*
+	git archive $* | tar -x -C $(TARGET)/$*
+	cd $(TARGET)/$* && cargo build --locked --target-dir target -p quorate-cli
 
 .PHONY: upgrade-test
-upgrade-test: $(OLD_QUORATE) ## Build an earlier version from git, and upgrade clusters of it, one node at a time under load and all at once
+upgrade-test: $(OLD_QUORATE) $(LAST_QUORATE) ## Build earlier versions from git, and upgrade clusters of them, one node at a time under load and all at once
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture after_the_upgrade
 

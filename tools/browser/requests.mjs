@@ -134,7 +134,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   });
 
   await t.test("a spreadsheet is requested whole or not at all, and only matching rows are approved", async () => {
-    const sheet = "ID;Payee;Amount;Asset;Memo\nm-1;acme;10,50;USDC;Paper\nm-2;globex;0.5;ETH;Ink\nm-3;acme;30;USDC;\n";
+    const sheet = "ID;Payee;Amount;Asset;Memo\nm-1;acme;10,50;USDC;Paper\nm-2;globex;0,5;ETH;Ink\nm-3;acme;30;USDC;\n";
     await upload(sheet.replace("globex", "nobody"), "Request its rows");
     await sees("#errors", "row 3, column B");
     await inspect(page, "sheet-errors");
@@ -143,13 +143,28 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await upload(sheet, "Request its rows");
     await sees("h1", "There is nothing to request");
     await upload(`${sheet.replace(";30;", ";31;")}m-4;acme;4;USDC;\n`, "Approve what matches");
-    await sees("#left-out", /m-3The request differs.*m-4No open request/);
+    await sees("#left-out", /m-3.*another value.*31 USDC.*30 USDC.*m-4.*no open request/);
     await sees("#totals", /10.50? USDC/);
     await inspect(page, "sheet");
     await press("Approve 2 requests");
     await follow("Back to the inbox");
     await box("m-3").waitFor();
     assert.equal(await box("m-1").count(), 0);
+  });
+
+  await t.test("a file is read with its own headings, and a doubt must be accepted", async () => {
+    const sheet = "Invoice;Vendor;Amount;Asset;Status\n7;acme;1.111,11;USDC;due\n8;globex;3.000;USDC;due\n9;acme;1.111,11;USDC;due\n";
+    await upload(sheet, "Request its rows");
+    await sees("#errors", "no column named payee");
+    await page.getByLabel("Spreadsheet").setInputFiles({ name: "april.csv", mimeType: "text/csv", buffer: Buffer.from(sheet) });
+    await page.getByLabel("Your heading for payee").fill("Vendor");
+    await press("Request its rows");
+    await sees("#notices", /same payment as acme::9.*read as 3000.*Status/);
+    await inspect(page, "sheet-doubts");
+    assert.equal(await page.locator("form.bar:invalid").count(), 1);
+    await page.getByLabel("I have read the warnings").check();
+    await press("Request 3 payments");
+    await sees("h1", "Requested 3 payments");
   });
 
   await t.test("the history is sorted, filtered and exported", async () => {

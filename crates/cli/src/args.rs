@@ -49,7 +49,7 @@ impl OptionalTxArg {
 }
 
 pub(crate) fn parse_tx_id(text: &str) -> Result<TxId, String> {
-    TxId::new(text).map_err(|e| e.to_string())
+    TxId::new(&quorate_invoice::id::typed(text)).map_err(|e| e.to_string())
 }
 
 pub(crate) fn parse_node_id(text: &str) -> Result<NodeId, String> {

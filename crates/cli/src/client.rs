@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use quorate_client::{ClientPaths, ConnectError, Error};
 use quorate_protocol::{ClusterId, Rules};
+use quorate_review::{Interrupted, Session};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
-    AnswerRequestsRequest, AnswerRequestsResponse, Ballot, CreateRequestsRequest,
-    CreateRequestsResponse, ExplainPolicyRequest, ExplainPolicyResponse, GetAddressBookRequest,
+    Ballot, ExplainPolicyRequest, ExplainPolicyResponse, GetAddressBookRequest,
     GetAddressBookResponse, GetCertificateRequest, GetCertificateResponse, GetPaymentRequest,
     GetPaymentResponse, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse,
     ListPaymentsRequest, ListPaymentsResponse, ListRequest, ListResponse, PauseRequest,
-    PauseResponse, PayloadEncoding, ResumeRequest, ResumeResponse, ReviewRequest, ReviewResponse,
-    SimulateRequest, SimulateResponse, StatusRequest, SubmitRequest, SubmitResponse,
-    SubmitStreamRequest, SubmitStreamResponse, WatchRequest, WatchResponse,
+    PauseResponse, PayloadEncoding, ResumeRequest, ResumeResponse, SimulateRequest,
+    SimulateResponse, StatusRequest, SubmitRequest, SubmitResponse, SubmitStreamRequest,
+    SubmitStreamResponse, WatchRequest, WatchResponse,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
@@ -125,6 +125,27 @@ impl Client {
         answer.map_err(explain_old_node)
     }
 
+    /// The calls for a list of requests.
+    pub(crate) fn session<'a>(
+        &'a self,
+        progress: &'a (dyn Fn(usize, usize) + Sync),
+    ) -> Session<'a> {
+        Session {
+            client: &self.inner,
+            progress,
+        }
+    }
+
+    /// Explains the failure of such a call.
+    pub(crate) fn interrupted<A>(&self, Interrupted { done, error }: Interrupted) -> Outcome<A> {
+        self.explained(Err(error)).map_err(|failure| match done {
+            0 => explain_old_node(failure),
+            _ => failure.hint(format!(
+                "the first {done} are recorded. Repeating the command is safe, and sends the others"
+            )),
+        })
+    }
+
     fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
         explained(&self.endpoint, answer)
     }
@@ -145,12 +166,7 @@ macro_rules! methods {
 }
 
 methods! {
-    /// Says what values would do. Nothing is signed.
-    review: ReviewRequest -> ReviewResponse;
-    /// Brings requests into the replicated log.
-    create_requests: CreateRequestsRequest -> CreateRequestsResponse;
-    /// Approves, declines or withdraws.
-    answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
+
     /// One page of the inbox, the open requests or the history.
     list_payments: ListPaymentsRequest -> ListPaymentsResponse;
     /// The state of the trustee's policy.

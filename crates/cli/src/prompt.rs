@@ -31,7 +31,7 @@ pub(crate) fn or_ask<T: FromStr<Err: Display>>(
     if let Some(given) = given {
         return Ok(given);
     }
-    while !out.is_json() && stdin().is_terminal() {
+    while can_ask(out) {
         out.note(format!("{question} ({flag})"));
         match line() {
             None => break,
@@ -49,6 +49,11 @@ pub(crate) fn or_ask<T: FromStr<Err: Display>>(
     )
 }
 
+/// Whether a person is there to answer. With `--json`, that person would have seen no review.
+pub(crate) fn can_ask(out: Out) -> bool {
+    !out.is_json() && stdin().is_terminal()
+}
+
 /// Asks a question, unless `yes` has answered it.
 ///
 /// # Errors
@@ -57,8 +62,7 @@ pub(crate) fn confirm(out: Out, question: &str, yes: bool) -> Outcome {
     if yes {
         return Ok(());
     }
-    // With --json the review was not shown, so the user would confirm blindly.
-    if out.is_json() || !stdin().is_terminal() {
+    if !can_ask(out) {
         let message = "the command cannot ask for confirmation without a terminal or with --json";
         return Err(Failure::named("NOT_CONFIRMED", message).hint(
             "read the review, which is printed without --json, and then repeat the command with \

@@ -1,74 +1,11 @@
 //! Tests the HTTP gateway with clients that are slow, that disconnect, or that are behind a proxy.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
-use std::process::Stdio;
+use std::io::{BufRead as _, Read as _};
 
 use serde_json::{Value, json};
 
-use crate::common::{Dev, Home, PATIENCE, Running, until_streams};
-
-/// `quorate ui` for the first node.
-struct Ui {
-    _process: Running,
-    address: String,
-    token: String,
-}
-
-impl Ui {
-    fn start(home: &Home) -> Self {
-        let mut command = home.command();
-        command
-            .args(["ui", "--port", "0", "--no-open", "--json"])
-            .stdout(Stdio::piped());
-        let mut process = Running(command.spawn().expect("the binary runs"));
-        let mut line = String::new();
-        let stdout = process.0.stdout.take().expect("a pipe");
-        BufReader::new(stdout).read_line(&mut line).expect("a line");
-        let said: Value = serde_json::from_str(&line).expect("JSON");
-        let text = |name: &str| said[name].as_str().expect("a text").to_owned();
-        let address = text("url").trim_start_matches("http://").to_owned();
-        Self {
-            _process: process,
-            address,
-            token: text("token"),
-        }
-    }
-
-    /// Sends a request, and returns the connection and the head of the answer.
-    fn get(&self, path: &str, headers: &str) -> (BufReader<TcpStream>, String) {
-        self.send("GET", path, headers, "")
-    }
-
-    fn send(
-        &self,
-        method: &str,
-        path: &str,
-        headers: &str,
-        body: &str,
-    ) -> (BufReader<TcpStream>, String) {
-        let mut stream = TcpStream::connect(&self.address).expect("the gateway");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        let (host, length) = (&self.address, body.len());
-        write!(
-            stream,
-            "{method} {path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
-        )
-        .expect("a request");
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
-        while !head.ends_with("\r\n\r\n") {
-            assert!(
-                stream.read_line(&mut head).expect("an answer") > 0,
-                "{head}"
-            );
-        }
-        (stream, head)
-    }
-
-    fn bearer(&self) -> String {
-        format!("Authorization: Bearer {}\r\n", self.token)
-    }
-}
+use crate::common::ui::Ui;
+use crate::common::{Dev, Home, PATIENCE, until_streams};
 
 fn is_ok(head: &str) -> bool {
     head.split(' ').nth(1) == Some("200")

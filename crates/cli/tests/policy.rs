@@ -11,7 +11,7 @@ use crate::common::chain::Chain;
 use crate::common::{Dev, Home, Running, metrics, run, signal, until, until_status};
 use crate::requests::until_requests_work;
 
-const ACME: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
+pub(crate) const ACME: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 const LOOKALIKE: &str = "0x70990000000000000000000000000000000079c8";
 
 const POLICY: &str = r#"
@@ -51,7 +51,7 @@ pub(crate) fn install(home: &Home, dev: &Dev, text: &str) -> String {
     path
 }
 
-fn alone(home: &Home, more: &[&str]) -> Dev {
+pub(crate) fn alone(home: &Home, more: &[&str]) -> Dev {
     let dev = Dev::start(
         home,
         &[&["--nodes", "1", "--threshold", "1"], more].concat(),
@@ -60,7 +60,7 @@ fn alone(home: &Home, more: &[&str]) -> Dev {
     dev
 }
 
-fn request(home: &Home, id: &str, payee: &str, amount: &str) -> String {
+pub(crate) fn request(home: &Home, id: &str, payee: &str, amount: &str) -> String {
     home.vote(&[
         "request",
         id,
@@ -76,7 +76,7 @@ fn request(home: &Home, id: &str, payee: &str, amount: &str) -> String {
 }
 
 #[track_caller]
-fn until_request(home: &Home, id: &str, status: &str) -> Value {
+pub(crate) fn until_request(home: &Home, id: &str, status: &str) -> Value {
     until_status(home, "node1", id, |it| {
         it["requests"][0]["status"] == status
     })["requests"][0]

@@ -233,6 +233,16 @@ async fn the_commands_see_what_a_program_does_over_grpc() {
         }],
         reason: String::new(),
     };
+    home.vote(&["decline", "c"]);
+    let requests = answer.requests.clone();
+    let kept = client.approve_unless_declined(v1::ApproveUnlessDeclinedRequest { requests });
+    let kept = kept
+        .await
+        .expect("an answer")
+        .into_inner()
+        .results
+        .remove(0);
+    assert_eq!(kept.error.expect("a refusal").reason, "DECLINED");
     client.answer_requests(answer).await.expect("an answer");
     let shown = &run(home, "status c")["requests"][0];
     assert_eq!(shown["digest"], hex::encode(&digest));

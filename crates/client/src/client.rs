@@ -144,6 +144,8 @@ methods! {
     create_requests: CreateRequestsRequest -> CreateRequestsResponse;
     /// Approves, declines or withdraws.
     answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
+    /// Approves the requests that this trustee has not declined.
+    approve_unless_declined: ApproveUnlessDeclinedRequest -> ApproveUnlessDeclinedResponse;
     /// One page of the inbox, the open requests or the history.
     list_payments: ListPaymentsRequest -> ListPaymentsResponse;
     /// The requests and the ballots of a transaction id.

@@ -17,7 +17,7 @@ pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent};
-pub use policy::{Consents, Mandate, PolicyRecords, Ruled};
+pub use policy::{Caller, Consents, Mandate, PolicyRecords, Ruled, Trust};
 pub use quorate_protocol::delivery::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
@@ -72,6 +72,8 @@ pub enum Event {
     },
     /// The trustee's policy or address book has changed.
     Mandate(Mandate),
+    /// The CAs of the trustee's clients, or their revocation lists, have been read again.
+    Trust(Trust),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.

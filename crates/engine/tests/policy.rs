@@ -1,7 +1,7 @@
 //! Tests how a trustee's policy and its pause govern its approvals, votes and decisions.
 
 use quorate_engine::policy::{Hold, Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Handed, OperatorAct, Reject, Submit, Wait};
+use quorate_engine::{Caller, Event, Handed, OperatorAct, Reject, Submit, Trust, Wait};
 use quorate_protocol::Choice;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
@@ -62,7 +62,22 @@ fn say(
     of: u64,
 ) -> Result<(), Reject> {
     let said = RequestBody::new(act, tx(&of.to_string()), number(of), NOW + 600 * MINUTE);
-    let call = world.operate(i, OperatorAct::Request(said, client.into()));
+    // An earlier release did not store serial numbers.
+    let serial = if client == "earlier" {
+        Vec::new()
+    } else {
+        client.into()
+    };
+    let call = world.operate(
+        i,
+        OperatorAct::Request(
+            said,
+            Caller {
+                serial,
+                ..client.into()
+            },
+        ),
+    );
     world.run(2_500);
     world.seen().operated[&call].clone()
 }
@@ -153,6 +168,73 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
     assert!(say(&mut world, (0, "cleo"), Approve, 7).is_err());
     world.run(2 * MINUTE);
     assert_eq!(answer(&world, 0, 7), Withdraw);
+}
+
+#[test]
+fn a_decline_stays_until_enough_people_that_count_have_approved() {
+    let approvers = ["ann", "ben", "cleo"].map(String::from).into();
+    let held = only(Verdict::Hold(Hold {
+        approvers,
+        needed: 2,
+        delay_ms: 0,
+    }));
+    let mut world = three(&held);
+    say(&mut world, (0, "ann"), Request, 7).unwrap();
+    say(&mut world, (0, "cleo"), Decline, 7).unwrap();
+    for client in ["dan", "ann"] {
+        let refusal = say(&mut world, (0, client), Approve, 7);
+        assert!(matches!(refusal, Err(Reject::Held(why)) if why.contains("does not count")));
+    }
+    // Nothing of those approvals remains that a looser policy could count.
+    for policy in [only(Verdict::Allow), held] {
+        world.set_policy(0, policy);
+        world.run(2_000);
+        assert_eq!(answer(&world, 0, 7), Decline);
+    }
+    say(&mut world, (0, "ben"), Approve, 7).unwrap_err();
+    assert_eq!(answer(&world, 0, 7), Decline);
+    say(&mut world, (0, "cleo"), Approve, 7).unwrap();
+    assert_eq!(answer(&world, 0, 7), Approve);
+}
+
+#[test]
+fn a_revocation_takes_approvals_back_with_or_without_a_policy() {
+    for i in [0, 2] {
+        let mut world = three(&only(Verdict::Allow));
+        let trust = |world: &mut ByHand, authorities: &[u64], revoked: &str| {
+            let (authorities, revoked) = (
+                authorities.into(),
+                revoked
+                    .split_terminator(' ')
+                    .map(|it| (it.into(), world.wall()))
+                    .collect(),
+            );
+            world.feed(
+                i,
+                Event::Trust(Trust {
+                    authorities,
+                    revoked,
+                }),
+            );
+            world.run(2_000);
+        };
+        let answers = |world: &ByHand| [1, 2, 3].map(|of| answer(world, i, of));
+        trust(&mut world, &[1], "");
+        for (of, client) in [(1, "ann"), (2, "ben"), (3, "earlier")] {
+            say(&mut world, (i, client), Request, of).unwrap();
+            say(&mut world, (i, client), Approve, of).unwrap();
+        }
+        trust(&mut world, &[1, 2], "");
+        assert_eq!(answers(&world), [Approve; 3]);
+        trust(&mut world, &[1, 2], "ben");
+        assert_eq!(answers(&world), [Approve, Withdraw, Withdraw]);
+        trust(&mut world, &[2], "");
+        assert_eq!(answers(&world), [Withdraw; 3]);
+        say(&mut world, (1, "cleo"), Approve, 2).unwrap();
+        assert_eq!(paid(&world), 0);
+        say(&mut world, (i, "dan"), Approve, 2).unwrap();
+        world.until(|world| paid(world) == 1);
+    }
 }
 
 #[test]

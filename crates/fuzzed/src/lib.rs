@@ -7,10 +7,12 @@
 mod frames;
 mod resign;
 mod seeds;
+mod sheets;
 mod targets;
 
 pub use frames::frames;
 pub use seeds::{Seed, seeds};
+pub use sheets::sheets;
 pub use targets::{decoders, proofs, rules, statements};
 
 use quorate_testkit::Cluster;
@@ -19,12 +21,13 @@ use quorate_testkit::Cluster;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All of them.
-pub const TARGETS: [Target; 5] = [
+pub const TARGETS: [Target; 6] = [
     ("decoders", decoders),
     ("statements", statements),
     ("rules", rules),
     ("proofs", proofs),
     ("frames", frames),
+    ("sheets", sheets),
 ];
 
 /// The cluster that the seeds are of: four trustees, three decide.

@@ -26,7 +26,7 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 22] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 23] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -57,6 +57,11 @@ pub(crate) const ROUTES: [(&str, &str, &str); 22] = [
         "post",
         "/v1/requests/answers",
         "RequestService/AnswerRequests",
+    ),
+    (
+        "post",
+        "/v1/requests/approvals",
+        "RequestService/ApproveUnlessDeclined",
     ),
     ("get", "/v1/payments", "RequestService/ListPayments"),
     ("get", "/v1/payments/{tx_id}", "RequestService/GetPayment"),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::{Client, Error};
+use quorate_review::Session;
 use tokio::sync::{OnceCell, Semaphore};
 use tonic::transport::Channel;
 
@@ -59,6 +60,14 @@ impl Node {
             streams: Arc::new(Semaphore::new(MOST_STREAMS)),
             shared: Mutex::default(),
         })
+    }
+
+    /// The calls for a list of requests.
+    pub(crate) fn session(&self) -> Session<'_> {
+        Session {
+            client: &self.client,
+            progress: &|_, _| (),
+        }
     }
 
     /// One call, bytes for bytes.

@@ -46,10 +46,11 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 6] = [
+const BULK_PATHS: [&str; 7] = [
     "/v1/requests",
     "/v1/requests/review",
     "/v1/requests/answers",
+    "/v1/requests/approvals",
     "/review",
     "/confirm",
     "/upload",

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 236] = messages![
+const MESSAGES: [(&str, Again); 239] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -227,6 +227,9 @@ const MESSAGES: [(&str, Again); 236] = messages![
     AnswerRequestsRequest,
     AnswerRequestsResponse,
     AnswerResult,
+    ApproveUnlessDeclinedRequest,
+    ApproveUnlessDeclinedResponse,
+    LimitShare,
     Asset,
     CreateRequestsRequest,
     CreateRequestsResponse,

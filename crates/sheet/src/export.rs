@@ -2,16 +2,35 @@
 
 use quorate_protocol::wire::Payment;
 
+/// The headings of the export.
+pub const EXPORT_COLUMNS: [&str; 12] = [
+    "id",
+    "payee",
+    "payee_name",
+    "asset",
+    "token",
+    "amount",
+    "memo",
+    "approvers",
+    "transaction_hash",
+    "block_number",
+    "block_time",
+    "description",
+];
+
 /// The first line of the export. It starts with a byte-order mark, without which Excel does not
 /// read the file as UTF-8.
 pub fn export_header() -> Vec<u8> {
-    "\u{feff}id,payee,payee_name,asset,token,amount,memo,approvers,transaction_hash,block_number,\
-     block_time,description\r\n"
-        .into()
+    format!("\u{feff}{}\r\n", EXPORT_COLUMNS.join(",")).into()
 }
 
 /// The line of one payment. No cell of it can become a spreadsheet formula.
 pub fn export_row(payment: &Payment) -> Vec<u8> {
+    (export_cells(payment).map(|it| cell(&it)).join(",") + "\r\n").into_bytes()
+}
+
+/// The cells of one payment, in the order of [`EXPORT_COLUMNS`].
+pub fn export_cells(payment: &Payment) -> [String; 12] {
     let block_number = match payment.block_number {
         0 => String::new(),
         number => number.to_string(),
@@ -30,7 +49,7 @@ pub fn export_row(payment: &Payment) -> Vec<u8> {
         &utc(payment.block_time_ms).unwrap_or_default(),
         &payment.description,
     ];
-    (cells.map(cell).join(",") + "\r\n").into_bytes()
+    cells.map(str::to_owned)
 }
 
 /// Quotes a cell if necessary, and puts an apostrophe before a character that would start a

@@ -41,7 +41,7 @@ pub use connection::Connection;
 pub use error::TlsError;
 pub use identity::{Identity, IdentityError, Role, Serial};
 pub use listener::{Counters, Listener, ListenerOptions};
-pub use material::{Expiries, TlsMaterial, TlsPaths};
+pub use material::{ClientAuthorities, Expiries, TlsMaterial, TlsPaths};
 pub use outward::{OutwardExpiries, OutwardPaths, OutwardTls};
 pub use own::OwnCertificate;
 pub use own::{ClientPaths, ClientTls};

@@ -13,13 +13,13 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ServerConfig};
 
 use crate::error::TlsError;
-use crate::identity::{self, Identity, Role};
+use crate::identity::{self, Identity, Role, Serial};
 use crate::own::{ClientTls, H2, OwnCertificate, OwnLeaf, client_side};
 use crate::pki::authority::{AuthorityKind, AuthorityName};
 use crate::pki::inspect::millis;
 use crate::refused::words_of;
 use crate::stamps::{Stamps, stamps};
-use crate::trust::{ambiguous, chain_verifier, provider, read_crls, stray};
+use crate::trust::{ambiguous, chain_verifier, issued_by, provider, read_crls, stray};
 use crate::verifier::PeerVerifier;
 
 /// The files of a node's certificates; the `[mtls]` section of its configuration.
@@ -105,6 +105,34 @@ pub(crate) struct Current {
     /// Our own certificate is revoked: nobody may rely on what is said with it.
     own_revoked: bool,
     pub(crate) expiries: Expiries,
+    client_authorities: ClientAuthorities,
+}
+
+/// The CAs of a trustee's own clients.
+#[derive(Clone, Debug, Default)]
+pub struct ClientAuthorities {
+    /// The public key of each CA (DER).
+    pub keys: Vec<Vec<u8>>,
+    /// What they have revoked, and when, in milliseconds since the Unix epoch.
+    pub revoked: Vec<(Serial, u64)>,
+}
+
+impl ClientAuthorities {
+    fn of(cas: &[CertificateDer<'_>], crls: &[CertificateRevocationListDer<'static>]) -> Self {
+        let key =
+            |ca: &CertificateDer<'_>| Some(identity::parse(ca).ok()?.public_key().raw.to_vec());
+        let mut revoked = Vec::new();
+        for (_, list) in issued_by(crls, cas)
+            .iter()
+            .flat_map(|it| x509_parser::parse_x509_crl(it))
+        {
+            revoked.extend(crate::pki::crl::revoked(&list));
+        }
+        Self {
+            keys: cas.iter().filter_map(key).collect(),
+            revoked,
+        }
+    }
 }
 
 /// When the loaded certificates expire, in milliseconds since the Unix epoch.
@@ -197,6 +225,11 @@ impl TlsMaterial {
         self.current.load().own.clone()
     }
 
+    /// The CAs that certify this trustee's clients now.
+    pub fn client_authorities(&self) -> ClientAuthorities {
+        self.current.load().client_authorities.clone()
+    }
+
     /// Returns when the loaded certificates expire.
     pub fn expiries(&self) -> Expiries {
         self.current.load().expiries
@@ -283,6 +316,7 @@ fn load(paths: &TlsPaths) -> Result<(Current, ClientTls), TlsError> {
         own: leaf.own,
         own_revoked,
         expiries,
+        client_authorities: ClientAuthorities::of(&clients_cas, &crls),
     };
     Ok((current, client))
 }

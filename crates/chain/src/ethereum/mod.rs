@@ -55,7 +55,7 @@ pub use check::{check_chain, check_network};
 pub use creation::{CreateError, Created, CreationOutcome, create_account, creation_calls};
 pub use follower::forget_final_block;
 pub use gas::GasError;
-pub use network::{network_name, unsupported};
+pub use network::{address_prefix, network_name, unsupported};
 pub use quorate_http::{BadEndpoint, Endpoint};
 pub use repair::{read_safe, send_repair};
 pub use rpc::{Endpoints, RpcError};

@@ -46,6 +46,31 @@ pub fn network_name(chain_id: u64) -> String {
     }
 }
 
+/// What Safe puts before an address on a network, as in `eth:0x…` (EIP-3770).
+pub fn address_prefix(chain_id: u64) -> Option<&'static str> {
+    Some(match chain_id {
+        // The development chains of geth and anvil stand in for mainnet.
+        1 | 1337 | 31337 => "eth",
+        10 => "oeth",
+        56 => "bnb",
+        100 => "gno",
+        137 => "matic",
+        8453 => "base",
+        42161 => "arb1",
+        42170 => "arb-nova",
+        42220 => "celo",
+        43114 => "avax",
+        59144 => "linea",
+        84532 => "basesep",
+        421_614 => "arb-sep",
+        534_352 => "scr",
+        560_048 => "hoe",
+        11_155_111 => "sep",
+        11_155_420 => "opsep",
+        _ => return None,
+    })
+}
+
 /// Why a network is not supported, if its chain id alone shows that.
 pub fn unsupported(chain_id: u64) -> Option<&'static str> {
     let (_, stack) = known(chain_id)?;

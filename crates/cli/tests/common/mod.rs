@@ -4,6 +4,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod trustee;
+pub(crate) mod ui;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};

@@ -16,4 +16,5 @@ mod repair;
 mod rolling;
 mod spreadsheet;
 mod stored;
+mod stored_ids;
 mod trustees;

@@ -221,8 +221,8 @@ fn until_info(home: &Home, node: &str, is_so: impl Fn(&Value) -> bool) -> Value 
 /// Checks what `info` and `doctor` say at an upgraded node while `older` have not been upgraded.
 fn names_the_old_members(home: &Home, node: &str, older: &[&str]) {
     let info = until_info(home, node, |it| it["holding_back"] == json!(older));
-    let in_force = if older.is_empty() { 8 } else { 3 };
-    assert_eq!([&info["protocol"], &info["protocol_max"]], [in_force, 8]);
+    let in_force = if older.is_empty() { 9 } else { 3 };
+    assert_eq!([&info["protocol"], &info["protocol_max"]], [in_force, 9]);
     let report = home.run(&["doctor", "--node", node, "--json"]).json();
     let mut findings = report["findings"].as_array().expect("findings").iter();
     let warning = findings.find(|it| it["check"] == "upgrade");
@@ -285,7 +285,7 @@ fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
     }
     let streams = run(home, &format!("peers --node {name}")).to_string();
     assert!(!streams.contains("\"connected\":true"), "{streams}");
-    until_info(home, peers[0], |it| it["protocol"] == 8);
+    until_info(home, peers[0], |it| it["protocol"] == 9);
     // A node writes a decision into its journal before it signs the decision.
     let journal = rusqlite::Connection::open(data.join("journal.db")).expect("a journal");
     let sql = "SELECT count(*) FROM verdict WHERE domain = 'decision'";

@@ -5,6 +5,8 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{Paused, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
+use super::policy::Caller;
+
 /// The most bytes that a direct message may have.
 pub const MAX_MESSAGE: usize = 64 * 1024;
 
@@ -46,8 +48,8 @@ pub enum OperatorAct {
         /// Their document.
         document: Vec<u8>,
     },
-    /// Make a request, or answer one, for the client with this name. The engine sets the counter.
-    Request(RequestBody, String),
+    /// Make a request, or answer one, for a client. The engine sets the counter.
+    Request(RequestBody, Caller),
     /// Pause the trustee, or resume with `None`.
     Pause(Option<Paused>),
     /// Hand a message to another trustee's node.

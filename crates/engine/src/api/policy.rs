@@ -28,6 +28,35 @@ impl Default for Mandate {
     }
 }
 
+/// Which TLS certificates of the trustee's clients are still good.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Trust {
+    /// A fingerprint of the key of each CA that certifies the clients.
+    pub authorities: Vec<u64>,
+    /// The serial numbers that those CAs have revoked, each with the time of its revocation.
+    pub revoked: BTreeMap<Vec<u8>, u64>,
+}
+
+/// A client that makes or answers a request.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Caller {
+    /// The name in its TLS certificate, or the name of a watcher or a callback.
+    pub name: String,
+    /// The serial number of its TLS certificate, if it has one.
+    pub serial: Vec<u8>,
+    /// Whether its approval must be refused if this trustee has declined the request.
+    pub keeps_decline: bool,
+}
+
+impl From<&str> for Caller {
+    fn from(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
 /// What the journal holds for the policy.
 #[derive(Clone, Debug, Default)]
 pub struct PolicyRecords {
@@ -64,9 +93,12 @@ pub(crate) struct Consent {
     /// The clients that approve, oldest first.
     #[prost(message, repeated, tag = "4")]
     pub(crate) approvers: Vec<Approver>,
-    /// A client has declined or withdrawn, so nothing may approve automatically.
+    /// A client has declined or withdrawn, so only a person may approve again.
     #[prost(bool, tag = "5")]
     pub(crate) vetoed: bool,
+    /// The clients whose approvals were dropped, because their TLS certificates were revoked.
+    #[prost(string, repeated, tag = "6")]
+    pub(crate) revoked: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -75,6 +107,12 @@ pub(crate) struct Approver {
     pub(crate) name: String,
     #[prost(uint64, tag = "2")]
     pub(crate) time_ms: u64,
+    /// See [`Caller::serial`]. Releases before protocol 9 did not store it.
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) serial: Vec<u8>,
+    /// [`Trust::authorities`] at the time of the approval. One of them has certified the client.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub(crate) authorities: Vec<u64>,
 }
 
 /// One result of the policy, for the audit record.

@@ -11,7 +11,7 @@ use quorate_protocol::words::duration;
 use quorate_protocol::{TxId, Value};
 
 use super::Engine;
-use crate::api::{Approver, Consent, Consents, Now, Record, Reject};
+use crate::api::{Approver, Caller, Consent, Consents, Now, Record, Reject};
 use crate::policy::{Hold, Verdict};
 
 /// Whether the policy lets the trustee approve a request.
@@ -29,7 +29,7 @@ enum Grant {
 }
 
 /// Watchers and callbacks have a colon in their names, which no TLS certificate's name has.
-fn is_program(client: &str) -> bool {
+pub(super) fn is_program(client: &str) -> bool {
     client.contains(':')
 }
 
@@ -48,12 +48,27 @@ impl Consents {
         // The same value was requested anew, and earlier answers do not cover that.
         if std::mem::replace(&mut consent.expires_ms, expires_ms) != expires_ms {
             (consent.approvers, consent.vetoed) = (Vec::new(), false);
+            consent.revoked.clear();
         }
         consent
     }
 }
 
 impl Consent {
+    /// Whether somebody has declined or withdrawn, and no person has approved since.
+    pub(super) fn needs_person(&self) -> bool {
+        self.vetoed && self.approvers.iter().all(|it| is_program(&it.name))
+    }
+
+    /// Why a client's approval does not count towards a hold, if it does not.
+    fn excludes(&self, hold: &Hold, client: &str) -> Option<&'static str> {
+        let is_named = hold.approvers.is_empty() || hold.approvers.contains(client);
+        match self.maker.as_deref() == Some(client) {
+            true => Some("who made the request"),
+            false => (!is_named).then_some("who is not one of these approvers"),
+        }
+    }
+
     /// The clients that ask: those that approve, or else the one that made the request.
     fn clients(&self) -> Vec<&str> {
         match self.approvers.is_empty() {
@@ -64,24 +79,20 @@ impl Consent {
 
     /// How far a held request has come, and the same in words.
     fn held(&self, hold: &Hold, now_ms: u64) -> (Grant, String) {
-        let is_maker = |it: &Approver| self.maker.as_ref() == Some(&it.name);
-        let is_named =
-            |it: &Approver| hold.approvers.is_empty() || hold.approvers.contains(&it.name);
         let counted: Vec<_> = self
             .approvers
             .iter()
-            .filter(|it| is_named(it) && !is_maker(it))
+            .filter(|it| self.excludes(hold, &it.name).is_none())
             .collect();
         let names: Vec<_> = counted.iter().map(|it| &*it.name).collect();
         let mut words = String::new();
         if !names.is_empty() {
             words += &format!(". It is approved by {}", names.join(", "));
         }
-        if let Some(maker) = self.approvers.iter().find(|it| is_maker(it)) {
-            words += &format!(
-                ". The approval of {}, who made the request, does not count",
-                maker.name
-            );
+        for Approver { name, .. } in &self.approvers {
+            if let Some(who) = self.excludes(hold, name) {
+                words += &format!(". The approval of {name}, {who}, does not count");
+            }
         }
         let last = counted.get(hold.needed.saturating_sub(1));
         match last.map(|last| last.time_ms.saturating_add(hold.delay_ms)) {
@@ -128,7 +139,7 @@ impl Engine {
         consents
     }
 
-    fn consent(&self, tx_id: &TxId, request: &Request) -> Consent {
+    pub(super) fn consent(&self, tx_id: &TxId, request: &Request) -> Consent {
         std::mem::take(self.consents(tx_id).of(request.digest, request.expires_ms))
     }
 
@@ -226,7 +237,7 @@ impl Engine {
         }
         let consent = self.consent(tx_id, request);
         let has_approved = consent.approvers.iter().any(|it| it.name == program);
-        !consent.vetoed
+        !consent.needs_person()
             && !has_approved
             && self.is_in_service()
             && self.signing_stopped(now).is_none()
@@ -237,9 +248,10 @@ impl Engine {
         &mut self,
         now: Now,
         mut said: RequestBody,
-        client: String,
+        client: Caller,
     ) -> Result<(), Reject> {
         self.check_live()?;
+        self.drop_revoked(&said.tx_id);
         said.counter = if said.act == RequestAct::Request {
             0
         } else {
@@ -253,9 +265,21 @@ impl Engine {
         let consent = consents.of(digest, said.expires_ms);
         match said.act {
             // A program's answer can be on its way while the policy changes or a person declines.
-            _ if is_program(&client) && (consent.vetoed || !self.enforces()) => return Ok(()),
-            RequestAct::Request if is_program(&client) => {}
-            RequestAct::Request => drop(consent.maker.get_or_insert(client)),
+            _ if is_program(&client.name) && (consent.needs_person() || !self.enforces()) => {
+                return Ok(());
+            }
+            RequestAct::Request if is_program(&client.name) => {}
+            RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
+            RequestAct::Approve if client.keeps_decline && self.has_declined(&said, consent) => {
+                let id = &said.tx_id;
+                let why = format!(
+                    "this trustee has declined {id}. To change that, review and approve it by its id"
+                );
+                return Err(Reject::Policy {
+                    reason: "DECLINED",
+                    why,
+                });
+            }
             RequestAct::Approve => {
                 if let Some(why) = self.admit_approval(now, &said, consent, client)? {
                     self.keep_consents(&said.tx_id, Some(consents));
@@ -268,23 +292,52 @@ impl Engine {
         self.say_request(now, said, consents)
     }
 
+    /// Whether this trustee's decline is in the replicated log, or may be on its way there.
+    fn has_declined(&self, said: &RequestBody, consent: &Consent) -> bool {
+        let request = self
+            .state
+            .requested(&said.tx_id)
+            .and_then(|it| it.of_value(&said.value));
+        request.is_some_and(|it| it.answer_of(&self.config.node_id) == RequestAct::Decline)
+            || consent.needs_person() && self.is_answering(&said.tx_id)
+    }
+
+    /// Whether a person's approval has no part in the hold that a rule imposes.
+    fn ignores(&self, rule: &str, consent: &Consent, client: &str) -> bool {
+        let rule = self
+            .policy()
+            .and_then(|policy| policy.rules.iter().find(|it| it.name == rule));
+        // A program is asked until its approval is stored.
+        !is_program(client) && rule.is_some_and(|rule| {
+            matches!(&rule.verdict, Verdict::Hold(hold) if consent.excludes(hold, client).is_some())
+                && !rule.clients.as_ref().is_some_and(|it| it.contains(client))
+        })
+    }
+
     /// Adds a client's approval. Returns what the request still waits for, if the policy holds it.
     fn admit_approval(
         &mut self,
         now: Now,
         said: &RequestBody,
         consent: &mut Consent,
-        client: String,
+        Caller {
+            name: client,
+            serial,
+            ..
+        }: Caller,
     ) -> Result<Option<String>, Reject> {
         self.shut()
             .or_else(|| self.not_signing(now))
             .map_or(Ok(()), Err)?;
-        consent.vetoed = false;
+        let before = consent.clone();
+        consent.revoked.retain(|it| *it != client);
         if !consent.approvers.iter().any(|it| it.name == client) {
             consent.approvers.reserve_exact(1);
             consent.approvers.push(Approver {
                 name: client.clone(),
                 time_ms: now.wall_ms,
+                serial,
+                authorities: self.gate.trust.authorities.clone(),
             });
         }
         let asked = (&said.tx_id, &said.value);
@@ -292,6 +345,9 @@ impl Engine {
             return Ok(None);
         };
         let (why, is_enforced) = (ruling.message.clone(), ruling.enforced);
+        if is_enforced && self.ignores(&ruling.rule, consent, &client) {
+            *consent = before;
+        }
         self.report_ruling("approval", asked, client, ruling);
         match grant {
             Grant::From(_) | Grant::Wanting if is_enforced => Ok(Some(why)),
@@ -331,7 +387,7 @@ impl Engine {
             .requested(tx_id)
             .and_then(|it| it.release.as_ref());
         let digest = release.map(|it| it.digest).unwrap_or_default();
-        let grants = self.rule_on(now, "vote", tx_id, &digest);
+        let grants = !self.drop_revoked(tx_id) && self.rule_on(now, "vote", tx_id, &digest);
         if !grants {
             self.approvals.changed.insert(tx_id.clone());
         }
@@ -356,10 +412,12 @@ impl Engine {
                 self.gate.delays.insert((at_ms, tx_id.clone()));
             }
             let (act, memo) = match (grant, request.answer_of(&self.config.node_id)) {
-                _ if consent.vetoed && !self.approves(tx_id, request) => continue,
+                _ if consent.needs_person() && !self.approves(tx_id, request) => continue,
                 (Grant::Yes, RequestAct::Approve) | (Grant::Never, RequestAct::Decline) => continue,
                 (Grant::Yes, _) => (RequestAct::Approve, String::new()),
                 (Grant::Never, _) => (RequestAct::Decline, ruling.message.clone()),
+                // A person's decline and its reason stay until enough people have overruled them.
+                (_, RequestAct::Decline) if consent.vetoed => continue,
                 (_, RequestAct::Approve | RequestAct::Decline) => {
                     (RequestAct::Withdraw, String::new())
                 }

@@ -15,7 +15,7 @@ use super::Engine;
 use super::clients::unavailable;
 use super::limits::Counted;
 use super::local::Journal;
-use crate::api::{Effect, Mandate, Now, PolicyRecords, Record, Reject, Ruled};
+use crate::api::{Effect, Mandate, Now, PolicyRecords, Record, Reject, Ruled, Trust};
 use crate::policy::{Action, Case, Policy, Signal, Verdict};
 use crate::signals::Habits;
 
@@ -29,6 +29,7 @@ const RETRY_MS: u64 = 1_000;
 #[derive(Default)]
 pub(super) struct Gate {
     mandate: Mandate,
+    pub(super) trust: Trust,
     pub(super) kept: PolicyRecords,
     /// The use of the limits. It is `None` until the payments have been counted.
     pub(super) counted: Option<Counted>,

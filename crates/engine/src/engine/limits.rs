@@ -270,13 +270,27 @@ impl Engine {
         let place = (*counted.places.get(tx_id)?, tx_id.clone());
         let blocking = counted.usages.iter().filter(|it| it.blocks(&place));
         let usage = blocking.max_by_key(|it| it.fits_at(&place).unwrap_or(u64::MAX))?;
-        let until = match usage.fits_at(&place) {
+        let mut until = match usage.fits_at(&place) {
             Some(at_ms) => format!("for another {}", duration(at_ms.saturating_sub(now_ms))),
             None => format!(
                 "until {} after earlier requests are paid",
                 duration(usage.limit.window_ms)
             ),
         };
+        if let Some(first) = usage.first_blocked().filter(|it| *it != tx_id) {
+            until += &format!(". It waits behind {first}");
+        }
+        let fits_ms = usage
+            .fits_at(&place)
+            .unwrap_or(now_ms.saturating_add(usage.limit.window_ms));
+        let request = self
+            .state
+            .requested(tx_id)
+            .and_then(|it| it.of_digest(&it.release.as_ref()?.digest));
+        if let Some(request) = request.filter(|it| it.expires_ms <= fits_ms) {
+            let left = duration(request.expires_ms.saturating_sub(now_ms));
+            until += &format!(". The request expires before then, in {left}");
+        }
         let rule = usage.limit.name.clone();
         Some(PolicyRuling {
             result: "wait".to_owned(),

@@ -41,6 +41,7 @@ mod outcomes;
 mod peers;
 mod reports;
 mod requests;
+mod revocation;
 mod start;
 mod timers;
 mod versions;
@@ -307,6 +308,7 @@ impl Engine {
             }
             Event::Operate { request, act } => self.operate(now, request, act),
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
+            Event::Trust(trust) => self.set_trust(now, trust),
             Event::StreamUp {
                 stream,
                 peer,

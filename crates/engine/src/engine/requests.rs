@@ -170,7 +170,7 @@ impl Engine {
         Ok(())
     }
 
-    fn keep_approval(&mut self, tx_id: &TxId, approval: Option<Approval>) {
+    pub(super) fn keep_approval(&mut self, tx_id: &TxId, approval: Option<Approval>) {
         match approval {
             Some(approval) => self.approvals.approved.insert(tx_id.clone(), approval),
             None => self.approvals.approved.remove(tx_id),
@@ -309,6 +309,7 @@ impl Engine {
             self.approvals.said.remove(tx_id);
         }
         self.tidy_consents(tx_id, &requested);
+        self.drop_revoked(tx_id);
         self.answer_by_policy(now, tx_id, &requested);
         let Some(request) = requested.approved_by(&self.config.node_id) else {
             return;

@@ -2,14 +2,14 @@
 //! hellos. Which kinds of statement they may use follows from the replicated log alone.
 
 use quorate_protocol::NodeId;
-use quorate_protocol::state::{FIRST_PROTOCOL, WITH_HELD_CHANGES};
+use quorate_protocol::state::{FIRST_PROTOCOL, WITH_SHOWN_IDS};
 use quorate_protocol::statement::HelloBody;
 
 use super::{Engine, Signing};
 use crate::api::Alert;
 
 /// The newest protocol version that this engine supports.
-pub const PROTOCOL_VERSION: u32 = WITH_HELD_CHANGES;
+pub const PROTOCOL_VERSION: u32 = WITH_SHOWN_IDS;
 
 /// The lowest protocol version that this engine supports. Older versions use an incompatible log.
 pub const PROTOCOL_MIN: u32 = FIRST_PROTOCOL;

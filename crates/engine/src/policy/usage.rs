@@ -24,6 +24,7 @@ pub struct Usage {
     pending: BTreeMap<Place, (u128, u128)>,
     /// What was still free for the pending payments at the last [`Usage::settle`].
     free: u128,
+    first_blocked: Option<TxId>,
 }
 
 impl Usage {
@@ -34,6 +35,7 @@ impl Usage {
             spent: BTreeMap::new(),
             pending: BTreeMap::new(),
             free: 0,
+            first_blocked: None,
         }
     }
 
@@ -74,6 +76,8 @@ impl Usage {
             *sum = units.saturating_add(before);
             before = *sum;
         }
+        let blocked = self.pending.iter().find(|(_, (_, sum))| *sum > self.free);
+        self.first_blocked = blocked.map(|((_, tx_id), _)| tx_id.clone());
     }
 
     /// Whether a payment must wait, because it and the earlier ones do not fit together.
@@ -85,7 +89,24 @@ impl Usage {
 
     /// When a blocked payment will fit. Returns `None` if that depends on when earlier ones end.
     pub(crate) fn fits_at(&self, place: &Place) -> Option<u64> {
-        let mut room = self.limit.most.checked_sub(self.pending.get(place)?.1)?;
+        self.has_room_at(self.pending.get(place)?.1)
+    }
+
+    /// The first pending payment that must wait. All later ones wait behind it.
+    pub(crate) fn first_blocked(&self) -> Option<&TxId> {
+        self.first_blocked.as_ref()
+    }
+
+    /// The pending payments with their amounts, in the order in which they are made.
+    pub fn queue(&self) -> impl Iterator<Item = (&TxId, u128)> {
+        self.pending
+            .iter()
+            .map(|((_, tx_id), (units, _))| (tx_id, *units))
+    }
+
+    /// When a sum that does not fit now will fit. Returns `None` if it is more than the limit.
+    pub fn has_room_at(&self, sum: u128) -> Option<u64> {
+        let mut room = self.limit.most.checked_sub(sum)?;
         for (until_ms, units) in self.spent.iter().rev() {
             match room.checked_sub(*units) {
                 Some(rest) => room = rest,

@@ -22,7 +22,7 @@ use quorate_protocol::{Choice, NodeId, Value};
 use serde::{Deserialize, Serialize};
 
 use super::words::{ballot_url, choice, warnings};
-use super::{Page, View, review, rules};
+use super::{Page, View, rules};
 use crate::error::Problem;
 
 #[derive(Deserialize)]
@@ -146,9 +146,13 @@ async fn doubts(view: &View, tx_id: &str, vote: &Choice) -> Result<Vec<Warning>,
         what: Some(What::Value(vote.into())),
         memo: String::new(),
     };
-    let mut reviewed = review::ask(&view.node, &[item]).await?;
+    let mut reviewed = view.node.session().review(&[item]).await?;
     if let Some(payment) = reviewed.reviews.pop().and_then(|it| it.payment) {
-        return Ok([payment.warnings, payment.signals, reviewed.warnings].concat());
+        return Ok(quorate_review::warnings_of(&payment)
+            .into_iter()
+            .cloned()
+            .chain(reviewed.warnings)
+            .collect());
     }
     if !view.pays() {
         return Ok(Vec::new());

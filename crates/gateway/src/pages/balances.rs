@@ -30,6 +30,7 @@ pub(super) async fn page(view: View) -> Page {
         ("", [name, copyable(&it.address, "address")])
     });
     let main = html! {
+        @for warning in &book.warnings { p .notice.bad { "Warning: " (warning) } }
         @if book.assets.is_empty() {
             p .notice { "This cluster does not vote on Ethereum calls, so it has no balances and no address book." }
         } @else {

@@ -8,6 +8,7 @@
 mod act;
 mod balances;
 mod ballot;
+mod confirm;
 mod health;
 mod list;
 mod payment;
@@ -17,6 +18,7 @@ mod request;
 mod review;
 mod rules;
 mod trustees;
+mod upload;
 mod words;
 
 use std::sync::Arc;
@@ -66,9 +68,9 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/history", get(payments::history))
         .route("/payment", get(payment::page))
         .route("/new", get(request::form).post(request::submit))
-        .route("/upload", post(request::upload))
+        .route("/upload", post(upload::submit))
         .route("/review", post(review::ticked))
-        .route("/confirm", post(review::confirm))
+        .route("/confirm", post(confirm::submit))
         .route("/balances", get(balances::page))
         .route("/policy", get(policy::page))
         .route("/ballots", get(list::page))

@@ -5,9 +5,10 @@ use maud::{Markup, html};
 use quorate_protocol::wire::{
     Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct, ReviewResponse,
 };
+use quorate_review::{exact, is_open, warnings_of};
 
 use super::ballot::Which;
-use super::review::{self, exact, open_request, pick};
+use super::review::pick;
 use super::words::{
     amount, badge, ballot_url, copyable, count, memo, moment, payee, state, status, table, warnings,
 };
@@ -20,14 +21,16 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
     };
     let GetPaymentResponse { payments, ballots } =
         view.look("RequestService/GetPayment", request).await?;
-    let open: Vec<_> = payments
-        .iter()
-        .filter(|it| open_request(it).is_some())
-        .collect();
+    let open: Vec<_> = payments.iter().filter(|it| is_open(it)).collect();
     // A review asks the chain, so an automatic refresh does not repeat it.
     let mut reviews = Vec::new();
     for payment in open.iter().filter(|_| view.fresh) {
-        let reviewed = review::ask(&view.node, &[exact(payment, "")]).await;
+        let reviewed = view
+            .node
+            .session()
+            .review(&[exact(payment, "")])
+            .await
+            .map_err(Problem::from);
         reviews.push((payment, reviewed));
     }
     let is_paid = |it: &Payment| it.status == "CONFIRMED" && !it.transaction_hash.is_empty();
@@ -70,7 +73,7 @@ fn findings(reviewed: &Result<ReviewResponse, Problem>) -> Markup {
         }
     };
     let payments = reviewed.reviews.iter().flat_map(|it| &it.payment);
-    let own = payments.flat_map(|it| it.warnings.iter().chain(&it.signals));
+    let own = payments.flat_map(warnings_of);
     let all: Vec<_> = own.chain(&reviewed.warnings).cloned().collect();
     html! { @if all.is_empty() { p { "There are no warnings." } } @else { (warnings(&all)) } }
 }
@@ -91,6 +94,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
         @if let Some(due) = &payment.due_vote {
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
         }
+        (warnings(payment.warnings.iter().filter(|it| it.reason == "DECLINED")))
         (policy::ruling(payment))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl {
@@ -128,7 +132,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
             dt { "Id" } dd { (copyable(&payment.tx_id, "id")) }
             @if request.is_some() { dt { "Digest" } dd { (copyable(&hex::encode(&payment.digest), "digest")) } }
         }
-        @if open_request(payment).is_some() {
+        @if is_open(payment) {
             form method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));
                 @if own != RequestAct::Approve { button name="act" value="approve" { "Approve…" } }

@@ -6,10 +6,11 @@ use maud::{Markup, html};
 use quorate_protocol::wire::{
     ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope, PaymentSort, RequestAct,
 };
+use quorate_review::is_open;
 use serde::{Deserialize, Serialize};
 use time::{Date, Month};
 
-use super::review::{open_request, pick};
+use super::review::pick;
 use super::words::{amount, badge, ballot_url, copy, memo, moment, payment_url, short, status};
 use super::{Page, View, field, list, rules};
 use crate::api::Pairs;
@@ -185,7 +186,7 @@ async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
                     @if has_more { a #older href=(filter.with(&filter.sort, &list.next_page_token).url(&view)) { "Next page" } }
 
                 }
-                @if !is_history && list.payments.iter().any(|it| open_request(it).is_some()) {
+                @if !is_history && list.payments.iter().any(is_open) {
                     div .actions.bar {
                         label .scripted { input #all type="checkbox"; " All" }
                         button #approve name="act" value="approve" { "Approve…" }
@@ -291,7 +292,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
         tr {
             @if scope != PaymentScope::History {
                 td .pick {
-                    @if open_request(payment).is_some() {
+                    @if is_open(payment) {
                         input type="checkbox" name="pick" value=(pick(payment, "")) aria-label={ "Select " (tx_id) };
                     }
                 }
@@ -325,7 +326,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                     @let all: Vec<_> = payment.warnings.iter().map(|it| it.message.as_str()).collect();
                     " " span .badge.warn title=(all.join("\n")) {
                         span .brief { "⚠ " (all.len()) }
-                        span .names { @if all.len() > 1 { (all.len()) " warnings" } @else { (first.reason.to_lowercase().replace('_', " ")) } }
+                        span .names { (first.reason.to_lowercase().replace('_', " ")) @if all.len() > 1 { " +" (all.len() - 1) } }
                     }
                 }
             }

@@ -32,6 +32,7 @@ pub(super) async fn page(view: View) -> Page {
     let main = html! {
         div #policy data-live {
             p { (policy_mode(policy.mode())) }
+            @for warning in &policy.warnings { p .notice.warn { "Warning: " (warning) } }
             dl {
                 dt { "File" } dd { code { (policy.path) } }
                 @if !policy.fingerprint.is_empty() { dt { "Fingerprint" } dd { code { (policy.fingerprint) } } }

@@ -1,4 +1,4 @@
-//! The review page that comes before every request and every answer, and the actions behind it.
+//! The review page that comes before every request and every answer.
 //!
 //! The node reviews the exact value that will be signed. The confirming form carries that value
 //! for a new request, and its digest for an answer. A later change of the address book or a
@@ -7,26 +7,17 @@
 use std::collections::HashSet;
 
 use axum::Form;
-use axum::response::{IntoResponse as _, Redirect, Response};
+
 use maud::{Markup, html};
 use prost::Message as _;
-use quorate_protocol::wire::request_item::What;
-use quorate_protocol::wire::{
-    AnswerRequestsRequest, AnswerRequestsResponse, CreateRequestsRequest, CreateRequestsResponse,
-    ItemReview, Payment, Request, RequestAct, RequestItem, RequestName, ReviewRequest,
-    ReviewResponse,
-};
+use quorate_invoice::warning::{Rank, rank};
+use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
+use quorate_review::{Entry, Group, Pick, Plan, Source, exact, groups, warnings_of};
 
-use super::words::{amount, count, memo, payee, payment_url, table, warnings};
+use super::words::{amount, count, memo, payee, table, warnings};
 use super::{Page, View, field};
 use crate::api::Pairs;
 use crate::error::Problem;
-use crate::node::Node;
-
-/// The most items that one call to the node takes.
-const MOST_ITEMS: usize = 1_000;
-
-const DAY_MS: u64 = 86_400_000;
 
 /// The name of each act in forms, and its verb in the imperative and in the past.
 const ACTS: [(RequestAct, &str, &str, &str); 4] = [
@@ -47,9 +38,9 @@ pub(super) struct Intent {
     pub(super) act: RequestAct,
     name: &'static str,
     verb: &'static str,
-    past: &'static str,
+    pub(super) past: &'static str,
     /// How long new requests stay open. 0 means the node's default.
-    days: u64,
+    pub(super) days: u64,
 }
 
 impl Intent {
@@ -78,88 +69,35 @@ impl Intent {
         })
     }
 
-    fn title(self, verb: &str, items: usize) -> String {
+    pub(super) fn title(self, verb: &str, items: usize) -> String {
         let noun = match self.act {
             RequestAct::Request => "payment",
             _ => "request",
         };
         format!("{verb} {}", count(items, noun))
     }
-
-    /// Why the act does not apply to a reviewed item, if it does not.
-    fn obstacle(self, review: &ItemReview) -> Option<String> {
-        let error = review.error.as_ref().map(|it| it.message.clone());
-        let Some(payment) = &review.payment else {
-            return Some(error.unwrap_or_default());
-        };
-        let (status, own) = (&payment.status, payment.own_answer());
-        if self.act == RequestAct::Request {
-            return (!status.is_empty()).then(|| format!("It exists already, and is {status}."));
-        }
-        Some(match (open_request(payment), review.others.first()) {
-            (Some(_), _) if own == self.act => "You have given this answer already.".to_owned(),
-            (Some(_), _) if self.act == RequestAct::Withdraw && own == RequestAct::Unspecified => {
-                "You have not answered this request.".to_owned()
-            }
-            (Some(_), _) => return None,
-            (None, _) if !status.is_empty() => {
-                format!("It is {status}, and takes no answers.")
-            }
-            (None, Some(other)) => format!(
-                "The request differs. You have: {}. The request has: {}.",
-                payment.description, other.description
-            ),
-            (None, None) => error.unwrap_or("No open request has this id.".to_owned()),
-        })
-    }
 }
 
-/// The payment's request, if it still takes answers.
-pub(super) fn open_request(payment: &Payment) -> Option<&Request> {
-    payment.request.as_ref().filter(|request| !request.closed)
-}
-
-/// The item for exactly this payment's value.
-pub(super) fn exact(payment: &Payment, memo: &str) -> RequestItem {
-    RequestItem {
-        tx_id: payment.tx_id.clone(),
-        what: payment.value.clone().map(What::Value),
-        memo: memo.to_owned(),
-    }
-}
-
-/// The same item as the value of a form's field.
+/// The item for exactly this payment, as the value of a form's field.
 pub(super) fn pick(payment: &Payment, memo: &str) -> String {
     hex::encode(exact(payment, memo).encode_to_vec())
 }
 
-/// Decodes the fields named `pick`.
-fn picked<M: prost::Message + Default>(form: &Pairs) -> Result<Vec<M>, Problem> {
-    let all = form.iter().filter(|(name, _)| name == "pick");
+/// Decodes the fields with this name.
+pub(super) fn picked<M: prost::Message + Default>(
+    form: &Pairs,
+    field: &str,
+) -> Result<Vec<M>, Problem> {
+    let all = form.iter().filter(|(name, _)| name == field);
     all.map(|(_, text)| M::decode(&*hex::decode(text).ok()?).ok())
         .collect::<Option<_>>()
         .ok_or_else(|| Problem::invalid("the form is damaged. Load the page again"))
 }
 
-/// Has the node review any number of items.
-pub(super) async fn ask(node: &Node, items: &[RequestItem]) -> Result<ReviewResponse, Problem> {
-    let mut all = ReviewResponse::default();
-    for items in items.chunks(MOST_ITEMS) {
-        let request = ReviewRequest {
-            items: items.to_vec(),
-            earlier: all.totals,
-        };
-        let part: ReviewResponse = node.ask("RequestService/Review", request).await?;
-        all.reviews.extend(part.reviews);
-        (all.totals, all.warnings) = (part.totals, part.warnings);
-    }
-    Ok(all)
-}
-
 /// Reviews the requests that were ticked in a list.
 pub(super) async fn ticked(view: View, Form(form): Form<Pairs>) -> Page {
     let intent = Intent::read(field(&form, "act"), "")?;
-    let items: Vec<RequestItem> = picked(&form)?;
+    let items: Vec<RequestItem> = picked(&form, "pick")?;
     let mut ids = HashSet::new();
     let twice = items.iter().find(|it| !ids.insert(&it.tx_id));
     if items.is_empty() || twice.is_some() {
@@ -174,48 +112,42 @@ pub(super) async fn ticked(view: View, Form(form): Form<Pairs>) -> Page {
         };
         return view.show("Select requests", &main);
     }
-    let reviewed = ask(&view.node, &items).await?;
-    page(&view, intent, &items, reviewed, "./").await
+    let plan = Plan::new(view.node.session(), intent.act, Source::Named(&items)).await?;
+    page(&view, intent, &plan, "./")
 }
 
 /// Shows the reviewed items with their totals, and asks for the confirmation.
-pub(super) async fn page(
-    view: &View,
-    intent: Intent,
-    items: &[RequestItem],
-    mut reviewed: ReviewResponse,
-    back: &str,
-) -> Page {
-    let (mut kept, mut left_out) = (Vec::new(), Vec::new());
-    for (item, review) in items.iter().zip(&reviewed.reviews) {
-        match (intent.obstacle(review), &review.payment) {
-            (None, Some(payment)) => kept.push(exact(payment, &item.memo)),
-            (why, _) => left_out.push((!review.others.is_empty(), &item.tx_id, why)),
-        }
-    }
-    left_out.sort_by_key(|(differs, ..)| !differs);
-    if !left_out.is_empty() {
-        // The totals must cover only what the button confirms.
-        reviewed = ask(&view.node, &kept).await?;
-    }
-    let payments = reviewed.reviews.iter().map(|it| it.payment.as_ref());
-    let rows = payments.zip(&kept);
-    let mut rows: Vec<_> = rows.filter_map(|(it, item)| Some((it?, item))).collect();
-    rows.sort_by_key(|(payment, _)| payment.warnings.is_empty());
-    let doubtful = rows.iter().filter(|it| !it.0.warnings.is_empty()).count();
+pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page {
+    let skipped = plan
+        .skipped
+        .iter()
+        .map(|it| ("bad", &it.tx_id, it.row, it.error.message.clone()));
+    let done = plan.done.iter().map(|it| {
+        (
+            "",
+            &it.payment.tx_id,
+            it.row,
+            format!("it is already {}", it.payment.status),
+        )
+    });
+    let left_out: Vec<_> = skipped.chain(done).collect();
+    let mut rows: Vec<_> = plan.entries.iter().collect();
+    rows.sort_by_cached_key(|it| {
+        warnings_of(&it.payment)
+            .first()
+            .map_or(Rank::Routine, |it| rank(&it.reason))
+    });
     let (title, is_new) = (
         intent.title(intent.verb, rows.len()),
         intent.act == RequestAct::Request,
     );
     let main = html! {
         @if !rows.is_empty() { p { (consequence(view, intent)) } }
-        @if doubtful > 0 && rows.len() > 1 {
-            p .notice.warn { "There are warnings about " (doubtful) " of the " (rows.len()) ". Those are listed first." }
-        }
-        @if !reviewed.totals.is_empty() {
+        (notices(plan))
+        @if !plan.totals.is_empty() && !rows.is_empty() {
             h2 { "Totals" }
             div #totals {
-                (table(["Total", "Payments", "Balance", "Already committed"], reviewed.totals.iter().map(|it| ("", [
+                (table(["Total", "Payments", "Balance", "Already committed"], plan.totals.iter().map(|it| ("", [
                     amount(&it.amount, &it.asset),
                     html! { (it.count) },
                     html! { @if it.balance.is_empty() { "could not be read" } @else { (amount(&it.balance, &it.asset)) } },
@@ -223,12 +155,11 @@ pub(super) async fn page(
                 ]))))
             }
         }
-        (warnings(&reviewed.warnings))
         @if !left_out.is_empty() {
             h2 { "Left out: " (left_out.len()) }
             div #left-out {
-                (table(["Id", "Reason"], left_out.iter().map(|(differs, tx_id, why)| {
-                    (if *differs { "bad" } else { "" }, [html! { (tx_id) }, html! { (why.as_deref().unwrap_or_default()) }])
+                (table(["Id", "Reason"], left_out.iter().map(|(tone, tx_id, row, why)| {
+                    (*tone, [html! { (tx_id) @if let Some(row) = row { " (row " (row) ")" } }, html! { @for line in why.lines() { div { (line) } } }])
                 })))
             }
         }
@@ -236,13 +167,18 @@ pub(super) async fn page(
             p { a .button href=(back) { "Back" } }
         } @else {
             h2 { @if is_new { "Payments" } @else { "Requests" } }
-            ul #reviewed { @for (payment, item) in &rows { (entry(view, payment, item, is_new)) } }
+            ul #reviewed { @for row in &rows { (entry(view, row, is_new, rows.len() > 1)) } }
             form .bar method="post" action="./confirm" {
                 input type="hidden" name="act" value=(intent.name);
                 input type="hidden" name="days" value=(intent.days);
-                @for (payment, item) in &rows {
-                    @let name = RequestName { tx_id: payment.tx_id.clone(), digest: payment.digest.clone() };
-                    input type="hidden" name="pick" value=(hex::encode(if is_new { item.encode_to_vec() } else { name.encode_to_vec() }));
+                @for entry in &plan.entries {
+                    @let pick = Pick::from(&entry.payment);
+                    @let bytes = if is_new { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
+                    input type="hidden" name=(if pick.overrules { "overrule" } else { "pick" }) value=(hex::encode(bytes));
+                }
+                @if !plan.doubts.is_empty() {
+                    input type="hidden" name="doubts" value="on";
+                    label .accept { input type="checkbox" name="accepted" required; "I have read the warnings at the top, and these are the payments that I mean." }
                 }
                 @if intent.act == RequestAct::Decline {
                     label { "Reason, shown to the other trustees" input name="reason" maxlength="256" autocomplete="off"; }
@@ -255,6 +191,24 @@ pub(super) async fn page(
     match rows.is_empty() {
         true => view.show(&format!("There is nothing to {}", intent.name), &main),
         false => view.show(&format!("{title}?"), &main),
+    }
+}
+
+/// What could change the decision, and then the other warnings that belong to no payment.
+fn notices(plan: &Plan) -> Markup {
+    let groups = groups(&plan.notices);
+    let is_general = |group: &&Group<'_>| group.shown.iter().all(|it| it.tx_id.is_empty());
+    html! {
+        div #notices {
+            @for group in groups.iter().filter(|it| it.is_decisive || is_general(it)) {
+                div .notice.(if group.is_decisive { "bad" } else { "warn" }) data-reason=(group.reason) {
+                    @for notice in &group.shown { p { "Warning: " (notice) } }
+                    @if !group.more.is_empty() {
+                        details { summary { (group.more.len()) " more like this" } @for notice in &group.more { p { (notice) } } }
+                    }
+                }
+            }
+        }
     }
 }
 
@@ -280,7 +234,12 @@ fn consequence(view: &View, intent: Intent) -> String {
 }
 
 /// One payment in full. Nothing is shortened here, because the trustee signs all of it.
-fn entry(view: &View, payment: &Payment, item: &RequestItem, is_new: bool) -> Markup {
+fn entry(view: &View, item: &Entry, is_new: bool, is_in_list: bool) -> Markup {
+    let payment = &item.payment;
+    // The warnings at the top are repeated only where they could be out of sight.
+    let own = warnings_of(payment)
+        .into_iter()
+        .filter(|it| is_in_list || rank(&it.reason) >= Rank::Ordinary);
     let request = payment.request.as_ref().filter(|_| !is_new);
     html! {
         li {
@@ -304,83 +263,7 @@ fn entry(view: &View, payment: &Payment, item: &RequestItem, is_new: bool) -> Ma
                 }
             }
             (super::policy::ruling(payment))
-            (warnings(&payment.warnings))
-            (warnings(&payment.signals))
+            (warnings(own))
         }
     }
-}
-
-/// Carries out what the review page has shown.
-pub(super) async fn confirm(view: View, Form(form): Form<Pairs>) -> Result<Response, Problem> {
-    let intent = Intent::read(field(&form, "act"), field(&form, "days"))?;
-    let (mut done, mut refused, mut held) = (Vec::new(), Vec::new(), Vec::new());
-    let partly = |done: usize, mut problem: Problem| {
-        if done > 0 {
-            let done = intent.title(intent.past, done);
-            problem.message = format!("{done}, and then this error occurred: {}", problem.message);
-        }
-        problem
-    };
-    if intent.act == RequestAct::Request {
-        for items in picked::<RequestItem>(&form)?.chunks(MOST_ITEMS) {
-            let request = CreateRequestsRequest {
-                items: items.to_vec(),
-                lifetime_ms: intent.days * DAY_MS,
-            };
-            let answer = view.node.ask("RequestService/CreateRequests", request);
-            let _: CreateRequestsResponse = answer.await.map_err(|it| partly(done.len(), it))?;
-            done.extend(items.iter().map(|it| it.tx_id.clone()));
-        }
-    } else {
-        for names in picked::<RequestName>(&form)?.chunks(MOST_ITEMS) {
-            let request = AnswerRequestsRequest {
-                act: intent.act.into(),
-                requests: names.to_vec(),
-                reason: field(&form, "reason").trim().to_owned(),
-            };
-            let answer = view.node.ask("RequestService/AnswerRequests", request);
-            let answer: AnswerRequestsResponse =
-                answer.await.map_err(|it| partly(done.len(), it))?;
-            for (name, result) in names.iter().zip(answer.results) {
-                match result.error {
-                    Some(error) => refused.push((name.tx_id.clone(), error.message)),
-                    None if !result.held.is_empty() => held.push((name.tx_id.clone(), result.held)),
-                    None => done.push(name.tx_id.clone()),
-                }
-            }
-        }
-    }
-    if let ([tx_id], [], []) | ([], [(tx_id, _)], []) = (&*done, &*held, &*refused) {
-        return Ok(Redirect::to(&payment_url(tx_id)).into_response());
-    }
-    let reasons = |all: &[(String, String)]| {
-        let row = |(tx_id, why): &(String, String)| {
-            (
-                "",
-                [
-                    html! { a href=(payment_url(tx_id)) { (tx_id) } },
-                    html! { (why) },
-                ],
-            )
-        };
-        table(["Id", "Reason"], all.iter().map(row))
-    };
-    let main = html! {
-        @if !held.is_empty() {
-            p .notice.warn { "Your node has stored your approval, but its policy holds " (count(held.len(), "request")) "." }
-            (reasons(&held))
-        }
-        @if refused.is_empty() && held.is_empty() {
-            p .notice.good {
-                @if intent.act == RequestAct::Request { "The requests are in the replicated log. Each trustee now finds them in its inbox, and so do you." }
-                @else { "Your answers are in the replicated log." }
-            }
-        } @else if !refused.is_empty() {
-            p .notice.bad { "Your answer had no effect on " (count(refused.len(), "request")) "." }
-            (reasons(&refused))
-        }
-        p .actions { a .button href="./" { "Back to the inbox" } a .button href="./requests" { "Open requests" } }
-    };
-    let title = intent.title(intent.past, done.len());
-    Ok(view.show(&title, &main).into_response())
 }

@@ -1,6 +1,7 @@
 //! Formats times, states, values and tables in the same way for all pages.
 
 use maud::{Markup, html};
+use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::evm::Call;
 use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
@@ -142,8 +143,13 @@ pub(super) fn memo(text: &str) -> Markup {
     html! { @if !text.is_empty() { q .memo title={ "Unverified: " (text) } { bdi { (text) } } } }
 }
 
-pub(super) fn warnings(all: &[wire::Warning]) -> Markup {
-    html! { @for warning in all { p .notice.warn.warning { "Warning: " (warning.message) } } }
+pub(super) fn warnings<'a>(all: impl IntoIterator<Item = &'a wire::Warning>) -> Markup {
+    let tone = |it: &wire::Warning| match rank(&it.reason) {
+        Rank::Decisive(_) => "bad",
+        Rank::Ordinary => "warn",
+        Rank::Routine => "",
+    };
+    html! { @for warning in all { p .notice.warning.(tone(warning)) { "Warning: " (warning.message) } } }
 }
 
 /// A button that copies `text`. `what` names the text for screen readers.
@@ -154,4 +160,9 @@ pub(super) fn copy(text: &str, what: &str) -> Markup {
 
 pub(super) fn copyable(text: &str, what: &str) -> Markup {
     html! { code { (text) } (copy(text, what)) }
+}
+
+/// The field for the lifetime of new requests.
+pub(super) fn days_field(typed: &str) -> Markup {
+    html! { label { "Days until it expires" input type="number" name="days" min="1" max="90" value=(if typed.is_empty() { "7" } else { typed }); } }
 }

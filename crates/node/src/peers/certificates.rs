@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_engine::{Event, Trust};
 use quorate_tls::{OutwardTls, Registry, TlsError, TlsMaterial};
 use tokio::time::Instant;
 
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::faults::Faults;
+use crate::shared::mailbox::Mailbox;
 use crate::watch::alerts::{Alerts, Name};
 use crate::watch::metrics::Meter;
 
@@ -27,6 +29,22 @@ pub(crate) struct Certificates {
     pub(crate) registry: Registry,
     pub(crate) meter: Arc<Meter>,
     pub(crate) alerts: Arc<Alerts>,
+    /// It is locked during a reload, so that the engine gets the results in their order.
+    pub(crate) engine: tokio::sync::Mutex<Mailbox>,
+}
+
+/// What the engine needs to drop the approvals of revoked certificates.
+pub(crate) fn trust(tls: &TlsMaterial) -> Trust {
+    let authorities = tls.client_authorities();
+    let fingerprint =
+        |key: &Vec<u8>| u64::from_le_bytes(blake3::hash(key).as_bytes().as_chunks().0[0]);
+    let revoked = authorities.revoked.iter();
+    Trust {
+        authorities: authorities.keys.iter().map(fingerprint).collect(),
+        revoked: revoked
+            .map(|(serial, at_ms)| (serial.as_bytes().to_vec(), *at_ms))
+            .collect(),
+    }
 }
 
 /// Why the files were rejected.
@@ -46,7 +64,17 @@ impl Certificates {
         result.map_err(|not_taken| not_taken.why)
     }
 
+    /// Returns once the engine has been sent every revocation that the files have now.
+    pub(crate) async fn catch_up(&self) {
+        if self.have_changed().await {
+            // A failure is reported as an alert, and the previous lists stay in force.
+            let _ = self.reload().await;
+        }
+        drop(self.engine.lock().await);
+    }
+
     async fn read_again(&self) -> Result<(), NotTaken> {
+        let engine = self.engine.lock().await;
         let (tls, registry) = (self.tls.clone(), self.registry.clone());
         let outward = self.outward.clone();
         // Files and signatures: nothing for the reactor.
@@ -59,6 +87,8 @@ impl Certificates {
             why: error.to_string(),
             may_pass: false,
         })?;
+        // An engine that has stopped needs no news.
+        let _ = engine.event(Event::Trust(trust(&self.tls))).await;
         if ended > 0 {
             tracing::warn!(ended, "certificates.connections_ended");
         }

@@ -21,7 +21,7 @@ use toml::Spanned;
 
 use super::callback::Callback;
 use super::watcher::Watcher;
-use crate::shared::book::{AddressBook, Book};
+use crate::shared::book::{AddressBook, Book, Seen};
 
 /// The list that holds all payees of the address book.
 const BOOK: &str = "address-book";
@@ -51,6 +51,9 @@ pub struct Loaded {
     pub warnings: Vec<String>,
     /// The addresses in the file and in the address book.
     pub known: Vec<ChainAddress>,
+    /// The payees that it names, and that have been deleted from the address book.
+    pub(super) deleted: BTreeSet<String>,
+    pub(super) text: String,
     pub(super) watchers: Vec<Watcher>,
     pub(super) callbacks: Vec<Callback>,
     /// The other files that it names.
@@ -87,12 +90,25 @@ struct File {
     callback: BTreeMap<Text, programs::CallbackTable>,
 }
 
+/// The addresses of some payees.
+#[derive(Clone, Default)]
+struct Payees {
+    current: Arc<BTreeSet<ChainAddress>>,
+    /// What the address book had for them earlier. A policy still restricts payments to these
+    /// addresses, but no longer allows any.
+    former: Arc<BTreeSet<ChainAddress>>,
+}
+
 /// What the parts of a file refer to, and what has been found in them so far.
 struct Reader<'a> {
     book: &'a Book,
     /// The directory that relative paths start from.
     dir: &'a Path,
-    lists: BTreeMap<String, Arc<BTreeSet<ChainAddress>>>,
+    lists: BTreeMap<String, Payees>,
+    /// Whether the rule that is being read refuses or holds.
+    restricts: bool,
+    deleted: BTreeSet<String>,
+    warnings: BTreeSet<String>,
     /// The names of the watchers and callbacks as clients.
     programs: BTreeSet<String>,
     names: BTreeSet<String>,
@@ -105,14 +121,26 @@ struct Reader<'a> {
 /// # Errors
 /// [`PolicyError`] for the first mistake.
 pub fn load(path: &Path, address_book: &Path) -> Result<Loaded, PolicyError> {
+    let book = AddressBook::new(address_book.to_owned(), None, Seen::new());
+    load_with(path, book.current(), None)
+}
+
+/// Reads a policy file, or else a text that the file had earlier.
+pub(super) fn load_with(
+    path: &Path,
+    book: Result<Arc<Book>, String>,
+    text: Option<String>,
+) -> Result<Loaded, PolicyError> {
     let error = |line, cause| PolicyError {
         path: path.to_owned(),
         line,
         cause,
     };
-    let book = AddressBook::new(address_book.to_owned()).current();
+
     let book = book.map_err(|cause| error(None, cause))?;
-    let text = quorate_crypto::file::read_text(path).map_err(|it| error(None, it.to_string()))?;
+    let text = text
+        .map_or_else(|| quorate_crypto::file::read_text(path), Ok)
+        .map_err(|it| error(None, it.to_string()))?;
     read(&text, &book, path.parent().unwrap_or(Path::new(""))).map_err(|(at, cause)| {
         let before = text.bytes().take(at).filter(|byte| *byte == b'\n');
         error(Some(before.count() + 1), cause)
@@ -133,10 +161,17 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
         return Err((0, cause));
     }
     let known = book.addresses();
+    let all = Payees {
+        current: Arc::new(known.iter().copied().collect()),
+        former: Arc::new(book.former_names().keys().copied().collect()),
+    };
     let mut reader = Reader {
         book,
         dir,
-        lists: [(BOOK.to_owned(), Arc::new(known.iter().copied().collect()))].into(),
+        lists: [(BOOK.to_owned(), all)].into(),
+        restricts: false,
+        deleted: BTreeSet::new(),
+        warnings: BTreeSet::new(),
         programs: BTreeSet::new(),
         names: BTreeSet::new(),
         known,
@@ -149,11 +184,8 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
                 "a list cannot have the name of a payee or of the address book",
             );
         }
-        let list = entries
-            .iter()
-            .map(|it| reader.address(it))
-            .collect::<Read<_>>()?;
-        reader.lists.insert(name.as_ref().clone(), Arc::new(list));
+        let list = reader.named(entries)?;
+        reader.lists.insert(name.as_ref().clone(), list);
     }
     let watchers = file
         .watcher
@@ -176,10 +208,17 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
             .rule
             .iter()
             .map(|it| reader.rule(it))
-            .collect::<Read<_>>()?,
+            .collect::<Read<Vec<_>>>()?
+            .concat(),
     };
     Ok(Loaded {
-        warnings: rules::warnings(&policy, !reader.programs.is_empty()),
+        warnings: reader
+            .warnings
+            .into_iter()
+            .chain(rules::warnings(&policy, !reader.programs.is_empty()))
+            .collect(),
+        deleted: reader.deleted,
+        text: text.to_owned(),
         policy: Arc::new(policy),
         fingerprint: blake3::hash(text.as_bytes()).to_hex()[..16].to_owned(),
         known: reader.known,

@@ -8,6 +8,9 @@
 //! | is missing otherwise | there is no policy | there is no policy |
 //!
 //! A node needs a policy once it has had one, or if its configuration names the file.
+//!
+//! The policy that stays in force still follows the address book. If it cannot be read with the
+//! changed book either, it keeps its old addresses and approves nothing automatically.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
@@ -15,13 +18,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_engine::policy::Verdict;
 use quorate_engine::{Event, Mandate};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::file::{Loaded, load};
+use super::file::{Loaded, load_with};
 use super::program::Desk;
 use crate::config::PolicyFile;
 use crate::record::journal::SharedJournal;
+use crate::shared::book::Book;
 
 const EVERY: Duration = Duration::from_millis(500);
 
@@ -42,7 +47,17 @@ pub(crate) struct Keeper {
     /// The files as they were before they were last read.
     read: Stamps,
     programs: JoinSet<()>,
+    in_force: Option<InForce>,
 }
+
+/// The policy in force, and what it was read from.
+struct InForce {
+    mandate: Mandate,
+    text: String,
+    book: CurrentBook,
+}
+
+type CurrentBook = Result<Arc<Book>, String>;
 
 impl Keeper {
     /// Reads the files for the first time, and returns what the engine must start with.
@@ -54,10 +69,12 @@ impl Keeper {
             others: Vec::new(),
             read: Vec::new(),
             programs: JoinSet::new(),
+            in_force: None,
         };
-        let loaded = keeper.load().await;
+        let (book, loaded) = keeper.load().await;
         let mandate = keeper.mandate(&loaded);
-        keeper.adopt(loaded);
+        keeper.desk.oversight.read(loaded.as_ref().err());
+        keeper.adopt(loaded.ok().flatten(), &mandate, book);
         tokio::spawn(keeper.run());
         mandate
     }
@@ -73,11 +90,18 @@ impl Keeper {
             .collect()
     }
 
-    async fn load(&mut self) -> Result<Option<Loaded>, String> {
+    async fn load(&mut self) -> (CurrentBook, Result<Option<Loaded>, String>) {
         self.read = self.stamps();
         let (file, journal) = (self.file.clone(), self.journal.clone());
-        let book = self.desk.book.path().to_owned();
+        let file_of_book = self.desk.book.clone();
+        let book = spawn_blocking(move || file_of_book.current()).await;
+        let book = book.unwrap_or_else(|error| Err(error.to_string()));
+        let (current, seen) = (book.clone(), self.desk.book.seen());
         let loaded = spawn_blocking(move || {
+            journal
+                .lock()
+                .note_payees(&seen)
+                .map_err(|it| it.to_string())?;
             let is_missing = file
                 .path
                 .symlink_metadata()
@@ -89,13 +113,16 @@ impl Keeper {
             if is_missing && !file.is_required && !has_had {
                 return Ok(None);
             }
-            let loaded = load(&file.path, &book).map_err(|it| it.to_string())?;
+            let loaded = load_with(&file.path, current, None).map_err(|it| it.to_string())?;
             if !has_had {
                 journal.lock().note_policy().map_err(|it| it.to_string())?;
             }
             Ok(Some(loaded))
         });
-        loaded.await.map_err(|error| error.to_string())?
+        (
+            book,
+            loaded.await.unwrap_or_else(|error| Err(error.to_string())),
+        )
     }
 
     fn mandate(&self, loaded: &Result<Option<Loaded>, String>) -> Mandate {
@@ -112,10 +139,36 @@ impl Keeper {
         }
     }
 
-    /// Reports the result of reading, and starts the programs of a new policy.
-    fn adopt(&mut self, loaded: Result<Option<Loaded>, String>) {
-        self.desk.oversight.loaded(&loaded);
-        let Ok(Some(loaded)) = loaded else { return };
+    /// Reads the policy in force again with a changed address book. Returns `None` if nothing changes.
+    async fn follow_book(&mut self, book: &CurrentBook) -> Option<(Mandate, Option<Loaded>)> {
+        let identity = |it: &CurrentBook| it.as_ref().ok().map(|it| Arc::as_ptr(it).addr());
+        let in_force = self
+            .in_force
+            .as_mut()
+            .filter(|it| identity(&it.book) != identity(book))?;
+        in_force.book = book.clone();
+        let (mut mandate, text) = (in_force.mandate.clone(), in_force.text.clone());
+        let (path, book) = (self.file.path.clone(), book.clone());
+        if let Ok(Ok(loaded)) = spawn_blocking(move || load_with(&path, book, Some(text))).await {
+            let loaded = Ok(Some(loaded));
+            return Some((self.mandate(&loaded), loaded.ok()?));
+        }
+        let rules = &mut Arc::make_mut(mandate.policy.as_mut().ok()?.as_mut()?).rules;
+        for rule in rules.iter_mut().filter(|it| it.verdict == Verdict::Approve) {
+            rule.verdict = Verdict::Allow;
+        }
+        Some((mandate, None))
+    }
+
+    /// Reports what the engine has been given, and starts the programs of a new policy.
+    fn adopt(&mut self, loaded: Option<Loaded>, mandate: &Mandate, book: CurrentBook) {
+        self.desk.oversight.adopted(loaded.as_ref());
+        let Some(loaded) = loaded else { return };
+        self.in_force = Some(InForce {
+            mandate: mandate.clone(),
+            text: loaded.text,
+            book,
+        });
         self.others = loaded.files;
         self.read.truncate(2);
         self.read.extend(self.stamps().into_iter().skip(2));
@@ -139,19 +192,30 @@ impl Keeper {
             if !is_still || !is_due {
                 continue;
             }
-            let loaded = self.load().await;
+            let (book, loaded) = self.load().await;
             if self.stamps() != seen {
                 self.read.clear();
                 continue;
             }
-            if loaded.is_ok() {
+            let error = loaded.as_ref().err().cloned();
+            let next = match error {
+                None => Some((self.mandate(&loaded), loaded.ok().flatten())),
+                Some(_) => self.follow_book(&book).await,
+            };
+            if let Some((mandate, loaded)) = next {
                 self.programs.shutdown().await;
-                let event = Event::Mandate(self.mandate(&loaded));
-                if self.desk.mailbox.event(event).await.is_err() {
+                if self
+                    .desk
+                    .mailbox
+                    .event(Event::Mandate(mandate.clone()))
+                    .await
+                    .is_err()
+                {
                     return;
                 }
+                self.adopt(loaded, &mandate, book);
             }
-            self.adopt(loaded);
+            self.desk.oversight.read(error.as_ref());
         }
     }
 }

@@ -51,6 +51,10 @@ pub(crate) struct Oversight {
 pub(crate) struct State {
     fingerprint: String,
     error: Option<String>,
+    /// How the policy in force and the address book do not fit together.
+    misfit: Option<String>,
+    /// See [`Loaded::warnings`].
+    advice: Vec<String>,
     programs: BTreeMap<String, ProgramState>,
     patterns: Patterns,
     warnings: Vec<(&'static str, String)>,
@@ -74,26 +78,53 @@ impl Oversight {
         }
     }
 
-    pub(super) fn loaded(&self, loaded: &Result<Option<Loaded>, String>) {
+    /// The policy file has been read, with or without an error.
+    pub(super) fn read(&self, error: Option<&String>) {
         let mut state = self.state();
-        match loaded {
-            Ok(Some(Loaded {
-                fingerprint,
-                policy,
-                ..
-            })) => {
-                tracing::info!(
-                    fingerprint,
-                    enforced = !policy.only_reports,
-                    "policy.loaded"
-                );
-                state.fingerprint.clone_from(fingerprint);
-                state.programs.clear();
-            }
-            Err(why) if state.error.as_ref() != Some(why) => tracing::error!(why, "policy.invalid"),
-            _ => {}
+        if let Some(why) = error.filter(|_| state.error.as_ref() != error) {
+            tracing::error!(why, "policy.invalid");
         }
-        state.error = loaded.as_ref().err().cloned();
+        state.error = error.cloned();
+    }
+
+    /// A policy is in force. `None` means that any earlier one stays, without automatic approvals.
+    pub(super) fn adopted(&self, loaded: Option<&Loaded>) {
+        let mut state = self.state();
+        state.programs.clear();
+        let Some(Loaded {
+            fingerprint,
+            policy,
+            deleted,
+            warnings,
+            ..
+        }) = loaded
+        else {
+            let stopped = "automatic approvals, watchers and callbacks have stopped, because the \
+                           policy cannot be read with the changed address book";
+            state.misfit = (!state.fingerprint.is_empty()).then(|| stopped.to_owned());
+            return;
+        };
+        tracing::info!(
+            fingerprint,
+            enforced = !policy.only_reports,
+            "policy.loaded"
+        );
+        (state.fingerprint, state.advice) = (fingerprint.clone(), warnings.clone());
+        state.misfit = (!deleted.is_empty()).then(|| format!(
+        "the policy names payees that were deleted from the address book: {}. No rule allows \
+                 a payment by those names any more. Remove them from the policy too",
+        quorate_invoice::listed(deleted, 20)
+    ));
+    }
+
+    /// What whoever edits the address book must know about the policy.
+    pub(crate) fn about_book(&self) -> Vec<String> {
+        let state = self.state();
+        let error = state
+            .error
+            .iter()
+            .map(|it| format!("the policy file is not in force, because of an error in {it}"));
+        error.chain(state.misfit.clone()).collect()
     }
 
     pub(super) fn has_error(&self) -> bool {
@@ -220,6 +251,7 @@ impl Oversight {
             error: state.error.clone().unwrap_or_default(),
             programs: state.programs.values().cloned().collect(),
             signals: state.patterns.signals(),
+            warnings: state.misfit.iter().chain(&state.advice).cloned().collect(),
             ..GetPolicyResponse::default()
         }
     }
@@ -247,10 +279,14 @@ impl Oversight {
             let stopped: Vec<_> = stopped
                 .map(|it| format!("{} is held up, because {}", it.name, it.trouble))
                 .collect();
+            let invalid = (!view.error.is_empty())
+                .then(|| format!("{consequence}, because of an error in {}", view.error));
             let details = [
                 paused.map(|it| it.to_string()),
-                (!view.error.is_empty())
-                    .then(|| format!("{consequence}, because of an error in {}", view.error)),
+                invalid
+                    .into_iter()
+                    .chain(self.state().misfit.clone())
+                    .reduce(|one, other| format!("{one}; {other}")),
                 (!stopped.is_empty()).then(|| stopped.join(". ")),
             ];
             let mut found = Vec::new();

@@ -66,7 +66,7 @@ impl Desk {
     ) -> Result<Vec<Result<(), Reject>>, Gone> {
         let acts = all
             .into_iter()
-            .map(|said| OperatorAct::Request(said, program.to_owned()));
+            .map(|said| OperatorAct::Request(said, program.into()));
         self.mailbox
             .operate(&self.next_request, acts.collect())
             .await

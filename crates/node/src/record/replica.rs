@@ -29,7 +29,7 @@ use crate::record::feed::Feed;
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
 
 /// The version of the tables.
-const SCHEMA: i64 = 6;
+const SCHEMA: i64 = 7;
 
 /// The first version in which segments follow the entries.
 const WITH_SEGMENTS: i64 = 3;
@@ -50,7 +50,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
 /// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
 /// events.
-const STEPS: [&str; 6] = [
+const STEPS: [&str; 7] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -75,6 +75,9 @@ const STEPS: [&str; 6] = [
      CREATE INDEX closed_named ON closed (tx_id);
      CREATE INDEX closed_listed ON closed (listed_ms, tx_id DESC) WHERE listed_ms IS NOT NULL;
      CREATE TABLE calls (call BLOB, tx_id TEXT, PRIMARY KEY (call, tx_id)) WITHOUT ROWID;
+     DELETE FROM snapshot;",
+    "DROP TABLE calls;
+     CREATE TABLE decided (key BLOB, revision INTEGER, tx_id TEXT NOT NULL, PRIMARY KEY (key, revision)) WITHOUT ROWID;
      DELETE FROM snapshot;",
 ];
 

@@ -3,17 +3,18 @@
 //! The book is a file on the node's machine, so neither another trustee nor a stolen client
 //! certificate can give an address a trusted name.
 
-pub(crate) mod amount;
 mod describe;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use quorate_chain::ethereum::{address_prefix, network_name};
+use quorate_invoice::quoted;
 use quorate_protocol::evm::ChainAddress;
 use serde::Deserialize;
 
-pub(crate) use describe::{Transfer, does_the_same, item_error, warning};
+pub(crate) use describe::{Transfer, does_the_same};
 
 /// The largest address book, in bytes.
 const MOST_BYTES: u64 = 8 << 20;
@@ -37,7 +38,15 @@ pub(crate) struct Book {
     payees: BTreeMap<String, ChainAddress>,
     names: BTreeMap<ChainAddress, String>,
     tokens: Vec<Asset>,
+    /// The addresses that a name in lower case had earlier, and the same the other way round.
+    former: BTreeMap<String, BTreeSet<ChainAddress>>,
+    former_names: BTreeMap<ChainAddress, String>,
+    /// The chain that the addresses are for, if that is known.
+    chain_id: Option<u64>,
 }
+
+/// Every name of a payee with every address that it has had.
+pub(crate) type Seen = BTreeSet<(String, ChainAddress)>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -55,38 +64,76 @@ struct Token {
     decimals: u32,
 }
 
-fn entry(section: &str, name: &str, address: &str) -> Result<ChainAddress, String> {
-    let is_plain = quorate_protocol::statement::check_memo(name).is_ok();
-    if !is_plain || name.is_empty() || name.trim() != name || name.to_lowercase().starts_with("0x")
-    {
-        return Err(format!(
-            "{section}: the name {name:?} must be one line without spaces around it, and cannot \
-             begin with 0x"
-        ));
-    }
-    let address = address.trim().parse();
-    address.map_err(|error| format!("{section}.{name}: {error}"))
+/// The address of each payee in the text of an address book, by name in lower case.
+///
+/// # Errors
+/// Says what is wrong with the text.
+pub fn payees_in(text: &str, chain_id: u64) -> Result<BTreeMap<String, ChainAddress>, String> {
+    Ok(Book::read(text, Some(chain_id), &mut Seen::new())?.payees)
 }
 
 impl Book {
-    fn read(text: &str) -> Result<Self, String> {
+    /// Reads an address, which may have this chain's prefix.
+    fn address(&self, text: &str) -> Result<ChainAddress, String> {
+        let (prefix, address) = text.trim().split_once(':').unzip();
+        if let Some((prefix, chain_id)) = prefix.zip(self.chain_id)
+            && !address_prefix(chain_id).is_some_and(|own| own.eq_ignore_ascii_case(prefix))
+        {
+            return Err(format!(
+                "the address has the prefix {}, but this cluster pays on {}. Ask its owner for an \
+                 address on that network, because money sent on the wrong one can be lost",
+                quoted(prefix),
+                network_name(chain_id)
+            ));
+        }
+        address
+            .unwrap_or(text.trim())
+            .parse::<ChainAddress>()
+            .map_err(|error| error.to_string())
+    }
+
+    fn entry(&self, section: &str, name: &str, address: &str) -> Result<ChainAddress, String> {
+        let is_plain = quorate_protocol::statement::check_memo(name).is_ok();
+        if !is_plain
+            || name.is_empty()
+            || name.trim() != name
+            || name.to_lowercase().starts_with("0x")
+        {
+            return Err(format!(
+                "{section}: the name {name:?} must be one line without spaces around it, and cannot \
+             begin with 0x"
+            ));
+        }
+        let address = self.address(address);
+        address.map_err(|error| format!("{section}.{name}: {error}"))
+    }
+
+    /// Reads a book, and adds its payees to those that were seen before.
+    fn read(text: &str, chain_id: Option<u64>, seen: &mut Seen) -> Result<Self, String> {
         let file: File = toml::from_str(text).map_err(|error| {
             let before = text.get(..error.span().map_or(0, |span| span.start));
             let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
             format!("line {line}: {}", error.message())
         })?;
-        let mut book = Self::default();
+        let (mut book, mut listed) = (
+            Self {
+                chain_id,
+                ..Self::default()
+            },
+            Vec::new(),
+        );
         for (name, address) in file.payees {
-            let address = entry("payees", &name, &address)?;
+            let address = book.entry("payees", &name, &address)?;
             if book.payees.insert(name.to_lowercase(), address).is_some() {
                 return Err(format!(
                     "payees.{name}: another name differs only in letter case"
                 ));
             }
+            listed.push((name.clone(), address));
             book.names.entry(address).or_insert(name);
         }
         for (symbol, token) in file.tokens {
-            let address = entry("tokens", &symbol, &token.address)?;
+            let address = book.entry("tokens", &symbol, &token.address)?;
             if book.asset(&symbol).or(book.asset(&token.address)).is_some() {
                 return Err(format!(
                     "tokens.{symbol}: this symbol or address is already taken"
@@ -103,7 +150,30 @@ impl Book {
                 decimals: token.decimals,
             });
         }
+        seen.extend(listed);
+        for (name, address) in &*seen {
+            if book.payees.get(&name.to_lowercase()) != Some(address) {
+                book.former
+                    .entry(name.to_lowercase())
+                    .or_default()
+                    .insert(*address);
+                book.former_names.insert(*address, name.clone());
+            }
+        }
         Ok(book)
+    }
+
+    /// The addresses that a name had earlier. A deleted payee has only those.
+    pub(crate) fn former(&self, name: &str) -> BTreeSet<ChainAddress> {
+        self.former
+            .get(&name.to_lowercase())
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// The former addresses of all payees, with their names.
+    pub(crate) fn former_names(&self) -> &BTreeMap<ChainAddress, String> {
+        &self.former_names
     }
 
     /// The payees' names and addresses, sorted by name.
@@ -130,7 +200,7 @@ impl Book {
         } else {
             text
         };
-        let address = text.parse().ok();
+        let address = self.address(text).ok();
         self.assets().find(|asset| {
             asset.symbol.eq_ignore_ascii_case(text) || address.is_some() && asset.token == address
         })
@@ -151,14 +221,39 @@ impl Book {
 /// The file of the address book. A missing file is an empty book.
 pub(crate) struct AddressBook {
     path: PathBuf,
-    /// The file's bytes as they were read last, and their meaning.
-    last: Mutex<(Vec<u8>, Arc<Book>)>,
+    chain_id: Option<u64>,
+    last: Mutex<Last>,
+}
+
+#[derive(Default)]
+struct Last {
+    /// The file's bytes as they were read last.
+    bytes: Option<Vec<u8>>,
+    book: Arc<Book>,
+    seen: Seen,
 }
 
 impl AddressBook {
-    pub(crate) fn new(path: PathBuf) -> Self {
-        let last = Mutex::default();
-        Self { path, last }
+    /// `seen` is what the journal remembers of earlier versions of the file.
+    pub(crate) fn new(path: PathBuf, chain_id: Option<u64>, seen: Seen) -> Self {
+        let last = Mutex::new(Last {
+            seen,
+            ..Last::default()
+        });
+        Self {
+            path,
+            chain_id,
+            last,
+        }
+    }
+
+    /// What the journal must remember.
+    pub(crate) fn seen(&self) -> Seen {
+        self.last
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .seen
+            .clone()
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -178,13 +273,13 @@ impl AddressBook {
         };
         let bytes = bytes.map_err(|error| named(error.to_string()))?;
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if last.0 != bytes {
+        if last.bytes.as_ref() != Some(&bytes) {
             let text = quorate_crypto::file::text(&bytes)
                 .ok_or_else(|| named("save it as UTF-8".into()))?;
-            let book = Book::read(&text).map_err(named)?;
-            *last = (bytes, Arc::new(book));
+            let book = Book::read(&text, self.chain_id, &mut last.seen).map_err(named)?;
+            (last.bytes, last.book) = (Some(bytes), Arc::new(book));
         }
-        Ok(last.1.clone())
+        Ok(last.book.clone())
     }
 }
 

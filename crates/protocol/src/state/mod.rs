@@ -77,7 +77,7 @@ pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
 pub use upgrade::{
     FIRST_PROTOCOL, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS,
-    WITH_SETTINGS, WITH_STEPS,
+    WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS,
 };
 
 /// The most unstarted ballots that a trustee may have open.

@@ -30,6 +30,9 @@ pub const WITH_STEPS: u32 = 7;
 /// The version from which new rules wait until the log shows that t members hold their decision.
 pub const WITH_HELD_CHANGES: u32 = 8;
 
+/// The version from which clients request a workbook's rows under the ids that its cells show.
+pub const WITH_SHOWN_IDS: u32 = 9;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

@@ -193,7 +193,7 @@ impl World {
             }
             self.write_request(*member, self.cluster.say(*member, &said));
         } else {
-            let act = OperatorAct::Request(said, String::new());
+            let act = OperatorAct::Request(said, "".into());
             self.request(*member, |request| Event::Operate { request, act });
         }
         false

@@ -252,12 +252,20 @@ fn facts(list: &CertificateRevocationList<'_>) -> CrlFacts {
             .unwrap_or(0),
         this_update_ms: millis(list.last_update().timestamp()),
         next_update_ms: list.next_update().map(|time| millis(time.timestamp())),
-        revoked: list
-            .iter_revoked_certificates()
-            .map(|revoked| {
-                let since = millis(revoked.revocation_date.timestamp());
-                (Serial::new(revoked.raw_serial()), since)
-            })
-            .collect(),
+        revoked: revoked(&list),
     }
+}
+
+/// The serial numbers on a list, each with the time of its revocation.
+pub(crate) fn revoked(
+    list: &x509_parser::prelude::CertificateRevocationList<'_>,
+) -> Vec<(Serial, u64)> {
+    let all = list.iter_revoked_certificates();
+    all.map(|it| {
+        (
+            Serial::new(it.raw_serial()),
+            millis(it.revocation_date.timestamp()),
+        )
+    })
+    .collect()
 }

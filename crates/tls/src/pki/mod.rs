@@ -13,7 +13,7 @@ use quorate_protocol::NodeId;
 use crate::identity::{Identity, IdentityError};
 
 pub(crate) mod authority;
-mod crl;
+pub(crate) mod crl;
 mod enroll;
 pub(crate) mod inspect;
 mod renew;

@@ -126,6 +126,12 @@ fn print_state(out: Out, policy: &GetPolicyResponse) {
         ("fingerprint", Tone::Plain, policy.fingerprint.clone()),
         ("error", Tone::Bad, policy.error.clone()),
     ];
+    rows.extend(
+        policy
+            .warnings
+            .iter()
+            .map(|it| ("warning", Tone::Warn, it.clone())),
+    );
     let paused = policy.paused.iter();
     rows.extend(paused.map(|it| {
         (

@@ -1,16 +1,19 @@
 //! `quorate addresses` shows this trustee's address book and the account's balances.
 
+mod import;
+
 use clap::Args;
 
 use crate::client::Client;
 use crate::failure::Outcome;
-use crate::output::{Out, message_json};
+use crate::output::{Out, Tone, message_json};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate addresses
   quorate addresses --json | jq .assets
+  quorate addresses --import safe-address-book.csv --into data/address-book.toml
 
 The address book is the file address-book.toml in the node's data directory. The node reads it
 again when it changes. Each trustee keeps its own, and checks every address itself:
@@ -27,10 +30,16 @@ again when it changes. Each trustee keeps its own, and checks every address itse
 #[command(after_help = EXAMPLES)]
 pub(crate) struct AddressesArgs {
     #[command(flatten)]
+    import: import::ImportArgs,
+
+    #[command(flatten)]
     remote: RemoteArgs,
 }
 
 pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
+    if let Some(path) = &args.import.import {
+        return import::run(path, &args.import, &args.remote, out).await;
+    }
     let client = Client::connect(&args.remote.target()?)?;
     let book = client.get_address_book().await?;
     out.json_pretty(&message_json("GetAddressBookResponse", &book));
@@ -57,6 +66,20 @@ pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
             table.add_row([&payee.name, &payee.address]);
         }
         out.line(table);
+    }
+    for payee in book
+        .payees
+        .iter()
+        .filter(|it| !it.former_addresses.is_empty())
+    {
+        out.line(format!(
+            "{} had the address {} before. Limits and exports still count the payments to it.",
+            payee.name,
+            payee.former_addresses.join(" and ")
+        ));
+    }
+    for warning in &book.warnings {
+        out.line(out.paint(Tone::Bad, format!("warning: {warning}")));
     }
     Ok(())
 }

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_protocol::TxId;
-use quorate_wire::v1::{AnswerRequestsRequest, ItemReview, Payment, RequestAct, RequestName};
+use quorate_review::{Answered, Pick, Skipped, Source, exact, is_open, is_paid};
+use quorate_wire::v1::{Payment, RequestAct};
 use serde_json::{Value, json};
 
-use super::{CHUNK, count, is_open, is_paid, payments_json, progress, review, show};
+use super::file::ReadArgs;
+use super::{count, payments_json, progress, review, show};
 use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -26,7 +28,8 @@ you give --yes. When enough trustees have approved a request, their nodes vote f
 
 With --file, your node encodes each row with its own address book, and approves a row only if a
 request has exactly that id and value. Memos are not compared. The command lists the rows that
-differ, that nobody has requested or that you have declined, and then exits with 1.";
+differ, that nobody has requested or that you have declined, and then exits with 1. A file with
+hidden rows, doubtful ids or a doubtful number format is refused even with --yes.";
 
 const DECLINE: &str = "\
 Examples:
@@ -46,11 +49,14 @@ Run `quorate status ID` afterwards to see whether the request was paid.";
 /// Review requests and approve them for this trustee
 #[derive(Debug, Args)]
 #[command(after_help = APPROVE)]
-#[command(mut_arg("ids", |ids| ids.required(false).required_unless_present("file")))]
+#[command(mut_arg("ids", |ids| ids.required(false).conflicts_with("reading").required_unless_present("file")))]
 pub(crate) struct ApproveArgs {
     /// Approve the requests that match the rows of this CSV or xlsx file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["ids", "digest"])]
     file: Option<PathBuf>,
+
+    #[command(flatten)]
+    reading: ReadArgs,
 
     /// Do not ask for confirmation, even if the review has warnings
     #[arg(long, short)]
@@ -150,186 +156,89 @@ impl Which {
     }
 }
 
-/// What became of the requests that a command was asked to answer.
-#[derive(Default)]
-struct Report {
-    answered: Vec<Payment>,
-    /// How many need no approval any more.
-    paid: usize,
-    /// The ones that were not answered, as JSON.
-    skipped: Vec<Value>,
-    /// The ones that the trustee's policy holds, as JSON.
-    held: Vec<Value>,
+/// Sends the answers, and prints those that are held or had no effect.
+async fn send<'a>(
+    client: &Client,
+    (act, reason): (RequestAct, &str),
+    payments: impl Iterator<Item = &'a Payment>,
+    out: Out,
+) -> Outcome<Answered> {
+    let picks: Vec<_> = payments.map(Pick::from).collect();
+    let report = client
+        .session(&progress(out, "signing"))
+        .answer(act, reason, &picks)
+        .await;
+    let report = report.or_else(|it| client.interrupted(it))?;
+    for (tx_id, why) in &report.held {
+        out.line(out.paint(Tone::Warn, format!("held: {tx_id}: {why}")));
+    }
+    review::print_skipped(out, &report.skipped);
+    Ok(report)
 }
 
-impl Report {
-    fn skip(&mut self, out: Out, tx_id: &str, row: Option<usize>, reason: &str, message: &str) {
-        let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
-        let id = tx_id.escape_debug();
-        out.line(out.paint(Tone::Bad, format!("skipped: {place}{id}: {message}")));
-        self.skipped
-            .push(json!({ "tx_id": tx_id, "row": row, "reason": reason, "message": message }));
-    }
-
-    async fn answer(
-        &mut self,
-        client: &Client,
-        (act, reason): (RequestAct, &str),
-        payments: &[Payment],
-        out: Out,
-    ) -> Outcome {
-        let bar = progress(out, "signing", payments.len());
-        for chunk in payments.chunks(CHUNK) {
-            let name = |it: &Payment| RequestName {
-                tx_id: it.tx_id.clone(),
-                digest: it.digest.clone(),
-            };
-            let request = AnswerRequestsRequest {
-                act: act.into(),
-                requests: chunk.iter().map(name).collect(),
-                reason: reason.to_owned(),
-            };
-            let answer = client.answer_requests(request).await;
-            let answer = answer.map_err(|failure| match self.answered.len() {
-                0 => failure,
-                done => failure.hint(format!(
-                    "{done} answers are recorded. Repeating the command is safe, and sends the \
-                     others"
-                )),
-            })?;
-            for (asked, result) in chunk.iter().zip(answer.results) {
-                let is_paid = result.payment.as_ref().is_some_and(is_paid);
-                match result.error {
-                    None if !result.held.is_empty() => {
-                        let line = format!("held: {}: {}", asked.tx_id, result.held);
-                        bar.suspend(|| out.line(out.paint(Tone::Warn, line)));
-                        self.held
-                            .push(json!({ "tx_id": asked.tx_id, "message": result.held }));
-                    }
-                    None => self.answered.extend(result.payment),
-                    // The others were faster, and the outcome is the one that this trustee wants.
-                    Some(_) if act == RequestAct::Approve && is_paid => self.paid += 1,
-                    Some(error) => bar.suspend(|| {
-                        self.skip(out, &asked.tx_id, None, &error.reason, &error.message);
-                    }),
-                }
-            }
-            bar.inc(chunk.len() as u64);
-        }
-        Ok(())
-    }
-
-    fn json(&self, out: Out) -> Value {
-        json!({
-            "answered": self.answered.len(),
-            "skipped": self.skipped,
-            "payments": payments_json(self.answered.iter().filter(|_| out.is_json())),
-        })
-    }
-
-    /// Prints the summary, and fails if anything was skipped.
-    fn finish(&self, out: Out, done: &str) -> Outcome {
-        let paid = match self.paid {
-            0 => String::new(),
-            paid => format!(", {paid} already paid"),
-        };
-        let held = match self.held.len() {
-            0 => String::new(),
-            held => format!(", {held} held by your policy"),
-        };
-        out.line(format!("{} {done}{held}{paid}", self.answered.len()));
-        if let [only] = &self.answered[..]
-            && !only.waits_for.is_empty()
-        {
-            out.line(format!("{}: {}", only.tx_id, only.waits_for));
-        }
-        match self.skipped.len() {
-            0 => Ok(()),
-            skipped => Err(Failure::failed(format!(
-                "{} could not be {done}",
-                count(skipped, "item")
-            ))
-            .hint("the output says why for each, and `quorate status ID` shows the details")),
-        }
-    }
+fn to_json(report: &Answered, out: Out) -> Value {
+    let skipped = |Skipped { tx_id, row, error }: &Skipped| json!({ "tx_id": tx_id, "row": row, "reason": error.reason, "message": error.message });
+    json!({
+        "answered": report.recorded.len(),
+        "skipped": report.skipped.iter().map(skipped).collect::<Value>(),
+        "payments": payments_json(report.recorded.iter().filter(|_| out.is_json())),
+    })
 }
 
-/// Says why an item cannot be approved, as a stable reason and a message.
-fn difference(review: &ItemReview, from_file: bool) -> Option<(String, String)> {
-    let because = |reason: &str, message: String| Some((reason.to_owned(), message));
-    let own = review.payment.as_ref();
-    if let Some(error) = &review.error {
-        return because(&error.reason, error.message.clone());
+/// Prints the summary, and fails if anything was skipped.
+fn finish(report: &Answered, out: Out, done: &str) -> Outcome {
+    let paid = match report.paid {
+        0 => String::new(),
+        paid => format!(", {paid} already paid"),
+    };
+    let held = match report.held.len() {
+        0 => String::new(),
+        held => format!(", {held} held by your policy"),
+    };
+    out.line(format!("{} {done}{held}{paid}", report.recorded.len()));
+    if let [only] = &report.recorded[..]
+        && !only.waits_for.is_empty()
+    {
+        out.line(format!("{}: {}", only.tx_id, only.waits_for));
     }
-    let own = own?;
-    if is_paid(own) {
-        return None;
-    }
-    if is_open(own) {
-        // A file is approved again and again, and must not undo a decision about one of its rows.
-        if from_file && own.own_answer() == RequestAct::Decline {
-            let id = &own.tx_id;
-            let message = format!(
-                "this trustee has declined the request. To change that, run `quorate approve {id}`"
-            );
-            return because("DECLINED", message);
-        }
-        return None;
-    }
-    if !review.others.is_empty() {
-        let line = |it: &Payment| format!("\n    requested: {}", it.description);
-        let others: String = review.others.iter().map(line).collect();
-        let own = &own.description;
-        let message = format!("the request has another value\n    expected:  {own}{others}");
-        return because("DIFFERENT", message);
-    }
-    match own.request {
-        Some(_) => because("ENDED", format!("the request has ended as {}", own.status)),
-        None => because("NOT_REQUESTED", "this value has no open request".into()),
+    match report.skipped.len() {
+        0 => Ok(()),
+        skipped => Err(
+            Failure::failed(format!("{} could not be {done}", count(skipped, "item")))
+                .hint("the output says why for each, and `quorate status ID` shows the details"),
+        ),
     }
 }
 
 pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
-    let sheet = args.file.as_deref().map(review::read_sheet).transpose()?;
-    let client = Client::connect(&args.which.remote.target()?)?;
-    let items: Vec<_> = match &sheet {
-        Some(sheet) => sheet.rows.iter().map(|row| row.item.clone()).collect(),
-        None => {
-            let found = args.which.find(&client, RequestAct::Approve).await?;
-            found.iter().map(|it| review::exact(it, "")).collect()
-        }
-    };
-    let mut review = review::review(&client, &items, out).await?;
-    let (mut report, mut open, mut differences) = (Report::default(), Vec::new(), Vec::new());
-    for (index, item) in review.reviews.drain(..).enumerate() {
-        match (difference(&item, sheet.is_some()), item.payment) {
-            (Some(difference), _) => differences.push((index, difference)),
-            // One that this trustee has approved is sent again, which a restored node needs.
-            (None, Some(payment)) if !is_paid(&payment) => open.push(payment),
-            (None, _) => report.paid += 1,
-        }
-    }
-    if !differences.is_empty() {
-        // The totals must cover only what will be approved.
-        let matching: Vec<_> = open.iter().map(|it| review::exact(it, "")).collect();
-        review = review::review(&client, &matching, out).await?;
-    }
-    review::print(out, &open, &review);
-    for (index, (reason, message)) in differences {
-        let row = sheet.as_ref().map(|sheet| sheet.rows[index].line);
-        report.skip(out, &items[index].tx_id, row, &reason, &message);
-    }
-    if !open.is_empty() {
-        let question = format!("Approve {}?", count(open.len(), "request"));
-        crate::prompt::confirm(out, &question, args.yes)?;
-    }
-    let act = (RequestAct::Approve, "");
-    report.answer(&client, act, &open, out).await?;
-    let mut json = review::with_totals(report.json(out), &review);
-    json["held"] = report.held.clone().into();
+    let sheet = args.file.map(|it| args.reading.read(&it)).transpose()?;
+    let (client, act) = (
+        Client::connect(&args.which.remote.target()?)?,
+        RequestAct::Approve,
+    );
+    let named = args.which.find(&client, act).await?;
+    let named: Vec<_> = named.iter().map(|it| exact(it, "")).collect();
+    let source = sheet.as_ref().map_or(Source::Named(&named), Source::File);
+    let mut plan = review::plan(&client, act, source, out).await?;
+    review::confirm(out, &plan, "Approve", args.yes)?;
+    let mut report = send(
+        &client,
+        (act, ""),
+        plan.entries.iter().map(|it| &it.payment),
+        out,
+    )
+    .await?;
+    report.paid += plan.done.len();
+    report.skipped.splice(..0, plan.skipped.drain(..));
+    let mut json = review::add_to(to_json(&report, out), &plan);
+    json["held"] = report
+        .held
+        .iter()
+        .map(|(tx_id, why)| json!({ "tx_id": tx_id, "message": why }))
+        .collect();
     json["already_paid"] = report.paid.into();
     out.json_pretty(&json);
-    report.finish(out, "approved")
+    finish(&report, out, "approved")
 }
 
 pub(crate) async fn decline(args: DeclineArgs, out: Out) -> Outcome {
@@ -344,9 +253,8 @@ pub(crate) async fn withdraw(args: WithdrawArgs, out: Out) -> Outcome {
 async fn answer(which: &Which, act: (RequestAct, &str), done: &str, out: Out) -> Outcome {
     let client = Client::connect(&which.remote.target()?)?;
     let payments = which.find(&client, act.0).await?;
-    let mut report = Report::default();
-    report.answer(&client, act, &payments, out).await?;
-    show::print_table(out, &report.answered);
-    out.json_pretty(&report.json(out));
-    report.finish(out, done)
+    let report = send(&client, act, payments.iter(), out).await?;
+    show::print_table(out, &report.recorded);
+    out.json_pretty(&to_json(&report, out));
+    finish(&report, out, done)
 }

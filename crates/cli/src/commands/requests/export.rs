@@ -1,5 +1,7 @@
-//! `quorate export` writes the confirmed payments as CSV or JSON. It holds one page at a time, so
-//! its memory does not grow with the history.
+//! `quorate export` writes the confirmed payments as CSV, xlsx or JSON. It holds one page at a
+//! time, so its memory does not grow with the history.
+
+mod workbook;
 
 use std::fs::Permissions;
 use std::io::Write as _;
@@ -7,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate_wire::v1::{ListPaymentsRequest, PaymentScope};
+use quorate_wire::v1::{ListPaymentsRequest, Payment, PaymentScope};
 use serde_json::json;
 use time::{Date, Month};
 
@@ -20,7 +22,7 @@ use crate::remote::RemoteArgs;
 const EXAMPLES: &str = "\
 Examples:
   quorate export --from 2026-03-01 --to 2026-03-31 -o march-paid.csv
-  quorate export --payee acme --asset USDC -o acme.json
+  quorate export --payee acme --asset USDC -o acme.xlsx
   quorate export --json | jq -r '.payments[].transaction_hash'
 
 The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC, and are compared
@@ -32,7 +34,7 @@ const DAY_MS: u64 = 86_400_000;
 /// The node asks the chain about each payment of a page, and must do so within the timeout.
 const PAGE: u32 = 250;
 
-/// Export the confirmed payments as CSV or JSON
+/// Export the confirmed payments as CSV, xlsx or JSON
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ExportArgs {
@@ -56,8 +58,8 @@ pub(crate) struct ExportArgs {
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
 
-    /// The format. The default is JSON for a file named *.json or for standard output with --json,
-    /// and otherwise CSV
+    /// The format. The default is that of a file named *.json or *.xlsx, JSON for standard output
+    /// with --json, and otherwise CSV
     #[arg(long, value_enum)]
     format: Option<Format>,
 
@@ -69,6 +71,7 @@ pub(crate) struct ExportArgs {
 enum Format {
     Csv,
     Json,
+    Xlsx,
 }
 
 /// The start of a day in UTC, in milliseconds since the Unix epoch.
@@ -88,11 +91,26 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         return Err(Failure::usage("--from is later than --to").hint("swap the two dates"));
     }
     let path = args.output.as_deref().filter(|it| *it != Path::new("-"));
-    let is_json = match (args.format, path) {
-        (Some(format), _) => format == Format::Json,
-        (_, Some(path)) => (path.extension()).is_some_and(|it| it.eq_ignore_ascii_case("json")),
-        (None, None) => out.is_json(),
+    let extension = path.map(|it| {
+        it.extension()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .to_lowercase()
+    });
+    let format = match (args.format, extension.as_deref()) {
+        (Some(Format::Xlsx), None) | (None, Some("xls" | "xlsm" | "xlsb" | "ods")) => {
+            return Err(
+                Failure::usage("a workbook can only be written to an xlsx file")
+                    .hint("name one, as in -o paid.xlsx"),
+            );
+        }
+        (Some(format), _) => format,
+        (None, Some("json")) => Format::Json,
+        (None, Some("xlsx")) => Format::Xlsx,
+        (None, None) if out.is_json() => Format::Json,
+        (None, _) => Format::Csv,
     };
+    let is_json = format == Format::Json;
     let request = ListPaymentsRequest {
         scope: PaymentScope::History.into(),
         from_ms: args.from.unwrap_or(0),
@@ -119,13 +137,24 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         return Err(Failure::usage(message).hint("name a file, or leave out -o"));
     }
     let directory = path.parent().filter(|it| *it != Path::new(""));
+    let directory = directory.unwrap_or(Path::new("."));
     let mut file = tempfile::Builder::new()
         .permissions(Permissions::from_mode(0o666))
-        .tempfile_in(directory.unwrap_or(Path::new(".")))
+        .tempfile_in(directory)
         .map_err(cannot)?;
-    let write = |bytes: &[u8]| file.write_all(bytes).map_err(cannot);
+    let write = async {
+        match format {
+            Format::Xlsx => workbook::export(&client, request, directory, file.as_file_mut()).await,
+            _ => {
+                export(&client, request, is_json, |bytes| {
+                    file.write_all(bytes).map_err(cannot)
+                })
+                .await
+            }
+        }
+    };
     let exported = tokio::select! {
-        exported = export(&client, request, is_json, write) => exported?,
+        exported = write => exported?,
         // Returning removes the temporary file.
         Ok(()) = tokio::signal::ctrl_c() => {
             return Err(Failure::failed("the export was interrupted, and no file was written"));
@@ -139,10 +168,10 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-/// Writes all pages, and returns the number of payments.
+/// Writes all pages as text, and returns the number of payments.
 async fn export(
     client: &Client,
-    mut request: ListPaymentsRequest,
+    request: ListPaymentsRequest,
     is_json: bool,
     mut write: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome<usize> {
@@ -151,9 +180,8 @@ async fn export(
         false => quorate_sheet::export_header(),
     };
     let mut exported = 0;
-    loop {
-        let page = client.list_payments(request.clone()).await?;
-        for payment in &page.payments {
+    each_page(client, request, |page| {
+        for payment in page {
             let comma = if exported == 0 { "" } else { "," };
             bytes.extend(match is_json {
                 true => format!("{comma}\n{}", message_json("Payment", payment)).into_bytes(),
@@ -161,14 +189,24 @@ async fn export(
             });
             exported += 1;
         }
+        write(&std::mem::take(&mut bytes))
+    })
+    .await?;
+    write(if is_json { b"\n]}\n" } else { b"" })?;
+    Ok(exported)
+}
+
+async fn each_page(
+    client: &Client,
+    mut request: ListPaymentsRequest,
+    mut take: impl FnMut(&[Payment]) -> Outcome,
+) -> Outcome {
+    loop {
+        let page = client.list_payments(request.clone()).await?;
+        take(&page.payments)?;
         request.page_token = page.next_page_token;
-        let is_last = request.page_token.is_empty();
-        if is_last && is_json {
-            bytes.extend(b"\n]}\n");
-        }
-        write(&std::mem::take(&mut bytes))?;
-        if is_last || output::is_closed() {
-            return Ok(exported);
+        if request.page_token.is_empty() || output::is_closed() {
+            return Ok(());
         }
     }
 }

@@ -1,10 +1,11 @@
 //! `quorate inbox` lists what waits for this trustee, and the command that answers each entry.
 
 use clap::Args;
+use quorate_review::is_open;
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::{Choice, ListPaymentsRequest, Payment, PaymentScope};
 
-use super::{is_open, review, show};
+use super::{review, show};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json};
@@ -56,8 +57,9 @@ pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
     if page.payments.is_empty() {
         out.line(nothing);
     }
-    show::print_table(out, &page.payments);
-    review::print_warnings(out, &page.payments);
+    review::print_around(out, &review::notices(&page.payments), || {
+        show::print_table(out, &page.payments)
+    });
     for advice in page.payments.iter().filter_map(vote_advice) {
         out.line(advice);
     }

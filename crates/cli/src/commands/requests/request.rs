@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use quorate_protocol::TxId;
 use quorate_protocol::request::MAX_LIFETIME_MS;
+use quorate_review::{Entry, Plan, Source, is_paid};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{
-    Choice, CreateRequestsRequest, Payment, PaymentOrder, Request, RequestItem,
-};
+use quorate_wire::v1::{Choice, PaymentOrder, RequestAct, RequestItem};
 use serde_json::json;
 
-use super::{CHUNK, count, is_open, is_paid, payments_json, progress, review};
+use super::file::{self, ReadArgs};
+use super::{payments_json, progress, review};
 use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::commands::vote;
@@ -24,6 +24,9 @@ const EXAMPLES: &str = "\
 Examples:
   quorate request inv-17 --pay acme --amount \"1250.50 USDC\" --memo \"March hosting\"
   quorate request --file march.csv --expires 14d
+  quorate request --file bills.xlsx --sheet April --column invoice=Number --column payee=Vendor
+  quorate request --file airdrop.csv --id-prefix grants-2026-03
+  quorate request --invoice INV/2026/0001 --pay acme --amount \"80 USDC\"
   quorate request release-3 --data @release.sha256
   quorate request tx_001 --value 42
 
@@ -32,10 +35,11 @@ repeat the command, because what is already requested or paid does not change.
 
 A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, amount and asset, or
 the columns id and value. A column named memo is optional. Nothing is requested unless the whole
-file is valid.
+file is valid. docs/spreadsheets.md says how a file is read.
 
 The command asks you to confirm a file, and a single request that has a warning. Without a
-terminal it fails instead, unless you give --yes.";
+terminal it fails instead, unless you give --yes. A file with hidden rows, doubtful ids or a
+doubtful number format is refused even with --yes.";
 
 /// Ask the trustees to approve a payment, a value, or every row of a spreadsheet
 #[derive(Debug, Args)]
@@ -43,8 +47,12 @@ terminal it fails instead, unless you give --yes.";
 #[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file"]))]
 pub(crate) struct RequestArgs {
     /// The transaction id, such as an invoice number. An id is paid at most once
-    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present = "file")]
+    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present_any = ["file", "invoice"], conflicts_with = "reading")]
     id: Option<TxId>,
+
+    /// Derive the id from the payee and this invoice number, as for a file's column named invoice
+    #[arg(long, value_name = "NUMBER", requires = "pay", conflicts_with_all = ["id", "file", "value", "data", "reading"])]
+    invoice: Option<String>,
 
     #[command(flatten)]
     value: ValueArgs,
@@ -52,6 +60,9 @@ pub(crate) struct RequestArgs {
     /// Request every row of this CSV or xlsx file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount"])]
     file: Option<PathBuf>,
+
+    #[command(flatten)]
+    reading: ReadArgs,
 
     /// A description for the other trustees: one line of at most 256 bytes
     #[arg(long, value_name = "TEXT")]
@@ -131,8 +142,15 @@ impl ValueArgs {
 impl RequestArgs {
     /// The item that the flags describe.
     fn item(&self) -> Outcome<RequestItem> {
+        let invoice = self.value.pay.as_ref().zip(self.invoice.as_ref());
+        let derived = invoice.map(|(payee, number)| quorate_invoice::id::of_invoice(payee, number));
         Ok(RequestItem {
-            tx_id: self.id.as_ref().map(TxId::to_string).unwrap_or_default(),
+            tx_id: self
+                .id
+                .as_ref()
+                .map(TxId::to_string)
+                .or(derived)
+                .unwrap_or_default(),
             what: self.value.what()?,
             memo: self.memo.clone().unwrap_or_default(),
         })
@@ -140,49 +158,40 @@ impl RequestArgs {
 }
 
 pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
-    let sheet = args.file.as_deref().map(review::read_sheet).transpose()?;
-    let items = match &sheet {
-        Some(sheet) => sheet.rows.iter().map(|row| row.item.clone()).collect(),
-        None => vec![args.item()?],
-    };
+    let sheet = args
+        .file
+        .as_ref()
+        .map(|it| args.reading.read(it))
+        .transpose()?;
+    let items = [args.item()?];
+    let source = sheet.as_ref().map_or(Source::Named(&items), Source::File);
     let client = Client::connect(&args.remote.target()?)?;
-    let mut review = review::review(&client, &items, out).await?;
-    let errors = review.reviews.iter().enumerate();
-    let errors = errors.filter_map(|(index, it)| Some((index, it.error.as_ref()?)));
-    let errors: Vec<_> = errors.collect();
-    if let Some((_, first)) = errors.first() {
-        let Some((sheet, path)) = sheet.zip(args.file) else {
-            return Err(Failure::named(&first.reason, &first.message));
-        };
-        let located = errors.iter().map(|(index, it)| sheet.locate(*index, it));
-        return Err(review::invalid_file(&path, &located.collect::<Vec<_>>()));
+    let plan = review::plan(&client, RequestAct::Request, source, out).await?;
+    if let Some(first) = plan.skipped.first() {
+        return Err(match sheet.zip(args.file) {
+            Some((sheet, path)) => file::invalid(&path, &plan.errors(&sheet)),
+            None => Failure::named(&first.error.reason, &first.error.message),
+        });
     }
+    review::confirm(
+        out,
+        &plan,
+        "Create",
+        args.yes || sheet.is_none() && !needs_confirmation(&plan, out),
+    )?;
+    let new: Vec<_> = plan.entries.iter().map(Entry::item).collect();
+    let answer = client
+        .session(&progress(out, "requesting"))
+        .create(&new, args.expires)
+        .await;
+    let answer = answer.or_else(|it| client.interrupted(it))?;
 
-    let (mut new, mut wanted, mut known) = (Vec::new(), Vec::new(), Vec::new());
-    let payments = review.reviews.drain(..).filter_map(|it| it.payment);
-    for (payment, item) in payments.zip(&items) {
-        if is_open(&payment) || is_paid(&payment) {
-            known.push(payment);
-        } else {
-            // The reviewed bytes are sent, because the address book could change meanwhile.
-            wanted.push(review::exact(&payment, &item.memo));
-            let request = Some(Request {
-                memo: item.memo.clone(),
-                ..Request::default()
-            });
-            new.push(Payment { request, ..payment });
-        }
-    }
-    if !new.is_empty() {
-        review::print(out, &new, &review);
-        let is_plain = sheet.is_none() && review.warnings.is_empty() && new[0].warnings.is_empty();
-        let question = format!("Create {}?", count(new.len(), "request"));
-        crate::prompt::confirm(out, &question, args.yes || is_plain)?;
-    }
-    let (created, payments) = create(&client, &wanted, args.expires, out).await?;
-
-    let paid = known.iter().filter(|it| is_paid(it)).count();
-    let requested = items.len().saturating_sub(created + paid);
+    let (created, known) = (
+        answer.created as usize,
+        plan.done.iter().map(|it| &it.payment),
+    );
+    let paid = known.clone().filter(|it| is_paid(it)).count();
+    let requested = (new.len() + known.len()).saturating_sub(created + paid);
     out.line(format!(
         "{created} requested, {requested} already requested, {paid} already paid"
     ));
@@ -199,40 +208,23 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
         "created": created,
         "already_requested": requested,
         "already_paid": paid,
-        "payments": payments_json(payments.iter().chain(&known).filter(|_| out.is_json())),
+        "payments": payments_json(answer.payments.iter().chain(known).filter(|_| out.is_json())),
     });
-    out.json_pretty(&review::with_totals(json, &review));
+    out.json_pretty(&review::add_to(json, &plan));
     Ok(())
 }
 
-/// Creates the requests. Returns how many are new, and all of them.
-async fn create(
-    client: &Client,
-    items: &[RequestItem],
-    lifetime_ms: u64,
-    out: Out,
-) -> Outcome<(usize, Vec<Payment>)> {
-    let bar = progress(out, "requesting", items.len());
-    let (mut created, mut payments) = (0, Vec::new());
-    for chunk in items.chunks(CHUNK) {
-        let request = CreateRequestsRequest {
-            items: chunk.to_vec(),
-            lifetime_ms,
-        };
-        let answer = client.create_requests(request).await;
-        let answer = answer.map_err(|failure| match payments.len() {
-            0 => failure,
-            done => failure.hint(format!(
-                "the first {done} of {} new rows are requested. Repeating the command is safe, \
-                 and requests the others",
-                items.len()
-            )),
-        })?;
-        created += answer.created as usize;
-        payments.extend(answer.payments);
-        bar.inc(chunk.len() as u64);
-    }
-    Ok((created, payments))
+/// Whether a single request has a warning that must be confirmed.
+fn needs_confirmation(plan: &Plan, out: Out) -> bool {
+    // Scripts rely on making such requests without --yes, so these stop only a person.
+    const FOR_A_PERSON: [&str; 4] = [
+        "AMBIGUOUS_AMOUNT",
+        "DECLINED_BEFORE",
+        "LIMIT_WAIT",
+        "SIMILAR_ID",
+    ];
+    let mut warnings = plan.notices.iter().filter(|it| it.kind == "warning");
+    warnings.any(|it| crate::prompt::can_ask(out) || !FOR_A_PERSON.contains(&&*it.reason))
 }
 
 #[cfg(test)]

@@ -1,137 +1,149 @@
-//! Has the node review a list of items, and shows the result.
+//! Shows a review on the terminal, and asks for its confirmation.
 
-use std::collections::BTreeMap;
-use std::io::Read as _;
-use std::path::Path;
-
-use quorate_sheet::{MAX_FILE_LEN, Sheet, SheetError};
-use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{Payment, RequestItem, ReviewRequest, ReviewResponse};
+use quorate_review::{Entry, Group, Interrupted, Notice, Plan, Skipped, Source, groups};
+use quorate_wire::v1::{Payment, Request, RequestAct};
 use serde_json::{Value, json};
 
-use super::{CHUNK, count, progress, show};
+use super::{count, file, progress, show};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone, message_json};
+use crate::prompt;
 
-/// The most errors of a file, and the most warnings of one kind, that are printed.
-const SHOWN: usize = 50;
+/// After a review with more payments and notices than this, its first lines are off the screen.
+const ONE_SCREEN: usize = 10;
 
-/// Reads a spreadsheet.
-pub(super) fn read_sheet(path: &Path) -> Outcome<Sheet> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(MAX_FILE_LEN as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|e| Failure::usage(format!("cannot read {}: {e}", path.display())))?;
-    quorate_sheet::read(&bytes).map_err(|errors| invalid_file(path, &errors))
-}
-
-/// The failure that lists the errors of a file.
-pub(super) fn invalid_file(path: &Path, errors: &[SheetError]) -> Failure {
-    let mut text = format!("{} has {}:", path.display(), count(errors.len(), "error"));
-    for error in errors.iter().take(SHOWN) {
-        text += &format!("\n  {error}");
-    }
-    if errors.len() > SHOWN {
-        text += &format!("\n  and {} more", errors.len() - SHOWN);
-    }
-    Failure::usage(text).hint("correct the file and repeat the command. Nothing was signed")
-}
-
-/// The item for exactly the value of a payment.
-pub(super) fn exact(payment: &Payment, memo: &str) -> RequestItem {
-    RequestItem {
-        tx_id: payment.tx_id.clone(),
-        what: payment.value.clone().map(What::Value),
-        memo: memo.to_owned(),
-    }
-}
-
-/// Reviews any number of items. The response has one review for each.
-pub(super) async fn review(
+pub(super) async fn plan(
     client: &Client,
-    items: &[RequestItem],
+    act: RequestAct,
+    source: Source<'_>,
     out: Out,
-) -> Outcome<ReviewResponse> {
-    let bar = progress(out, "checking", items.len());
-    let mut all = ReviewResponse::default();
-    for chunk in items.chunks(CHUNK) {
-        let (items, earlier) = (chunk.to_vec(), all.totals);
-        let part = client.review(ReviewRequest { items, earlier }).await?;
-        let is_whole = part.reviews.len() == chunk.len()
-            && (part.reviews.iter()).all(|it| it.payment.is_some() || it.error.is_some());
-        if !is_whole {
-            return Err(Failure::failed("the node has not reviewed every item"));
-        }
-        all.reviews.extend(part.reviews);
-        // Both already include the earlier parts.
-        (all.totals, all.warnings) = (part.totals, part.warnings);
-        bar.inc(chunk.len() as u64);
-    }
-    Ok(all)
+) -> Outcome<Plan> {
+    let plan = Plan::new(client.session(&progress(out, "checking")), act, source).await;
+    plan.or_else(|error| client.interrupted(Interrupted { done: 0, error }))
 }
 
-/// Prints the payments, the totals and the warnings of a review.
-pub(super) fn print(out: Out, payments: &[Payment], review: &ReviewResponse) {
-    show::print_table(out, payments);
-    for total in review.totals.iter().filter(|total| total.count > 0) {
-        let balance = match total.balance.as_str() {
-            "" => "unknown",
-            known => known,
-        };
-        let sum = out.bold(format!("{} {}", total.amount, total.asset));
-        out.line(format!(
-            "total: {sum} in {} (balance {balance}, committed to other payments {})",
-            count(total.count as usize, "payment"),
-            total.committed
+/// Prints a plan, and has the user confirm it unless `yes` does. `yes` cannot accept a doubt.
+pub(super) fn confirm(out: Out, plan: &Plan, verb: &str, yes: bool) -> Outcome {
+    let is_refused = !plan.doubts.is_empty() && (yes || !prompt::can_ask(out));
+    if !(is_refused && yes) {
+        print(out, plan);
+    }
+    if is_refused {
+        let message = format!(
+            "it is not certain what the file means:{}",
+            file::lines(&plan.doubts)
+        );
+        return Err(Failure::named("DOUBTFUL_FILE", message).hint(
+            "follow the advice above, or confirm the review yourself in a terminal, without --yes \
+             and --json. Nothing was signed",
         ));
     }
-    print_warnings(out, payments);
-    for warning in &review.warnings {
-        out.line(out.paint(Tone::Warn, format!("warning: {}", warning.message)));
-    }
+    let question = format!("{verb} {}?", count(plan.entries.len(), "request"));
+    prompt::confirm(out, &question, yes || plan.entries.is_empty())
 }
 
-/// Prints warnings by kind, so that many of one kind cannot hide one of another kind.
-pub(super) fn print_warnings(out: Out, payments: &[Payment]) {
-    let mut kinds = BTreeMap::<_, Vec<_>>::new();
-    for payment in payments {
-        for warning in &payment.warnings {
-            let line = format!("warning: {}: {}", payment.tx_id, warning.message);
-            kinds.entry(&warning.reason).or_default().push(line);
-        }
-        for signal in &payment.signals {
-            let line = format!("signal: {}: {}", payment.tx_id, signal.message);
-            kinds.entry(&signal.reason).or_default().push(line);
-        }
-        if let Some(ruling) = payment.policy.as_ref().filter(|it| it.result != "allow") {
-            let label = if ruling.enforced {
-                "policy"
-            } else {
-                "policy (only reported)"
+fn print(out: Out, plan: &Plan) {
+    let with_memo = |it: &Entry| {
+        let mut payment = it.payment.clone();
+        payment.request.get_or_insert_with(|| Request {
+            memo: it.memo.clone(),
+            ..Request::default()
+        });
+        payment
+    };
+    print_around(out, &plan.notices, || {
+        show::print_table(out, &plan.entries.iter().map(with_memo).collect::<Vec<_>>());
+        for total in plan
+            .totals
+            .iter()
+            .filter(|it| it.count > 0 && !plan.entries.is_empty())
+        {
+            let balance = match total.balance.as_str() {
+                "" => "unknown",
+                known => known,
             };
-            kinds
-                .entry(&ruling.result)
-                .or_default()
-                .push(format!("{label}: {}: {}", payment.tx_id, ruling.message));
+            let sum = out.bold(format!("{} {}", total.amount, total.asset));
+            out.line(format!(
+                "total: {sum} in {} (balance {balance}, committed to other payments {})",
+                count(total.count as usize, "payment"),
+                total.committed
+            ));
         }
-    }
-    for (reason, mut lines) in kinds {
-        // A first spreadsheet has this signal in every row, which would bury the other warnings.
-        let shown = if reason == "FIRST_PAYMENT" { 5 } else { SHOWN };
-        if lines.len() > shown {
-            let more = lines.split_off(shown).len();
-            lines.push(format!("warning: {reason} also applies to {more} more"));
-        }
-        out.line(out.paint(Tone::Warn, lines.join("\n")));
+    });
+    print_skipped(out, &plan.skipped);
+    let decisive = groups(&plan.notices)
+        .into_iter()
+        .filter(|it| it.is_decisive);
+    let decisive: Vec<_> = decisive
+        .map(|it| format!("{} {}", it.shown.len() + it.more.len(), it.reason))
+        .collect();
+    if !decisive.is_empty()
+        && plan.entries.len() + plan.notices.len() + plan.skipped.len() > ONE_SCREEN
+    {
+        out.line(out.paint(
+            Tone::Bad,
+            format!(
+                "Read the warnings at the top of this review: {}.",
+                decisive.join(", ")
+            ),
+        ));
     }
 }
 
-/// Adds the totals of a review, and the warnings about them, to a command's JSON.
-pub(super) fn with_totals(mut json: Value, review: &ReviewResponse) -> Value {
-    let totals = review.totals.iter().map(|it| message_json("Total", it));
-    let warnings = review.warnings.iter().map(|it| message_json("Warning", it));
-    json["totals"] = json!(totals.collect::<Vec<_>>());
-    json["warnings"] = json!(warnings.collect::<Vec<_>>());
+pub(super) fn print_skipped(out: Out, all: &[Skipped]) {
+    for Skipped { tx_id, row, error } in all {
+        let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
+        out.line(out.paint(
+            Tone::Bad,
+            format!(
+                "skipped: {place}{}: {}",
+                tx_id.escape_debug(),
+                error.message
+            ),
+        ));
+    }
+}
+
+pub(super) fn notices(payments: &[Payment]) -> Vec<Notice> {
+    payments
+        .iter()
+        .flat_map(|it| Notice::about(it, None))
+        .collect()
+}
+
+/// Prints the notices that could change a decision, then the payments, and then the other notices.
+pub(super) fn print_around(out: Out, notices: &[Notice], print_payments: impl FnOnce()) {
+    let print = |group: &Group<'_>| {
+        let tone = if group.is_decisive {
+            Tone::Bad
+        } else {
+            Tone::Warn
+        };
+        let shown = group.shown.iter().map(|it| format!("{}: {it}", it.kind));
+        for line in shown.chain(group.rest().map(|it| format!("warning: {it}"))) {
+            out.line(out.paint(tone, line));
+        }
+    };
+    let groups = groups(notices);
+    groups.iter().filter(|it| it.is_decisive).for_each(print);
+    print_payments();
+    groups.iter().filter(|it| !it.is_decisive).for_each(print);
+}
+
+/// Adds a review to a command's JSON. `warnings` has what is about the totals or the file, and
+/// `notices` has everything.
+pub(super) fn add_to(mut json: Value, plan: &Plan) -> Value {
+    let general = plan.notices.iter().filter(|it| it.tx_id.is_empty());
+    let notice = |it: &Notice| json!({ "tx_id": it.tx_id, "row": it.row, "reason": it.reason, "message": it.message });
+    json["totals"] = plan
+        .totals
+        .iter()
+        .map(|it| message_json("Total", it))
+        .collect();
+    json["warnings"] = general
+        .map(|it| json!({ "reason": it.reason, "message": it.message }))
+        .collect();
+    json["notices"] = plan.notices.iter().map(notice).collect();
     json
 }

@@ -1,11 +1,13 @@
 //! Prints requests in human-readable form.
 
 use comfy_table::ColumnConstraint;
+use quorate_review::is_open;
 use quorate_wire::v1::{Ballot, Payment};
 
-use super::review::print_warnings;
-use super::{CHUNK, is_open};
+use super::review::{notices, print_around};
 use crate::output::{Out, Tone, ago, clock, clock_ms, state_word};
+
+const MOST_ROWS: usize = 1_000;
 
 /// Prints one row for each payment, up to a limit.
 pub(super) fn print_table(out: Out, payments: &[Payment]) {
@@ -13,7 +15,7 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
         return;
     }
     let mut table = out.table(&["id", "value", "memo (unverified)", "approved by", "status"]);
-    for payment in payments.iter().take(CHUNK) {
+    for payment in payments.iter().take(MOST_ROWS) {
         let memo = payment.request.as_ref().map_or("", |it| &it.memo);
         let tone = match payment.warnings.is_empty() {
             true => Tone::Plain,
@@ -36,8 +38,8 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
         ids.set_constraint(ColumnConstraint::ContentWidth);
     }
     out.line(table);
-    if payments.len() > CHUNK {
-        out.line(format!("and {} more", payments.len() - CHUNK));
+    if payments.len() > MOST_ROWS {
+        out.line(format!("and {} more", payments.len() - MOST_ROWS));
     }
 }
 
@@ -95,6 +97,6 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     if !payment.waits_for.is_empty() {
         out.line(format!("  {}", payment.waits_for));
     }
-    print_warnings(out, std::slice::from_ref(payment));
+    print_around(out, &notices(std::slice::from_ref(payment)), || ());
     out.line("");
 }

@@ -8,14 +8,14 @@ use quorate_engine::policy::{
     Argument, Asset, Function, Hold, Kind, Limit, Policy, Rule, Scope, Verdict,
 };
 use quorate_engine::signals::PAYMENT_SIGNALS;
-use quorate_protocol::evm::abi;
+use quorate_protocol::evm::{ChainAddress, abi};
 use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::check_memo;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::values::{duration_ms, end_of_day_ms, entries, mask, parameter};
-use super::{Any, List, Read, Reader, Text, wrong};
+use super::{Any, BOOK, List, Read, Reader, Text, wrong};
 
 /// A name is part of the reason of a decline, which has at most 256 bytes.
 const LONGEST_NAME: usize = 80;
@@ -97,12 +97,13 @@ impl Reader<'_> {
         entries(list)?.iter().map(client).collect()
     }
 
+    /// The conditions with the current addresses of their payees, and the former addresses.
     fn scope(
         &mut self,
         mut asset: Option<Asset>,
         payees: Option<&List>,
         bounds: [&Option<Any>; 2],
-    ) -> Read<Scope> {
+    ) -> Read<(Scope, BTreeSet<ChainAddress>)> {
         let mut units = [None; 2];
         for (at, bound) in bounds.into_iter().enumerate() {
             let Some(bound) = bound else { continue };
@@ -128,40 +129,62 @@ impl Reader<'_> {
             );
         }
         let ([above, up_to], payees) = (units, payees.map(|it| self.payees(it)).transpose()?);
-        Ok(Scope {
-            asset,
-            payees,
-            above,
-            up_to,
-        })
+        let is_current = |address: &ChainAddress| {
+            payees
+                .iter()
+                .flatten()
+                .any(|it| it.current.contains(address))
+        };
+        let former = payees
+            .iter()
+            .flatten()
+            .flat_map(|it| it.former.iter().copied());
+        let former = former.filter(|it| !is_current(it)).collect();
+        let payees = payees.map(|all| all.into_iter().map(|it| it.current).collect());
+        Ok((
+            Scope {
+                asset,
+                payees,
+                above,
+                up_to,
+            },
+            former,
+        ))
     }
 
     pub(super) fn limit(&mut self, table: &LimitTable) -> Read<Limit> {
         let (asset, most) = self.amount(&table.amount)?;
+        let (mut scope, former) = self.scope(
+            Some(asset),
+            table.payees.as_ref(),
+            [&table.above, &table.up_to],
+        )?;
+        widen(&mut scope, former);
         Ok(Limit {
             name: self.name(&table.name)?,
-            scope: self.scope(
-                Some(asset),
-                table.payees.as_ref(),
-                [&table.above, &table.up_to],
-            )?,
+            scope,
             most,
             window_ms: duration_ms(&table.window, LONGEST_WINDOW_MS)?,
         })
     }
 
-    pub(super) fn rule(&mut self, table: &RuleTable) -> Read<Rule> {
+    /// The rule, and before it the refusal of the former addresses of the payees that it holds.
+    pub(super) fn rule(&mut self, table: &RuleTable) -> Read<Vec<Rule>> {
         let asset = table
             .asset
             .as_ref()
             .map(|it| self.asset(it.as_ref(), it))
             .transpose()?;
         let asset = asset.map(|it| it.token.map_or(Asset::Ether, Asset::Token));
-        let rule = Rule {
+        let (scope, former) =
+            self.scope(asset, table.payees.as_ref(), [&table.above, &table.up_to])?;
+        let verdict = self.verdict(table)?;
+        self.restricts = matches!(verdict, Verdict::Hold(_) | Verdict::Refuse);
+        let mut rule = Rule {
             name: self.name(&table.name)?,
-            verdict: self.verdict(table)?,
+            verdict,
             kind: kind(table)?,
-            scope: self.scope(asset, table.payees.as_ref(), [&table.above, &table.up_to])?,
+            scope,
             clients: table
                 .clients
                 .as_ref()
@@ -176,7 +199,27 @@ impl Reader<'_> {
             signals: table.signals.as_ref().map(signals).transpose()?,
             until_ms: table.until.as_ref().map(end_of_day_ms).transpose()?,
         };
-        contradiction(&rule).map_or(Ok(rule), |cause| wrong(&table.name, cause))
+        contradiction(&rule).map_or(Ok(()), |cause| wrong(&table.name, cause))?;
+        if !self.restricts {
+            return Ok(vec![rule]);
+        }
+        // A hold ends in a payment, so it must not cover an address that has left the book. A later
+        // rule must not pay that address without the hold either.
+        let is_covered = |it: &ChainAddress| {
+            rule.verdict == Verdict::Refuse || self.lists[BOOK].current.contains(it)
+        };
+        let (covered, removed): (BTreeSet<_>, _) = former.into_iter().partition(is_covered);
+        widen(&mut rule.scope, covered);
+        let refusal = (!removed.is_empty()).then(|| Rule {
+            name: format!("{} (former address)", rule.name),
+            verdict: Verdict::Refuse,
+            scope: Scope {
+                payees: Some(vec![removed.into()]),
+                ..rule.scope.clone()
+            },
+            ..rule.clone()
+        });
+        Ok(refusal.into_iter().chain([rule]).collect())
     }
 
     fn verdict(&self, table: &RuleTable) -> Read<Verdict> {
@@ -289,6 +332,12 @@ impl Reader<'_> {
             }),
             false => wrong(name, "min is larger than max, so no value would match"),
         }
+    }
+}
+
+fn widen(scope: &mut Scope, more: BTreeSet<ChainAddress>) {
+    if let Some(payees) = scope.payees.as_mut().filter(|_| !more.is_empty()) {
+        payees.push(more.into());
     }
 }
 

@@ -12,6 +12,7 @@ use crate::policy::TEMPLATE;
 const ACME: ChainAddress = ChainAddress([0x11; 20]);
 const USDC: ChainAddress = ChainAddress([0x22; 20]);
 const VAULT: ChainAddress = ChainAddress([0x33; 20]);
+const OLD_VAULT: ChainAddress = ChainAddress([0x44; 20]);
 const THIEF: ChainAddress = ChainAddress([0x66; 20]);
 const ETHER: u128 = 10_u128.pow(18);
 
@@ -26,7 +27,12 @@ fn loaded(text: impl AsRef<[u8]>) -> Result<Loaded, PolicyError> {
     let (path, book_path) = (dir.path().join("policy.toml"), dir.path().join("book"));
     std::fs::write(&path, text).unwrap();
     std::fs::write(&book_path, book).unwrap();
-    load(&path, &book_path)
+    let seen = [("vault".into(), OLD_VAULT), ("renamed".into(), ACME)].into();
+    load_with(
+        &path,
+        AddressBook::new(book_path, None, seen).current(),
+        None,
+    )
 }
 
 fn ether(to: ChainAddress, wei: u128) -> Call {
@@ -282,4 +288,26 @@ fn a_mistake_is_named_with_its_line() {
         );
     }
     assert!(loaded("").is_err());
+}
+
+#[test]
+fn a_former_address_is_still_restricted_and_no_longer_allowed() {
+    for (result, removed, renamed) in [
+        ("'approve'", "allow rest", "allow rest"),
+        ("'refuse'", "refuse named", "refuse named"),
+        (
+            "'hold', delay = '1h'",
+            "refuse named (former address)",
+            "hold named",
+        ),
+    ] {
+        let policy = format!(
+            "lists.some = ['vault', 'renamed']
+             rule = [{{ name = 'named', payees = ['some'], result = {result} }}, {{ name = 'rest', result = 'allow' }}]"
+        );
+        assert_eq!(
+            [OLD_VAULT, ACME].map(|to| ruling(&policy, ether(to, 1))),
+            [removed, renamed]
+        );
+    }
 }

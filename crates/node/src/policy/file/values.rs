@@ -1,17 +1,17 @@
 //! Reads the addresses, amounts, times and ABI values in a policy file.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use alloy_dyn_abi::DynSolType;
 use quorate_chain::ethereum::{Parameter, Signature};
 use quorate_engine::policy::Asset;
+use quorate_invoice::amount;
 use quorate_protocol::evm::{ChainAddress, Word, abi};
 use quorate_protocol::words::{read_duration, span};
 use toml::{Spanned, Value};
 
-use super::{Any, List, Read, Reader, Text, wrong};
-use crate::shared::book::{self, amount};
+use super::{Any, List, Payees, Read, Reader, Text, wrong};
+use crate::shared::book;
 
 /// A string, a whole number, a boolean or a date, as it is written.
 fn plain(value: &Any) -> Read<String> {
@@ -116,16 +116,33 @@ impl Reader<'_> {
         token.map_or_else(|| self.address(text), Ok)
     }
 
+    /// Addresses and payees. A payee that has been deleted from the book has only former addresses.
+    pub(super) fn named<'t>(&mut self, names: impl IntoIterator<Item = &'t Text>) -> Read<Payees> {
+        let (mut current, mut former) = (BTreeSet::new(), BTreeSet::new());
+        for name in names {
+            let earlier = self.book.former(name.as_ref());
+            match self.address(name) {
+                Err(_) if !earlier.is_empty() => self.deleted.insert(name.as_ref().clone()),
+                address => current.insert(address?),
+            };
+            former.extend(earlier);
+        }
+        Ok(Payees {
+            current: current.into(),
+            former: former.into(),
+        })
+    }
+
     /// Addresses, payees and the names of lists.
-    pub(super) fn payees(&mut self, list: &List) -> Read<Vec<Arc<BTreeSet<ChainAddress>>>> {
-        let (mut sets, mut single) = (Vec::new(), BTreeSet::new());
+    pub(super) fn payees(&mut self, list: &List) -> Read<Vec<Payees>> {
+        let (mut sets, mut single) = (Vec::new(), Vec::new());
         for entry in entries(list)? {
             match self.lists.get(entry.as_ref()) {
                 Some(list) => sets.push(list.clone()),
-                None => drop(single.insert(self.address(entry)?)),
+                None => single.push(entry),
             }
         }
-        sets.push(Arc::new(single));
+        sets.push(self.named(single)?);
         Ok(sets)
     }
 
@@ -136,7 +153,7 @@ impl Reader<'_> {
     }
 
     /// An amount with its asset, or a plain number.
-    pub(super) fn amount(&self, value: &Any) -> Read<(Asset, u128)> {
+    pub(super) fn amount(&mut self, value: &Any) -> Read<(Asset, u128)> {
         let text = plain(value)?;
         if let Ok(number) = text.parse::<u64>() {
             return Ok((Asset::Number, number.into()));
@@ -148,7 +165,11 @@ impl Reader<'_> {
             );
         };
         let asset = self.asset(symbol, value)?;
-        match amount::read(number, asset.decimals).or_else(|why| wrong(value, why))? {
+        self.warnings
+            .extend(amount::doubt(&text).or_else(|| amount::doubt(number)));
+        match amount::read(number, &asset.symbol, asset.decimals)
+            .or_else(|why| wrong(value, why))?
+        {
             u128::MAX => wrong(value, "the amount is too large"),
             units => Ok((asset.token.map_or(Asset::Ether, Asset::Token), units)),
         }
@@ -183,11 +204,21 @@ impl Reader<'_> {
             .filter(|it| !it.is_empty())
             .map_or(&one[..], Vec::as_slice)
         {
-            let list = each.as_str().and_then(|name| self.lists.get(name));
-            match list.filter(|_| *kind == DynSolType::Address) {
-                Some(list) => words.extend(list.iter().map(abi::address)),
-                None => words.extend([self.word(kind, &Spanned::new(value.span(), each.clone()))?]),
-            }
+            let name = each
+                .as_str()
+                .filter(|_| *kind == DynSolType::Address)
+                .unwrap_or_default();
+            let former = match self.lists.get(name) {
+                Some(list) => {
+                    words.extend(list.current.iter().map(abi::address));
+                    list.former.clone()
+                }
+                None => {
+                    words.insert(self.word(kind, &Spanned::new(value.span(), each.clone()))?);
+                    self.book.former(name).into()
+                }
+            };
+            words.extend(former.iter().filter(|_| self.restricts).map(abi::address));
         }
         Ok(words)
     }

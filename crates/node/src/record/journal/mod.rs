@@ -25,7 +25,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, param
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 8;
+const SCHEMA: i64 = 9;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -239,6 +239,7 @@ impl Journal {
             (6, V6),
             (7, V7),
             (8, policy::V8),
+            (9, policy::V9),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;

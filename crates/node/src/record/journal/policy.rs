@@ -1,13 +1,15 @@
 //! Stores what the trustee's policy must not forget: the pause, which clients have approved, when
-//! payments were learned of, and that the node has had a policy.
+//! payments were learned of, the addresses that payees have had, and that the node has had a policy.
 
 use prost::Message;
 use quorate_engine::PolicyRecords;
 use quorate_protocol::TxId;
+use quorate_protocol::evm::ChainAddress;
 use rusqlite::types::FromSqlError;
 use rusqlite::{Row, ToSql, Transaction, params};
 
 use super::{Journal, JournalError};
+use crate::shared::book::Seen;
 
 /// What version 8 adds. Each table maps a key to one value.
 pub(super) const V8: &str = "
@@ -15,6 +17,11 @@ CREATE TABLE consent (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE learned (key INTEGER PRIMARY KEY, value INTEGER NOT NULL);
 CREATE TABLE pause (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT NULL);
 CREATE TABLE had_policy (key INTEGER PRIMARY KEY CHECK (key = 1));
+";
+
+/// What version 9 adds: every address that the address book has had for a name.
+pub(super) const V9: &str = "
+CREATE TABLE payee (name TEXT, address BLOB, PRIMARY KEY (name, address)) WITHOUT ROWID;
 ";
 
 /// Fills or empties one slot of such a table.
@@ -62,6 +69,18 @@ impl Journal {
                 ))
             })?,
         })
+    }
+
+    pub(crate) fn payees(&self) -> Result<Seen, JournalError> {
+        self.rows("payee", |row| Ok((row.get(0)?, ChainAddress(row.get(1)?))))
+    }
+
+    pub(crate) fn note_payees(&mut self, seen: &Seen) -> Result<(), JournalError> {
+        let (known, transaction) = (self.payees()?, self.connection.transaction()?);
+        for (name, address) in seen.difference(&known) {
+            set(&transaction, "payee", name, Some(address.0))?;
+        }
+        Ok(transaction.commit()?)
     }
 
     pub(crate) fn has_had_policy(&self) -> Result<bool, JournalError> {

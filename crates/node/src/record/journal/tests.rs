@@ -190,7 +190,7 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
         .execute_batch(
             "DROP TABLE audit_seen; DROP TABLE address; DROP TABLE segment; DROP TABLE floor;
              DROP TABLE approval; DROP TABLE consent; DROP TABLE learned; DROP TABLE pause;
-             DROP TABLE had_policy;
+             DROP TABLE had_policy; DROP TABLE payee;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",
         )

@@ -1,9 +1,11 @@
 //! Keeps in `log.db` what the state forgets: the requests that have ended, and which ballots were
-//! decided for a call. Both follow from events, so they are filled again when the log is replayed.
+//! decided for a call or an invoice. Both follow from events, so they are filled again when the log
+//! is replayed.
 
 use std::cmp::Reverse;
 
 use prost::Message as _;
+use quorate_invoice::id;
 use quorate_protocol::evm::Call;
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_event::Event;
@@ -15,11 +17,32 @@ use rusqlite::{Connection, Row, params};
 use super::Replica;
 use super::snapshots::tx_id;
 use crate::record::journal::{JournalError, column};
+use crate::shared::book::Transfer;
+
+/// A hash under which payments are found that may be duplicates of each other.
+pub(crate) type Key = [u8; 32];
+
+fn hash(parts: &[&[u8]]) -> Key {
+    *blake3::hash(&parts.concat()).as_bytes()
+}
 
 /// Identifies what a call does, whichever payment marker it uses.
-pub(crate) fn call_key(call: &Call) -> [u8; 32] {
-    let bytes = [&call.to.0[..], &call.amount.0.to_be_bytes(), &call.data].concat();
-    *blake3::hash(&bytes).as_bytes()
+pub(crate) fn call_key(call: &Call) -> Key {
+    hash(&[&call.to.0, &call.amount.0.to_be_bytes(), &call.data])
+}
+
+/// Identifies an id, whatever its letter case and leading zeros are.
+pub(crate) fn id_key(id: &str) -> Key {
+    hash(&[b"id ", id::folded(id).as_bytes()])
+}
+
+/// Identifies a payee's invoice, whatever name the payee has in the id.
+pub(crate) fn invoice_key(id: &str, call: &Call) -> Option<Key> {
+    Some(hash(&[
+        b"invoice ",
+        &Transfer::of(call)?.payee.0,
+        id::folded_number(id).as_bytes(),
+    ]))
 }
 
 /// The request that an event closes, if it closes one.
@@ -51,10 +74,21 @@ pub(super) fn note(connection: &Connection, event: &BoardEvent) -> Result<(), Jo
         ])?;
     } else if let Some(Event::Reserved(reserved)) = &event.event
         && let Some(Ok(value)) = reserved.value.as_ref().map(Value::try_from)
-        && let Ok(call) = Call::read(&value)
+        && let Ok(tx_id) = TxId::new(&event.tx_id).map(|it| it.user_id())
     {
-        let mut put = connection.prepare_cached("INSERT OR IGNORE INTO calls VALUES (?1, ?2)")?;
-        put.execute(params![call_key(&call), event.tx_id])?;
+        let (id, call) = (tx_id.as_str(), Call::read(&value).ok());
+        // Most ids need no key, because they are their own folded form and are found directly.
+        let keys = [
+            call.as_ref().map(call_key),
+            (id::folded(id) != id).then(|| id_key(id)),
+            id::invoice_number(id)
+                .and(call)
+                .and_then(|call| invoice_key(id, &call)),
+        ];
+        for key in keys.into_iter().flatten() {
+            let mut put = connection.prepare_cached("REPLACE INTO decided VALUES (?1, ?2, ?3)")?;
+            put.execute(params![key, column(event.revision), id])?;
+        }
     }
     Ok(())
 }
@@ -88,12 +122,12 @@ impl Replica {
         )
     }
 
-    /// Some of the ballots that were decided for a call. One of them may be from an abandoned fork,
+    /// The latest ids that were decided under a key. One of them may be from an abandoned fork,
     /// so the caller must compare them with the state.
-    pub(crate) fn decided_for(&self, call_key: &[u8; 32]) -> Vec<TxId> {
+    pub(crate) fn decided_for(&self, key: &Key) -> Vec<TxId> {
         self.select(
-            "SELECT tx_id FROM calls WHERE call = ?1 LIMIT 4",
-            [call_key],
+            "SELECT tx_id FROM decided WHERE key = ?1 ORDER BY revision DESC LIMIT 4",
+            [key],
             tx_id,
         )
     }

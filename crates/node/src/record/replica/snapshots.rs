@@ -49,7 +49,7 @@ impl Replica {
         self.failure().map_or(Ok(()), Err)?;
         self.connection().execute_batch(
             "BEGIN; DELETE FROM snapshot; DELETE FROM ballots; DELETE FROM nonces;
-             DELETE FROM mentions; DELETE FROM closed; DELETE FROM calls; COMMIT",
+             DELETE FROM mentions; DELETE FROM closed; DELETE FROM decided; COMMIT",
         )?;
         Ok(None)
     }

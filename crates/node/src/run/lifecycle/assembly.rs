@@ -14,6 +14,7 @@ use super::common::{Common, cannot_listen};
 use super::handle::Running;
 use super::pbft;
 use super::threads::Life;
+use crate::peers::certificates::trust;
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::exchange::{Admission, Dialler, Roster};
 use crate::peers::pbft::{Streams, Surroundings};
@@ -143,7 +144,11 @@ pub(super) async fn assemble(
         data_dir: parts.data_dir,
         peers,
         lacks: watch::Sender::new(None),
-        book: Arc::new(AddressBook::new(parts.address_book)),
+        book: Arc::new(AddressBook::new(
+            parts.address_book,
+            rules.safe().map(|it| it.chain_id),
+            journal.run(|it| it.payees()).await?,
+        )),
         notify_trouble: watch::Sender::new(None),
         rules: in_force.clone(),
         clock,
@@ -197,7 +202,9 @@ pub(super) async fn assemble(
     }
     let records = journal.run(|journal| journal.policy_records()).await?;
     let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
-    let engine = engine.governed(mandate, records);
+    let engine = engine
+        .governed(mandate, records)
+        .trusting(trust(&common.tls));
     let driver = common.driver(engine, journal.clone(), inbox, traces, beat);
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
@@ -208,12 +215,14 @@ pub(super) async fn assemble(
     };
     let sessions = common.sessions(&parts.limits);
     let operators = common.operators(&readiness, addr, health_addr, parts.log);
+    let certificates = common.certificates();
     let served = common.serve(
         listener,
         operators,
         sessions.clone(),
         &parts.limits,
         &readiness,
+        certificates.clone(),
     );
     common.follow(journal, rows);
     let dialler = Dialler {
@@ -224,7 +233,7 @@ pub(super) async fn assemble(
     };
     dialler.start(parts.peers);
     tokio::spawn(in_force.copy_to(common.data_dir.clone()));
-    let certificates = common.certificates();
+
     Ok(Running {
         addr,
         mailbox: common.mailbox,

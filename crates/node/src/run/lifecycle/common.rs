@@ -298,8 +298,10 @@ impl Common {
         sessions: Arc<Sessions>,
         limits: &Limits,
         readiness: &watch::Receiver<Readiness>,
+        certificates: Arc<Certificates>,
     ) -> CancellationToken {
         let api = Arc::new(Api {
+            certificates,
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
             kept: self.kept.clone(),
@@ -407,6 +409,7 @@ impl Common {
             outward: self.outward.clone(),
             registry: self.registry.clone(),
             meter: self.meter.clone(),
+            engine: self.mailbox.clone().into(),
             alerts: self.alerts.clone(),
         });
         tokio::spawn(certificates::watch(certificates.clone(), self.watched()));

@@ -91,7 +91,7 @@ fn allowed(path: &str) -> Allowed {
         Some(("RequestService", method)) => match method {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
             "CreateRequests" => Rights::Request,
-            "AnswerRequests" => Rights::Approve,
+            "AnswerRequests" | "ApproveUnlessDeclined" => Rights::Approve,
             _ => Rights::Vote,
         },
         Some(("PolicyService", method)) => match method {
@@ -309,7 +309,7 @@ where
 }
 
 /// The methods that have their own metric label. All other paths share the label `other`.
-const METHODS: [&str; 35] = [
+const METHODS: [&str; 36] = [
     "Replicate",
     "MoveLog",
     "Exchange",
@@ -326,6 +326,7 @@ const METHODS: [&str; 35] = [
     "Review",
     "CreateRequests",
     "AnswerRequests",
+    "ApproveUnlessDeclined",
     "ListPayments",
     "GetPayment",
     "GetAddressBook",
@@ -481,7 +482,7 @@ mod tests {
                 Reader,
             ),
             ("Request", "CreateRequests", Requester),
-            ("Request", "AnswerRequests", Approver),
+            ("Request", "AnswerRequests ApproveUnlessDeclined", Approver),
             ("Request", "Status FromALaterVersion", Client),
             (
                 "Vote",

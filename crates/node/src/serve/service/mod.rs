@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::peers::certificates::Certificates;
 use crate::peers::clocks::PeerClocks;
 use crate::policy::oversight::Oversight;
 use crate::record::compaction::serve;
@@ -74,6 +75,7 @@ pub(crate) struct Api {
     pub(crate) feed: Arc<Feed>,
     pub(crate) kept: Arc<Replica>,
     pub(crate) book: Arc<AddressBook>,
+    pub(crate) certificates: Arc<Certificates>,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) history: Arc<serve::History>,
     pub(crate) audit: Arc<SeenAudit>,

@@ -2,13 +2,15 @@
 //! is always decoded from those bytes, and never taken from the requester.
 
 use quorate_engine::policy::{Action, Kind};
+use quorate_invoice::amount;
+use quorate_invoice::warning::{item_error, warning};
 use quorate_protocol::evm::abi::{self, Arg};
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{ItemError, Payment, PaymentOrder, Warning};
 use quorate_protocol::{Rules, TxId, Value};
 
-use super::{Asset, Book, amount};
+use super::{Asset, Book};
 
 const TRANSFER: &str = "transfer(address,uint256)";
 
@@ -53,19 +55,6 @@ impl Transfer {
     }
 }
 
-pub(crate) fn warning(reason: &str, message: impl ToString) -> Warning {
-    let (reason, message) = (reason.to_owned(), message.to_string());
-    Warning { reason, message }
-}
-
-pub(crate) fn item_error(field: &str, reason: &str, message: impl ToString) -> ItemError {
-    ItemError {
-        field: field.to_owned(),
-        reason: reason.to_owned(),
-        message: message.to_string(),
-    }
-}
-
 /// Whether a decided value is the wanted one, or the value of a later try for it.
 pub(crate) fn does_the_same(tx_id: &TxId, decided: &Value, wanted: &Value) -> bool {
     let retried = Call::read(wanted).map(|mut call| {
@@ -80,8 +69,8 @@ impl Book {
     pub(crate) fn payee(&self, payee: &str) -> Result<ChainAddress, ItemError> {
         Ok(match self.payees.get(&payee.to_lowercase()) {
             Some(address) => *address,
-            None if payee.to_lowercase().starts_with("0x") => {
-                let address = payee.parse();
+            None if payee.to_lowercase().starts_with("0x") || payee.contains(":0x") => {
+                let address = self.address(payee);
                 address.map_err(|error| item_error("payee", "BAD_ADDRESS", error))?
             }
             None => {
@@ -115,7 +104,7 @@ impl Book {
             self.payee(order.payee.trim())?,
             self.known_asset(order.asset.trim())?,
         );
-        let units = amount::read(&order.amount, asset.decimals);
+        let units = amount::read(&order.amount, &asset.symbol, asset.decimals);
         let units = units.map_err(|why| item_error("amount", "BAD_AMOUNT", why))?;
         if units == 0 {
             return Err(item_error(
@@ -193,6 +182,9 @@ impl Book {
             None => {
                 let message = format!("the payee {payee} is not in your address book");
                 payment.warnings.push(warning("UNKNOWN_PAYEE", message));
+                payment.warnings.extend(self.former_names.get(&transfer.payee).map(|name| {
+    warning("FORMER_ADDRESS", format!("{payee} was the address of {name}, but has been removed from your address book"))
+}));
                 format!("{what} to {payee}")
             }
         };

@@ -5,66 +5,24 @@ use super::*;
 const ACME: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
-fn amounts_are_read_as_people_write_them() {
-    for text in [
-        "1250.50",
-        "1250,5",
-        "1,250.50",
-        "1.250,50",
-        "1 250,50",
-        "1'250.500",
-        " 1250.5000000 ",
-    ] {
-        assert_eq!(amount::read(text, 6), Ok(1_250_500_000), "{text}");
-    }
-    for (text, units) in [
-        ("1,250,000", 1_250_000_000),
-        ("0,125", 125),
-        ("1.250", 1_250),
-        ("7", 7_000),
-    ] {
-        assert_eq!(amount::read(text, 3), Ok(units), "{text}");
-    }
-    let large = "9".repeat(40);
-    for (text, words) in [
-        ("1,250", "ambiguous"),
-        ("0.1234567", "7 decimals"),
-        (&*large, "too large"),
-    ] {
-        assert!(amount::read(text, 6).unwrap_err().contains(words), "{text}");
-    }
-    for text in [
-        "",
-        "-1",
-        "+1",
-        "1e6",
-        "$5",
-        "1,25.0",
-        "1.2.3",
-        ".5",
-        "5.",
-        "1 2",
-        "١",
-        "1,250 000.5",
-    ] {
-        assert!(amount::read(text, 6).is_err(), "{text}");
-    }
-}
-
-#[test]
-fn every_written_amount_is_read_back() {
-    for decimals in [0, 1, 3, 6, 18, MOST_DECIMALS] {
-        for units in (0..128)
-            .flat_map(|shift| [1 << shift, u128::MAX >> shift])
-            .chain([0, 1_250])
-        {
-            assert_eq!(
-                amount::read(&amount::write(units, decimals), decimals),
-                Ok(units)
-            );
-        }
-    }
-    assert_eq!(amount::write(1_250_500_000, 6), "1250.50");
+fn only_this_chains_prefix_is_accepted() {
+    let read = |chain_id| {
+        Book::read(
+            &format!("payees.acme = 'base:{ACME}'"),
+            Some(chain_id),
+            &mut Seen::new(),
+        )
+    };
+    assert!(read(1).unwrap_err().contains("pays on Ethereum mainnet"));
+    let book = read(8453).unwrap();
+    assert_eq!(
+        book.payee(&format!("base:{ACME}")),
+        Ok(ACME.parse().unwrap())
+    );
+    assert_eq!(
+        book.payee(&format!("eth:{ACME}")).unwrap_err().reason,
+        "BAD_ADDRESS"
+    );
 }
 
 #[test]
@@ -98,7 +56,7 @@ fn only_an_exact_transfer_is_shown_as_a_payment() {
 #[test]
 fn the_file_is_read_again_and_its_mistakes_are_named() {
     let dir = tempfile::tempdir().unwrap();
-    let book = AddressBook::new(dir.path().join("book.toml"));
+    let book = AddressBook::new(dir.path().join("book.toml"), None, Seen::new());
     assert!(book.current().unwrap().payees().is_empty());
     let with = |text: String| {
         std::fs::write(book.path(), text).unwrap();

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Holding};
+use quorate_invoice::warning::{rank, warning};
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::request::Request;
 use quorate_protocol::wire::{
@@ -14,7 +15,7 @@ use quorate_protocol::{NodeId, Rules, TxId, Value};
 
 use crate::record::replica::history::closed_by;
 use crate::serve::service::{Api, ballot_of, in_time, shutting_down};
-use crate::shared::book::{Book, warning};
+use crate::shared::book::Book;
 use crate::shared::clock::wall_ms;
 use crate::shared::status::ApiError;
 
@@ -35,6 +36,8 @@ pub(super) struct Facts {
     shut: Option<String>,
     /// How many other open requests have the same id.
     competing: usize,
+    /// The clients whose approvals no longer count.
+    revoked: Vec<String>,
 }
 
 impl Facts {
@@ -60,6 +63,7 @@ impl Facts {
                 value: Some((&release.value).into()),
             }),
             competing: state.requested(tx_id).map_or(0, |it| it.all.len() - 1),
+            revoked: engine.revoked_approvers(tx_id, request),
         }
     }
 
@@ -204,6 +208,26 @@ impl<'a> Viewer<'a> {
             payment.approved_by.clone_from(&request.approved_by);
             payment.set_own_answer(answer_of(request, &self.api.own));
         }
+        if facts.is_decided() {
+            if let Some(name) = self
+                .former_name(&payment)
+                .filter(|_| payment.payee_name.is_empty())
+            {
+                payment.description += &format!(", a former address of {name}");
+                payment.payee_name.clone_from(name);
+            }
+        } else if let Some(request) = facts.request.as_ref().filter(|it| !it.closed) {
+            payment.warnings.extend(
+                request
+                    .declines
+                    .iter()
+                    .map(|it| warning("DECLINED", self.declined(it, "this request"))),
+            );
+            payment.warnings.extend(facts.revoked.iter().map(|name| warning("APPROVAL_REVOKED", format!(
+        "the approval of {name} no longer counts, because a TLS certificate was revoked \
+                         or a CA was removed since"
+    ))));
+        }
         if let Some(holding) = facts.holding {
             payment.waits_for = match holding {
                 Holding::Unreachable => {
@@ -225,7 +249,26 @@ impl<'a> Viewer<'a> {
             payment.warnings.push(warning("COMPETING_REQUEST", message));
         }
         (payment.request, payment.due_vote) = (facts.request, facts.due_vote);
+        payment.warnings.sort_by_key(|it| rank(&it.reason));
         payment
+    }
+
+    /// The name under which the address book had the payee's address earlier.
+    pub(super) fn former_name(&self, payment: &Payment) -> Option<&String> {
+        let names = Some(self.book.former_names()).filter(|it| !it.is_empty())?;
+        names.get(&payment.payee.parse().ok()?)
+    }
+
+    /// Says who has declined a request, and why.
+    pub(super) fn declined(&self, decline: &wire::Decline, what: &str) -> String {
+        let who = match &decline.node_id {
+            own if own == self.api.own.as_str() => format!("your own trustee {own}"),
+            other => other.clone(),
+        };
+        match decline.reason.as_str() {
+            "" => format!("{who} has declined {what} without a reason"),
+            reason => format!("{who} has declined {what}: {reason:?}"),
+        }
     }
 
     fn waits_for(&self, request: &wire::Request) -> String {

@@ -244,5 +244,7 @@ fn at(
         found.payment.opened_ms = opened.0;
         found
     });
-    found.filter(|it| filter.matches(&it.payment)).collect()
+    found
+        .filter(|it| filter.matches(viewer, &it.payment))
+        .collect()
 }

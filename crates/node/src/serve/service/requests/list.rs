@@ -25,11 +25,15 @@ const DEFAULT_PAGE: usize = 100;
 pub(super) struct Filter(pub(super) ListPaymentsRequest);
 
 impl Filter {
-    pub(super) fn matches(&self, payment: &Payment) -> bool {
+    pub(super) fn matches(&self, viewer: &Viewer<'_>, payment: &Payment) -> bool {
         let has = |text: &str, part: &str| part.is_empty() || text.to_lowercase().contains(part);
         let is = |text: &str, whole: &str| whole.is_empty() || text.to_lowercase() == whole;
         let (wanted, memo) = (&self.0, payment.request.as_ref().map_or("", |it| &it.memo));
-        (has(&payment.payee, &wanted.payee) || has(&payment.payee_name, &wanted.payee))
+        (has(&payment.payee, &wanted.payee)
+            || has(&payment.payee_name, &wanted.payee)
+            || viewer
+                .former_name(payment)
+                .is_some_and(|name| has(name, &wanted.payee)))
             && (is(&payment.asset, &wanted.asset) || is(&payment.token, &wanted.asset))
             && (has(&payment.tx_id, &wanted.text) || has(memo, &wanted.text))
             && (!wanted.confirmed_only || payment.ballot_state() == BallotState::Confirmed)
@@ -219,7 +223,7 @@ async fn open(
             memo: memo.to_owned(),
             ..wire::Request::default()
         });
-        (filter.matches(&payment) && filter.is_in_time(&payment))
+        (filter.matches(viewer, &payment) && filter.is_in_time(&payment))
             .then(|| (Box::new(payment), (tx_id, row)))
     };
     let mut rows: Vec<_> = rows.into_iter().filter_map(outline).collect();

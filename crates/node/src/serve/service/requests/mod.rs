@@ -1,31 +1,38 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
-//! `facts` gathers what the replicated log says about a payment, `review` checks values, `say` has
-//! the engine sign requests and answers, and `list` and `history` list payments. `policy`
-//! implements `PolicyService`.
+//! `facts` gathers what the replicated log says about a payment, `say` has the engine sign requests
+//! and answers, and `list` and `history` list payments. `review` checks values with `duplicates`,
+//! `limits` and `totals`, which compare them with the payments from `known`. `policy` implements
+//! `PolicyService`.
 
+mod duplicates;
 mod facts;
 mod history;
+mod known;
+mod limits;
 mod list;
 mod policy;
 mod review;
 mod say;
+mod totals;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use quorate_grpc::v1::request_service_server::RequestService;
+use quorate_invoice::{amount, id};
 use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::wire::{
-    self, AnswerRequestsRequest, AnswerRequestsResponse, CreateRequestsRequest,
-    CreateRequestsResponse, GetAddressBookRequest, GetAddressBookResponse, GetPaymentRequest,
-    GetPaymentResponse, ListPaymentsRequest, ListPaymentsResponse, ReviewRequest, ReviewResponse,
+    self, AnswerRequestsRequest, AnswerRequestsResponse, ApproveUnlessDeclinedRequest,
+    ApproveUnlessDeclinedResponse, CreateRequestsRequest, CreateRequestsResponse,
+    GetAddressBookRequest, GetAddressBookResponse, GetPaymentRequest, GetPaymentResponse,
+    ListPaymentsRequest, ListPaymentsResponse, ReviewRequest, ReviewResponse,
 };
 use tonic::{Request, Response, Status};
 
 use super::{Api, tx_id};
-use crate::shared::book::{Book, amount};
+use crate::shared::book::Book;
 use crate::shared::status::ApiError;
 
 /// The most items in one call.
@@ -96,6 +103,22 @@ impl RequestService for Api {
         Ok(Response::new(call.answer(request.into_inner()).await?))
     }
 
+    async fn approve_unless_declined(
+        &self,
+        request: Request<ApproveUnlessDeclinedRequest>,
+    ) -> Result<Response<ApproveUnlessDeclinedResponse>, Status> {
+        let mut call = say::Call::new(self, &request);
+        call.keeps_declines = true;
+        let answer = call.answer(AnswerRequestsRequest {
+            act: wire::RequestAct::Approve.into(),
+            requests: request.into_inner().requests,
+            reason: String::new(),
+        });
+        Ok(Response::new(ApproveUnlessDeclinedResponse {
+            results: answer.await?.results,
+        }))
+    }
+
     async fn list_payments(
         &self,
         request: Request<ListPaymentsRequest>,
@@ -107,7 +130,7 @@ impl RequestService for Api {
         &self,
         request: Request<GetPaymentRequest>,
     ) -> Result<Response<GetPaymentResponse>, Status> {
-        let tx_id = tx_id(&request.get_ref().tx_id)?.user_id();
+        let tx_id = tx_id(&id::typed(&request.get_ref().tx_id))?.user_id();
         Ok(Response::new(history::get(self, tx_id).await?))
     }
 
@@ -141,11 +164,13 @@ impl RequestService for Api {
             .map(|(name, address)| wire::Payee {
                 name: name.to_owned(),
                 address: address.to_string(),
+                former_addresses: book.former(name).iter().map(ToString::to_string).collect(),
             });
         Ok(Response::new(GetAddressBookResponse {
             payees: payees.collect(),
             assets,
             path: self.book.path().display().to_string(),
+            warnings: self.oversight.about_book(),
         }))
     }
 }

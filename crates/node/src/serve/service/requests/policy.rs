@@ -1,8 +1,10 @@
 //! Implements `PolicyService`, which shows the trustee's policy and pauses the trustee.
 
-use quorate_engine::policy::{Asset, Usage};
+use quorate_engine::policy::Usage;
 use quorate_engine::{Engine, OperatorAct};
 use quorate_grpc::v1::policy_service_server::PolicyService;
+use quorate_invoice::amount;
+use quorate_invoice::warning::warning;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{
     ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest, GetPolicyResponse, LimitUse,
@@ -11,19 +13,15 @@ use quorate_protocol::wire::{
 use tonic::{Request, Response, Status};
 
 use super::facts::Viewer;
+use super::limits::unit_of;
 use super::review::read_item;
 use crate::serve::service::{Api, in_time, name_of};
-use crate::shared::book::{Book, amount, warning};
+use crate::shared::book::Book;
 use crate::shared::status::ApiError;
 
 fn limit_use(usage: &Usage, book: &Book, now_ms: u64) -> LimitUse {
     let (limit, paid) = (&usage.limit, usage.paid(now_ms));
-    let asset = match limit.scope.asset {
-        Some(Asset::Ether) => Some(book.asset_of(None)),
-        Some(Asset::Token(token)) => Some(book.asset_of(Some(token))),
-        Some(Asset::Number) | None => None,
-    };
-    let (asset, decimals) = asset.map(|it| (it.symbol, it.decimals)).unwrap_or_default();
+    let (asset, decimals) = unit_of(limit, book);
     let write = |units| amount::write(units, decimals);
     LimitUse {
         name: limit.name.clone(),

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::{Engine, OperatorAct, Reject};
+use quorate_engine::{Caller, Engine, OperatorAct, Reject};
+use quorate_invoice::id;
+use quorate_invoice::warning::item_error;
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
 };
@@ -18,11 +20,11 @@ use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
-use super::check_count;
 use super::facts::{Facts, Viewer, answer_of};
 use super::review::{describe, error_of, read_item, standing};
+use super::{check_count, duplicates};
 use crate::serve::service::{Api, deadline, name_of, tx_id};
-use crate::shared::book::item_error;
+
 use crate::shared::status::ApiError;
 
 /// The shortest time for which a request stays open.
@@ -33,6 +35,8 @@ pub(super) struct Call<'a> {
     api: &'a Api,
     client: Option<PeerInfo>,
     until: Instant,
+    /// Whether an approval leaves a request that this trustee has declined as it is.
+    pub(super) keeps_declines: bool,
 }
 
 fn invalid(field: &'static str, detail: impl ToString) -> ApiError {
@@ -66,6 +70,7 @@ impl<'a> Call<'a> {
             api,
             client: request.extensions().get::<PeerInfo>().cloned(),
             until: Instant::now() + deadline(request.metadata()),
+            keeps_declines: false,
         }
     }
 
@@ -73,6 +78,15 @@ impl<'a> Call<'a> {
     async fn say(&self, all: Vec<RequestBody>) -> Result<Vec<Result<(), Reject>>, ApiError> {
         let api = self.api;
         api.not_now().map_or(Ok(()), Err)?;
+        let caller = Caller {
+            name: name_of(self.client.as_ref()),
+            serial: self
+                .client
+                .as_ref()
+                .map(|it| it.serial.as_bytes().to_vec())
+                .unwrap_or_default(),
+            keeps_decline: self.keeps_declines,
+        };
         let mut acts = Vec::with_capacity(all.len());
         for said in all {
             if let Some(client) = &self.client {
@@ -80,7 +94,7 @@ impl<'a> Call<'a> {
                 api.requests
                     .note_act(client, said.tx_id.clone(), said.act, &choice, now_ms);
             }
-            acts.push(OperatorAct::Request(said, name_of(self.client.as_ref())));
+            acts.push(OperatorAct::Request(said, caller.clone()));
         }
         let verdicts = api.mailbox.operate(&api.next_request, acts);
         Ok(tokio::time::timeout_at(self.until, verdicts)
@@ -148,6 +162,7 @@ impl<'a> Call<'a> {
                 )
             }));
         }
+        duplicates::refuse_second_ids(&viewer, &new).await?;
         let open = self
             .api
             .look(|engine| engine.state().requests_of(engine.node_id()));
@@ -195,7 +210,7 @@ impl<'a> Call<'a> {
             .requests
             .into_iter()
             .map(|name| match name.digest.len() {
-                32 => Ok((tx_id(&name.tx_id)?, name.digest)),
+                32 => Ok((tx_id(&id::typed(&name.tx_id))?, name.digest)),
                 _ => Err(invalid(
                     "digest",
                     "must be the 32 bytes that identify the request",
@@ -208,6 +223,8 @@ impl<'a> Call<'a> {
             Err(_) if act != RequestAct::Approve => Viewer::with(self.api, Arc::default()),
             viewer => viewer?,
         };
+        // This approval must not complete that of a certificate which was revoked a moment ago.
+        self.api.certificates.catch_up().await;
         let open = viewer.look_up(&names, |engine, (tx_id, digest)| {
             let request = engine.state().requested(tx_id)?.of_digest(digest)?;
             let is_approved = engine.approves(tx_id, request) && !engine.is_answering(tx_id);
@@ -238,7 +255,7 @@ impl<'a> Call<'a> {
                     outcomes[at].error = Some(item_error("tx_id", error.reason(), error))
                 }
                 Err(Reject::Policy {
-                    reason: reason @ "POLICY_REFUSED",
+                    reason: reason @ ("POLICY_REFUSED" | "DECLINED"),
                     why,
                 }) => outcomes[at].error = Some(item_error("value", reason, why)),
                 Err(Reject::Held(why)) => outcomes[at].held = why,

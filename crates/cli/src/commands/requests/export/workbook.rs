@@ -1,0 +1,68 @@
+//! Writes the export as an xlsx file. The rows go through a temporary file, and not through memory.
+
+use std::fs::File;
+use std::path::Path;
+
+use quorate_sheet::{EXPORT_COLUMNS, export_cells};
+use quorate_wire::v1::{ListPaymentsRequest, Payment};
+use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
+
+use super::each_page;
+use crate::client::Client;
+use crate::failure::{Failure, Outcome};
+
+/// The width of each column, in characters.
+const WIDTHS: [u8; 12] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80];
+
+/// Writes all pages, and returns the number of payments.
+pub(super) async fn export(
+    client: &Client,
+    request: ListPaymentsRequest,
+    directory: &Path,
+    file: &mut File,
+) -> Outcome<usize> {
+    let cannot = |error| match error {
+        XlsxError::RowColumnLimitError => {
+            Failure::failed("a worksheet has room for only 1,048,575 payments")
+                .hint("export a shorter period with --from and --to, or export CSV")
+        }
+        error => Failure::failed(format!("cannot write the workbook: {error}")),
+    };
+    let (mut book, mut row) = (Workbook::new(), 0);
+    let sheet = begin(&mut book, directory).map_err(cannot)?;
+    let mut write = |payment: &Payment| {
+        row += 1;
+        write_row(sheet, row, payment).map_err(cannot)
+    };
+    each_page(client, request, |page| page.iter().try_for_each(&mut write)).await?;
+    book.save_to_writer(file).map_err(cannot)?;
+    Ok(row as usize)
+}
+
+fn begin<'a>(book: &'a mut Workbook, directory: &Path) -> Result<&'a mut Worksheet, XlsxError> {
+    let sheet = book
+        .set_tempdir(directory)?
+        .add_worksheet_with_constant_memory()?;
+    for (column, width) in (0..).zip(WIDTHS) {
+        sheet.set_column_width(column, width)?;
+    }
+    sheet.set_name("Payments")?.set_freeze_panes(1, 0)?;
+    sheet.write_row_with_format(0, 0, EXPORT_COLUMNS, &Format::new().set_bold())
+}
+
+/// An amount is a number if a spreadsheet can hold all of its digits. All other cells are text, so
+/// that an id keeps its zeros and a memo never becomes a formula.
+fn write_row(sheet: &mut Worksheet, row: u32, payment: &Payment) -> Result<(), XlsxError> {
+    for ((column, name), text) in (0..).zip(EXPORT_COLUMNS).zip(export_cells(payment)) {
+        let digits = text.trim_start_matches(['0', '.']).replace('.', "").len();
+        match text.parse::<f64>() {
+            Ok(amount) if name == "amount" && digits <= 15 => {
+                let decimals = text.split_once('.').map_or(0, |(_, it)| it.len()).max(2);
+                let format = Format::new().set_num_format(format!("0.{}", "0".repeat(decimals)));
+                sheet.write_number_with_format(row, column, amount, &format)?
+            }
+            _ => sheet.write_string(row, column, text)?,
+        };
+    }
+    Ok(())
+}

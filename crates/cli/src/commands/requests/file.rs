@@ -1,0 +1,97 @@
+//! Reads the spreadsheet of `quorate request --file` and `quorate approve --file`.
+
+use std::fmt::Display;
+use std::io::Read as _;
+use std::path::Path;
+
+use clap::Args;
+use quorate_invoice::amount::Mark;
+use quorate_sheet::{COLUMNS, MAX_FILE_LEN, Note, Options, Sheet};
+
+use super::count;
+use crate::args::parse_tx_id;
+use crate::failure::{Failure, Outcome};
+
+/// The most errors of a file that are printed.
+const SHOWN: usize = 50;
+
+/// The flags that say how a file is read.
+#[derive(Debug, Args)]
+#[group(id = "reading", requires = "file", multiple = true)]
+pub(super) struct ReadArgs {
+    /// Read this worksheet of the file
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+
+    /// Read a column under your own heading, such as payee=Vendor. NAME is id, invoice, payee,
+    /// amount, asset, value or memo. Repeat the flag for each column
+    #[arg(long, value_name = "NAME=HEADING", value_parser = heading)]
+    column: Vec<(&'static str, String)>,
+
+    /// Name the batch of a file without ids, such as a CSV Airdrop file. All trustees must use the
+    /// same name, and another name pays the file again
+    #[arg(long, value_name = "BATCH", value_parser = parse_tx_id)]
+    id_prefix: Option<quorate_protocol::TxId>,
+
+    /// Say whether the file writes 1,250.50 (point) or 1.250,50 (comma)
+    #[arg(long, value_name = "point|comma")]
+    decimal_mark: Option<Mark>,
+}
+
+fn heading(text: &str) -> Result<(&'static str, String), String> {
+    let (name, heading) = text.split_once('=').unwrap_or_default();
+    let name = COLUMNS
+        .into_iter()
+        .find(|it| it.eq_ignore_ascii_case(name.trim()));
+    name.map(|name| (name, heading.to_owned())).ok_or_else(|| {
+        format!(
+            "write NAME=HEADING, such as payee=Vendor. NAME is one of {}",
+            COLUMNS.join(", ")
+        )
+    })
+}
+
+impl ReadArgs {
+    pub(super) fn read(&self, path: &Path) -> Outcome<Sheet> {
+        let options = Options {
+            worksheet: self.sheet.clone(),
+            headings: self.column.clone(),
+            id_prefix: self.id_prefix.as_ref().map(ToString::to_string),
+            decimal_mark: self.decimal_mark,
+        };
+        quorate_sheet::read(&bytes(path)?, &options).map_err(|errors| invalid(path, &errors))
+    }
+}
+
+/// Reads a file, but not much more of it than the reader accepts.
+pub(super) fn bytes(path: &Path) -> Outcome<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(MAX_FILE_LEN as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|e| Failure::usage(format!("cannot read {}: {e}", path.display())))?;
+    Ok(bytes)
+}
+
+/// Lists errors or doubts, each on a new line.
+pub(super) fn lines(all: &[impl Display]) -> String {
+    let mut text: String = all
+        .iter()
+        .take(SHOWN)
+        .map(|it| format!("\n  {it}"))
+        .collect();
+    if all.len() > SHOWN {
+        text += &format!("\n  and {} more", all.len() - SHOWN);
+    }
+    text
+}
+
+/// The failure that lists the errors of a file.
+pub(super) fn invalid(path: &Path, errors: &[Note]) -> Failure {
+    let text = format!(
+        "{} has {}:{}",
+        path.display(),
+        count(errors.len(), "error"),
+        lines(errors)
+    );
+    Failure::usage(text).hint("correct the file and repeat the command. Nothing was signed")
+}

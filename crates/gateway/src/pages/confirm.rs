@@ -1,0 +1,102 @@
+//! Carries out what the review page has shown.
+
+use axum::Form;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::html;
+use quorate_protocol::wire::RequestAct;
+use quorate_review::{Answered, Interrupted, Pick};
+
+use super::review::{Intent, picked};
+use super::words::{count, payment_url, table};
+use super::{View, field};
+use crate::api::Pairs;
+use crate::error::Problem;
+
+const DAY_MS: u64 = 86_400_000;
+
+pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Response, Problem> {
+    let intent = Intent::read(field(&form, "act"), field(&form, "days"))?;
+    if field(&form, "doubts") != field(&form, "accepted") {
+        return Err(Problem::invalid(
+            "it is not certain what the file means. Go back, read the warnings, and tick the box",
+        ));
+    }
+    let partly = |Interrupted { done, error }| {
+        let mut problem = Problem::from(error);
+        if done > 0 {
+            let done = intent.title(intent.past, done);
+            problem.message = format!("{done}, and then this error occurred: {}", problem.message);
+        }
+        problem
+    };
+    let session = view.node.session();
+    let Answered {
+        recorded,
+        paid,
+        held,
+        skipped,
+    } = if intent.act == RequestAct::Request {
+        let created = session
+            .create(&picked(&form, "pick")?, intent.days * DAY_MS)
+            .await;
+        Answered {
+            recorded: created.map_err(partly)?.payments,
+            ..Answered::default()
+        }
+    } else {
+        let mut picks = Vec::new();
+        for (field, overrules) in [("pick", false), ("overrule", true)] {
+            picks.extend(
+                picked(&form, field)?
+                    .into_iter()
+                    .map(|name| Pick { name, overrules }),
+            );
+        }
+        session
+            .answer(intent.act, field(&form, "reason").trim(), &picks)
+            .await
+            .map_err(partly)?
+    };
+    let done: Vec<_> = recorded.into_iter().map(|it| it.tx_id).collect();
+    let refused: Vec<_> = skipped
+        .into_iter()
+        .map(|it| (it.tx_id, it.error.message))
+        .collect();
+    if let ([tx_id], [], [], 0) = (&*done, &*held, &*refused, paid) {
+        return Ok(Redirect::to(&payment_url(tx_id)).into_response());
+    }
+    let reasons = |all: &[(String, String)]| {
+        let row = |(tx_id, why): &(String, String)| {
+            (
+                "",
+                [
+                    html! { a href=(payment_url(tx_id)) { (tx_id) } },
+                    html! { (why) },
+                ],
+            )
+        };
+        table(["Id", "Reason"], all.iter().map(row))
+    };
+    let main = html! {
+        @if paid > 0 { p .notice { "The other trustees have paid " (count(paid, "request")) " in the meantime." } }
+        @if !held.is_empty() {
+            p .notice.warn { "Your policy holds " (count(held.len(), "request")) "." }
+            (reasons(&held))
+        }
+        @if refused.is_empty() && held.is_empty() {
+            p .notice.good {
+                @if intent.act == RequestAct::Request { "The requests are in the replicated log. Each trustee now finds them in its inbox, and so do you." }
+                @else { "Your answers are in the replicated log." }
+            }
+        } @else if !refused.is_empty() {
+            p .notice.bad { "Your answer had no effect on " (count(refused.len(), "request")) "." }
+            (reasons(&refused))
+        }
+        p .actions { a .button href="./" { "Back to the inbox" } a .button href="./requests" { "Open requests" } }
+    };
+    let title = match done.is_empty() && !held.is_empty() {
+        true => "Held by your policy".to_owned(),
+        false => intent.title(intent.past, done.len()),
+    };
+    Ok(view.show(&title, &main).into_response())
+}

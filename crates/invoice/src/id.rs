@@ -1,0 +1,99 @@
+//! Derives transaction ids from invoice numbers, and says which ids could mean the same invoice.
+//!
+//! An id is what keeps an invoice from being paid twice, so the results of these functions must
+//! never change. docs/spreadsheets.md specifies them.
+
+/// What separates the payee from the invoice number in a derived id.
+const BETWEEN: &str = "::";
+
+/// The id that a person means by a text. An id cannot contain a slash, so it has a hyphen there.
+pub fn typed(text: &str) -> String {
+    text.replace('/', "-")
+}
+
+/// The id for a payee's invoice, such as `acme-ltd::INV-2026-0001`.
+pub fn of_invoice(payee: &str, number: &str) -> String {
+    format!("{:.48}{BETWEEN}{}", name(payee), escaped(number))
+}
+
+/// The id for a row of a file without ids. It does not depend on the row's position or amount, so a
+/// file that is sorted, extended or corrected gives the same ids.
+pub fn of_batch(prefix: &str, payee: &str, asset: &str) -> String {
+    let short = |text: &str| {
+        let name = name(text);
+        let digits = name
+            .strip_prefix("0x")
+            .map(|digits| format!("{digits:.12}"));
+        digits.unwrap_or_else(|| format!("{name:.48}"))
+    };
+    let prefix = typed(prefix);
+    let prefix = prefix.trim_end_matches('-');
+    format!("{prefix}-{}-{}", short(payee), short(asset))
+}
+
+/// A name or an address in lower case, without a network prefix such as `eth:`.
+fn name(text: &str) -> String {
+    let text = text.to_lowercase();
+    escaped(text.find(":0x").map_or(&text, |at| &text[at + 1..]))
+}
+
+/// Joins the words of a text with hyphens. A letter outside ASCII becomes `_` and its code point.
+fn escaped(text: &str) -> String {
+    let letter = |c: char| match c.is_ascii() {
+        true => c.to_string(),
+        false => format!("_{:x}", u32::from(c)),
+    };
+    let words = text.split(|c: char| !c.is_alphanumeric());
+    let words = words.filter(|word| !word.is_empty());
+    let words: Vec<String> = words.map(|it| it.chars().map(letter).collect()).collect();
+    words.join("-")
+}
+
+/// The invoice number in an id from [`of_invoice`].
+pub fn invoice_number(id: &str) -> Option<&str> {
+    Some(id.split_once(BETWEEN)?.1)
+}
+
+/// What remains of an id without letter case, and without the leading zeros of its numbers.
+pub fn folded(id: &str) -> String {
+    let (mut folded, mut rest) = (String::with_capacity(id.len()), id.chars().peekable());
+    while let Some(c) = rest.next() {
+        let is_leading_zero = c == '0'
+            && rest.peek().is_some_and(char::is_ascii_digit)
+            && !folded.ends_with(|c: char| c.is_ascii_digit());
+        folded.extend((!is_leading_zero).then(|| c.to_ascii_lowercase()));
+    }
+    folded
+}
+
+/// The folded invoice number of a derived id. Any other id is itself taken as an invoice number.
+pub fn folded_number(id: &str) -> String {
+    folded(&escaped(invoice_number(id).unwrap_or(id)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn derived_ids_are_those_of_the_manual() {
+        let address = "eth:0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
+        for (id, expected) in [
+            (typed("INV/2026/0001"), "INV-2026-0001"),
+            (
+                of_invoice("Acme Ltd.", "INV/2026/0001"),
+                "acme-ltd::INV-2026-0001",
+            ),
+            (of_invoice("MÜLLER", "# 7"), "m_fcller::7"),
+            (of_batch("march", address, "ETH"), "march-70997970c518-eth"),
+            (
+                of_batch("march-", "Acme", &address[4..]),
+                "march-acme-70997970c518",
+            ),
+            (folded("INV-00100-000"), "inv-100-0"),
+            (folded_number("acme::A-01"), &folded_number("a.1")),
+        ] {
+            assert_eq!(id, expected);
+        }
+    }
+}

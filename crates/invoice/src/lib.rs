@@ -1,0 +1,26 @@
+//! The conventions for payments that a node and its clients must agree on.
+//!
+//! [`amount`] reads amounts as people write them, [`id`] turns invoice numbers into transaction
+//! ids, and [`warning`] says which warnings of a review come first.
+
+pub mod amount;
+pub mod id;
+pub mod warning;
+
+/// A user's text in quotes for a message. It is shortened, and control characters are escaped.
+pub fn quoted(text: &str) -> String {
+    match text.char_indices().nth(80) {
+        Some((at, _)) => format!("{:?}", format!("{}…", &text[..at])),
+        None => format!("{text:?}"),
+    }
+}
+
+/// Lists the first `most` items, and counts the others, as in "a, b and 7 more".
+pub fn listed(items: impl IntoIterator<Item: ToString>, most: usize) -> String {
+    let mut items = items.into_iter();
+    let first: Vec<_> = items.by_ref().take(most).map(|it| it.to_string()).collect();
+    match items.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}

@@ -1,0 +1,216 @@
+//! Finds the payments of any age that a reviewed payment may repeat: those with the same call, with
+//! a similar id, or for the same invoice.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+
+use quorate_invoice::warning::warning;
+use quorate_invoice::{id, listed};
+use quorate_protocol::TxId;
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::Warning;
+
+use super::facts::Viewer;
+use super::known::{self, Known, Stage};
+use crate::record::replica::history::{Key, call_key, id_key, invoice_key};
+use crate::shared::status::ApiError;
+
+/// A payment that is repeated sooner than a weekly one would be is probably a mistake.
+const RECENT_MS: u64 = 5 * 86_400_000;
+
+/// How many payments under one key are compared with an item.
+const COMPARED: usize = 12;
+
+/// What was found for one item.
+#[derive(Default)]
+pub(super) struct Duplicates {
+    pub(super) warnings: Vec<Warning>,
+    /// The id that its invoice has already, and the refusal of a request under a second id.
+    pub(super) same_invoice: Option<(TxId, String)>,
+}
+
+fn keys(it: &Known) -> impl Iterator<Item = Key> + use<> {
+    let (id, call) = (it.tx_id.as_str(), it.call.as_ref());
+    [
+        Some(id_key(id)),
+        call.map(call_key),
+        call.and_then(|call| invoice_key(id, call)),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+fn is_derived(tx_id: &TxId) -> bool {
+    id::invoice_number(tx_id.as_str()).is_some()
+}
+
+fn is_number(tx_id: &TxId) -> bool {
+    tx_id.as_str().bytes().all(|it| it.is_ascii_digit())
+}
+
+/// Compares each item with the other items, the pending payments and the whole history.
+pub(super) async fn find(
+    viewer: &Viewer<'_>,
+    items: &[Known],
+    pending: &[Known],
+) -> Result<Vec<Duplicates>, ApiError> {
+    let mut under: HashMap<Key, Vec<&Known>> = items
+        .iter()
+        .flat_map(keys)
+        .map(|key| (key, Vec::new()))
+        .collect();
+    let mut ids: BTreeSet<_> = under
+        .keys()
+        .flat_map(|key| viewer.api.kept.decided_for(key))
+        .collect();
+    for id in items.iter().map(|it| it.tx_id.as_str()) {
+        ids.extend(
+            TxId::new(&id::folded(id))
+                .ok()
+                .filter(|it| it.as_str() != id),
+        );
+        if let Some(number) = id::invoice_number(id) {
+            ids.extend(TxId::new(&id::folded(number)));
+            ids.extend(viewer.api.kept.decided_for(&id_key(number)));
+        }
+    }
+    let decided = known::decided(viewer, &Vec::from_iter(ids)).await?;
+    let mut all: Vec<_> = pending.iter().chain(&decided).chain(items).collect();
+    all.sort_by_key(|it| Reverse(it.stage));
+    for it in all {
+        // A long list of equal items must leave room for the earlier payments.
+        let room = if matches!(it.stage, Stage::Listed { .. }) {
+            2
+        } else {
+            COMPARED
+        };
+        for key in keys(it) {
+            if let Some(found) = under.get_mut(&key).filter(|found| found.len() < room) {
+                found.push(it);
+            }
+        }
+    }
+    let of_item = |item: &Known| {
+        let others = keys(item)
+            .filter_map(|key| under.get(&key))
+            .flatten()
+            .copied();
+        let mut others: Vec<_> = others
+            .filter(|it| it.marker() != item.marker() && it.tx_id != item.tx_id)
+            .collect();
+        others.sort_by_key(|it| Reverse(it.stage));
+        judge(item, &others, viewer.api.clock.wall_ms())
+    };
+    Ok(items.iter().map(of_item).collect())
+}
+
+fn names(all: &[&&Known]) -> String {
+    let mut seen = BTreeSet::new();
+    listed(all.iter().filter(|it| seen.insert(&it.tx_id)).take(3), 3)
+}
+
+fn judge(item: &Known, others: &[&Known], now_ms: u64) -> Duplicates {
+    let (mut found, call) = (Duplicates::default(), item.call.as_ref().map(call_key));
+    let same: Vec<_> = others
+        .iter()
+        .filter(|it| call.is_some() && it.call.as_ref().map(call_key) == call)
+        .collect();
+    if !same.is_empty() {
+        let message = format!(
+            "the same payment also appears as {}. Go on only if it is meant to be paid more than once",
+            names(&same)
+        );
+        let is_likely = same.iter().any(|it| match it.stage {
+            Stage::Open(_) => true,
+            Stage::Paid(ms) => now_ms.saturating_sub(ms) < RECENT_MS,
+            Stage::Failed(_) | Stage::Listed { .. } => false,
+        });
+        found
+            .warnings
+            .extend(is_likely.then(|| warning("LIKELY_DUPLICATE", &message)));
+        found.warnings.push(warning("SAME_CALL", message));
+    }
+    let live = others
+        .iter()
+        .filter(|it| matches!(it.stage, Stage::Open(_) | Stage::Paid(_)));
+    let similar: Vec<_> = live.filter(|it| is_similar(item, it)).collect();
+    if !similar.is_empty() {
+        found.warnings.push(warning("SIMILAR_ID", format!(
+            "{} has the same id or invoice number, apart from leading zeros and letter case. If it \
+                 is the same invoice, use that id. Otherwise choose a clearly different one",
+            names(&similar)
+        )));
+    }
+    found.same_invoice = similar.iter().find(|it| is_same_invoice(item, it)).map(|it| {
+        let why = format!(
+            "{} is the same invoice as {it}, with the same payee and about the same amount. Use \
+                 that id, so that the invoice cannot be paid twice",
+            item.tx_id
+        );
+        (it.tx_id.clone(), why)
+    });
+    found
+}
+
+fn is_similar(one: &Known, other: &Known) -> bool {
+    let invoice = |it: &Known| invoice_key(it.tx_id.as_str(), it.call.as_ref()?);
+    id::folded(one.tx_id.as_str()) == id::folded(other.tx_id.as_str())
+        || (is_derived(&one.tx_id) || is_derived(&other.tx_id))
+            && invoice(one).is_some()
+            && invoice(one) == invoice(other)
+}
+
+/// Whether two similar ids come from reading one row in two ways. Spreadsheets drop the leading zeros
+/// of numbers and round amounts, and trustees have their own names for a payee. Other similar ids
+/// only get a warning, because programs may rely on their being different.
+fn is_same_invoice(one: &Known, other: &Known) -> bool {
+    let is_alike = match one.transfer().zip(other.transfer()) {
+        Some((a, b)) => {
+            (a.payee, a.token) == (b.payee, b.token) && a.units.abs_diff(b.units) <= a.units / 100
+        }
+        None => one.value == other.value,
+    };
+    is_alike && (is_number(&one.tx_id) || is_derived(&one.tx_id) || is_derived(&other.tx_id))
+}
+
+/// Refuses new requests if one is for an invoice that has another id already.
+pub(super) async fn refuse_second_ids(
+    viewer: &Viewer<'_>,
+    new: &[RequestBody],
+) -> Result<(), ApiError> {
+    let item = |it: &RequestBody| {
+        Known::new(
+            &viewer.rules,
+            it.tx_id.clone(),
+            it.value.clone(),
+            Stage::Listed { expires_ms: None },
+        )
+    };
+    let items: Vec<_> = new.iter().map(item).collect();
+    // Programs make thousands of requests one at a time, so only the candidates are copied.
+    let numbers: BTreeSet<_> = items.iter().map(|it| last_digits(&it.tx_id)).collect();
+    let pending =
+        known::in_memory(viewer, move |tx_id| numbers.contains(&last_digits(tx_id))).await?;
+    match find(viewer, &items, &pending)
+        .await?
+        .into_iter()
+        .find_map(|it| it.same_invoice)
+    {
+        Some((_, why)) => Err(ApiError::NotPossible {
+            reason: "SAME_INVOICE",
+            why: format!("{why}. Nothing was requested"),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The number at the end of an id. All ids of one invoice have the same.
+fn last_digits(tx_id: &TxId) -> Option<u64> {
+    let id = tx_id
+        .as_str()
+        .trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+    id.rsplit(|c: char| !c.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
+}

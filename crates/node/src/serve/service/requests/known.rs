@@ -1,0 +1,146 @@
+//! Collects the payments that a review compares with each other.
+
+use quorate_engine::Engine;
+use quorate_protocol::evm::Call;
+use quorate_protocol::wire::{BallotState, RequestAct};
+use quorate_protocol::{Rules, TxId, Value};
+
+use super::facts::Viewer;
+use crate::shared::book::Transfer;
+use crate::shared::human::utc;
+use crate::shared::status::ApiError;
+
+/// How far a payment has come, and since when. A greater stage is more relevant to a review.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Failed(u64),
+    Paid(u64),
+    /// It is requested, voted for or submitted, and can still be paid.
+    Open(u64),
+    /// It is being reviewed. It has an expiry if it is requested already.
+    Listed {
+        expires_ms: Option<u64>,
+    },
+}
+
+impl Stage {
+    fn of_ballot(state: BallotState, since_ms: u64) -> Self {
+        match state {
+            BallotState::Confirmed => Self::Paid(since_ms),
+            BallotState::Failed => Self::Failed(since_ms),
+            _ => Self::Open(since_ms),
+        }
+    }
+}
+
+pub(super) struct Known {
+    pub(super) tx_id: TxId,
+    pub(super) value: Value,
+    /// The value as a call, in a cluster that decides calls.
+    pub(super) call: Option<Call>,
+    pub(super) stage: Stage,
+    /// Whether its money is spoken for, as far as this trustee is concerned.
+    pub(super) is_committed: bool,
+}
+
+impl Known {
+    pub(super) fn new(rules: &Rules, tx_id: TxId, value: Value, stage: Stage) -> Self {
+        let safe = rules.safe().filter(|it| it.template.is_none());
+        let call = safe.and_then(|it| it.call(&value).ok());
+        Self {
+            tx_id,
+            value,
+            call,
+            stage,
+            is_committed: false,
+        }
+    }
+
+    pub(super) fn transfer(&self) -> Option<Transfer> {
+        Transfer::of(self.call.as_ref()?)
+    }
+
+    /// The id of its payment marker. Of the payments that share a marker, at most one is made.
+    pub(super) fn marker(&self) -> &TxId {
+        self.call
+            .as_ref()
+            .and_then(|it| it.again.as_ref())
+            .unwrap_or(&self.tx_id)
+    }
+}
+
+impl std::fmt::Display for Known {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let id = &self.tx_id;
+        match self.stage {
+            Stage::Failed(ms) => write!(f, "{id} (failed on {:.10})", utc(ms)),
+            Stage::Paid(ms) => write!(f, "{id} (paid on {:.10})", utc(ms)),
+            Stage::Open(ms) => write!(f, "{id} (open since {:.10})", utc(ms)),
+            Stage::Listed { .. } => write!(f, "{id} (in this list)"),
+        }
+    }
+}
+
+/// The open requests, and the ballots that are not archived yet.
+pub(super) async fn in_memory(
+    viewer: &Viewer<'_>,
+    is_wanted: impl Fn(&TxId) -> bool + Send + 'static,
+) -> Result<Vec<Known>, ApiError> {
+    let look = move |engine: &Engine| {
+        let (state, mut all) = (engine.state(), Vec::new());
+        for (tx_id, requested) in state.requests().filter(|(tx_id, _)| is_wanted(tx_id)) {
+            all.extend(requested.all.iter().map(|request| {
+                let is_released = requested
+                    .release
+                    .as_ref()
+                    .is_some_and(|it| it.digest == request.digest);
+                let approves = request.answer_of(engine.node_id()) == RequestAct::Approve;
+                (
+                    tx_id.clone(),
+                    request.value.clone(),
+                    Stage::Open(request.opened_ms),
+                    is_released || approves,
+                )
+            }));
+        }
+        for ballot in state
+            .ballots()
+            .filter(|it| (it.is_open() || it.is_decided()) && is_wanted(&it.tx_id))
+        {
+            let is_committed = ballot.state == BallotState::Submitted && ballot.requested.is_none();
+            let stage = Stage::of_ballot(ballot.state, ballot.since_ms);
+            let values = ballot.counts().into_keys();
+            let values = values.filter(|it| ballot.is_open() || ballot.value.as_ref() == Some(it));
+            all.extend(values.map(|it| (ballot.tx_id.user_id(), it.clone(), stage, is_committed)));
+        }
+        all
+    };
+    let all = viewer.api.look(look).await?.into_iter();
+    Ok(all
+        .map(|(tx_id, value, stage, is_committed)| Known {
+            is_committed,
+            ..Known::new(&viewer.rules, tx_id, value, stage)
+        })
+        .collect())
+}
+
+/// What was decided under these ids, however long ago.
+pub(super) async fn decided(viewer: &Viewer<'_>, ids: &[TxId]) -> Result<Vec<Known>, ApiError> {
+    let found = viewer.look_up(ids, |engine, tx_id| {
+        let ballots = engine.state().ballots_of(tx_id).into_iter();
+        let views = ballots.filter_map(|it| engine.state().view_of_any_age(&it));
+        let decided = views.filter(|it| it.submission.is_some()).filter_map(|it| {
+            Some((
+                Stage::of_ballot(it.state(), it.since_ms),
+                Value::try_from(&it.value?).ok()?,
+            ))
+        });
+        decided
+            .max()
+            .map(|(stage, value)| (tx_id.clone(), value, stage))
+    });
+    let found = found.await?.into_iter().flatten();
+    Ok(found
+        .map(|(tx_id, value, stage)| Known::new(&viewer.rules, tx_id, value, stage))
+        .collect())
+}

@@ -1,0 +1,129 @@
+//! Adds up the reviewed payments, and compares the sums with the account's balances.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, stream};
+use quorate_invoice::amount;
+use quorate_invoice::warning::warning;
+use quorate_protocol::evm::{Call, ChainAddress};
+use quorate_protocol::wire::{Total, Warning};
+
+use super::AT_ONCE;
+use super::facts::Viewer;
+use super::known::Known;
+use crate::shared::book::Transfer;
+use crate::shared::status::ApiError;
+
+/// The sums of one asset, in its smallest unit.
+#[derive(Default)]
+struct Sum {
+    count: u32,
+    units: u128,
+    committed: u128,
+}
+
+pub(super) async fn totals(
+    viewer: &Viewer<'_>,
+    unpaid: &[Known],
+    pending: &[Known],
+    earlier: &[Total],
+) -> Result<(Vec<Total>, Vec<Warning>), ApiError> {
+    let (mut committed, mut reserved) = (BTreeMap::new(), BTreeMap::new());
+    for it in pending.iter().filter(|it| it.is_committed) {
+        if let Some(transfer) = it.transfer() {
+            let sum: &mut u128 = committed.entry(transfer.token).or_default();
+            *sum = sum.saturating_add(transfer.units);
+            reserved.insert(&it.tx_id, transfer);
+        }
+    }
+    let mut sums: BTreeMap<Option<ChainAddress>, Sum> = BTreeMap::new();
+    for total in earlier.iter().take(super::MOST_ITEMS) {
+        let token = total.token.parse().ok();
+        let read = |text: &str| {
+            let units = amount::read(text, "", viewer.book.asset_of(token).decimals);
+            units.map_err(|detail| ApiError::Invalid {
+                field: "earlier",
+                detail,
+            })
+        };
+        let (count, units, committed) =
+            (total.count, read(&total.amount)?, read(&total.committed)?);
+        sums.insert(
+            token,
+            Sum {
+                count,
+                units,
+                committed,
+            },
+        );
+    }
+    for it in unpaid {
+        let Some(transfer) = it.transfer() else {
+            continue;
+        };
+        let sum = sums.entry(transfer.token).or_insert_with(|| Sum {
+            committed: committed.get(&transfer.token).copied().unwrap_or(0),
+            ..Sum::default()
+        });
+        (sum.count, sum.units) = (
+            sum.count.saturating_add(1),
+            sum.units.saturating_add(transfer.units),
+        );
+        // A payment that is already approved must not count twice.
+        if reserved.get(&it.tx_id) == Some(&transfer) {
+            sum.committed = sum.committed.saturating_sub(transfer.units);
+        }
+    }
+    let tokens: Vec<_> = sums.keys().copied().collect();
+    let balances = stream::iter(tokens).map(|token| viewer.api.balance(token));
+    let balances: Vec<_> = balances.buffered(AT_ONCE).collect().await;
+    let (mut totals, mut warnings) = (Vec::new(), Vec::new());
+    for ((token, sum), balance) in sums.into_iter().zip(balances) {
+        let asset = viewer.book.asset_of(token);
+        let (symbol, write) = (&asset.symbol, |units| amount::write(units, asset.decimals));
+        match &balance {
+            Ok(balance) if *balance >= sum.units.saturating_add(sum.committed) => {}
+            Ok(balance) => {
+                let (has, needs, committed) =
+                    (write(*balance), write(sum.units), write(sum.committed));
+                let message = format!(
+                    "the account has {has} {symbol}, but this needs {needs} in addition to the \
+                     {committed} that are already approved"
+                );
+                warnings.push(warning("BALANCE_TOO_LOW", message));
+            }
+            Err(why) => {
+                let message = format!("the balance of {symbol} could not be read: {why}");
+                warnings.push(warning("BALANCE_UNKNOWN", message));
+            }
+        }
+        totals.push(Total {
+            asset: symbol.clone(),
+            token: token.map(|it| it.to_string()).unwrap_or_default(),
+            count: sum.count,
+            amount: write(sum.units),
+            balance: balance.map(write).unwrap_or_default(),
+            committed: write(sum.committed),
+            limits: Vec::new(),
+        });
+    }
+    Ok((totals, warnings))
+}
+
+/// The signal for a payment of a quarter of the balance or more.
+pub(super) fn large_share(viewer: &Viewer<'_>, call: &Call, totals: &[Total]) -> Option<Warning> {
+    let transfer = Transfer::of(call)?;
+    let asset = viewer.book.asset_of(transfer.token);
+    let total = totals.iter().find(|total| total.asset == asset.symbol)?;
+    let balance = amount::read(&total.balance, "", asset.decimals).ok()?;
+    let percent = transfer
+        .units
+        .saturating_mul(100)
+        .checked_div(balance)
+        .filter(|it| *it >= 25)?;
+    let message = format!(
+        "the amount is {percent} % of the account's {} {}",
+        total.balance, total.asset
+    );
+    Some(warning("LARGE_SHARE", message))
+}

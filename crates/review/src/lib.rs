@@ -1,0 +1,15 @@
+//! Takes a file or a selection of requests through a review to its submission. The command line
+//! and the web pages both use this crate, and only display what it returns, so that neither can
+//! lack a guard that the other has.
+//!
+//! [`Plan`] says what an act would do with each row, [`Group`] orders the warnings, and [`Session`]
+//! makes the calls to the node.
+
+mod earlier;
+mod notices;
+mod plan;
+mod session;
+
+pub use notices::{Group, Notice, groups, warnings_of};
+pub use plan::{Entry, Plan, Source};
+pub use session::{Answered, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid};

@@ -1,0 +1,208 @@
+//! Works out what requesting or answering would do with each item, before anything is signed.
+
+use quorate_client::Error;
+use quorate_invoice::warning::{compare, is_doubt, rank};
+use quorate_protocol::wire::{ItemError, ItemReview, Payment, RequestAct, RequestItem, Total};
+use quorate_sheet::{Note, Sheet};
+
+use crate::earlier;
+use crate::notices::Notice;
+use crate::session::{Session, Skipped, exact, is_open, is_paid, refusal};
+
+/// Where the items come from.
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
+    /// The rows of a spreadsheet.
+    File(&'a Sheet),
+    /// Items that a person has typed or selected one by one.
+    Named(&'a [RequestItem]),
+}
+
+/// A reviewed item.
+pub struct Entry {
+    /// Its row, if it is from a file.
+    pub row: Option<usize>,
+    /// The memo for a new request.
+    pub memo: String,
+    /// What the node says about it.
+    pub payment: Payment,
+}
+
+impl Entry {
+    /// The item for exactly the reviewed value.
+    pub fn item(&self) -> RequestItem {
+        exact(&self.payment, &self.memo)
+    }
+}
+
+/// What an act would do.
+#[derive(Default)]
+pub struct Plan {
+    /// The items to which the act applies.
+    pub entries: Vec<Entry>,
+    /// The items that need no act, because they are already requested or paid.
+    pub done: Vec<Entry>,
+    /// The other items. If the act is a request and there are any, then there are no entries.
+    pub skipped: Vec<Skipped>,
+    /// The sums of the entries.
+    pub totals: Vec<Total>,
+    /// Everything that a person should know about the file and the entries, gravest first.
+    pub notices: Vec<Notice>,
+    /// The notices that leave doubt about what a file means. Only a person may accept them.
+    pub doubts: Vec<Notice>,
+}
+
+impl Plan {
+    /// Has the node review the items, and sorts them.
+    pub async fn new(
+        session: Session<'_>,
+        act: RequestAct,
+        source: Source<'_>,
+    ) -> Result<Self, Error> {
+        let (sheet, items) = match source {
+            Source::File(sheet) => (
+                Some(sheet),
+                sheet.rows.iter().map(|it| it.item.clone()).collect(),
+            ),
+            Source::Named(items) => (None, items.to_vec()),
+        };
+        let (mut plan, mut reviewed) = (Self::default(), session.review(&items).await?);
+        if let Some(sheet) = sheet {
+            plan.notices = earlier::adopt(
+                session,
+                &sheet.rows,
+                reviewed.protocol,
+                &mut reviewed.reviews,
+            )
+            .await?;
+        }
+        for (at, (item, review)) in items
+            .into_iter()
+            .zip(reviewed.reviews.drain(..))
+            .enumerate()
+        {
+            let (row, obstacle) = (
+                sheet.map(|it| it.rows[at].line),
+                obstacle(act, sheet.is_some(), &review),
+            );
+            let entry = Entry {
+                row,
+                memo: item.memo,
+                payment: review.payment.unwrap_or_default(),
+            };
+            match obstacle {
+                Some(error) => plan.skipped.push(Skipped {
+                    tx_id: item.tx_id,
+                    row,
+                    error,
+                }),
+                None if is_paid(&entry.payment)
+                    || act == RequestAct::Request && is_open(&entry.payment) =>
+                {
+                    plan.done.push(entry)
+                }
+                // An approval that this trustee has given is sent again, which a restored node needs.
+                None => plan.entries.push(entry),
+            }
+        }
+        if act == RequestAct::Request && !plan.skipped.is_empty() {
+            plan.entries.clear();
+        }
+        let counts_others =
+            !plan.entries.is_empty() && plan.done.iter().any(|it| !is_paid(&it.payment));
+        if counts_others || !plan.skipped.is_empty() || !plan.notices.is_empty() {
+            // The totals and the limits must cover exactly what is confirmed.
+            let items: Vec<_> = plan.entries.iter().map(Entry::item).collect();
+            reviewed = session.review(&items).await?;
+            for (entry, review) in plan.entries.iter_mut().zip(reviewed.reviews) {
+                if let Some(payment) = review.payment {
+                    entry.payment.warnings = payment.warnings;
+                }
+            }
+        }
+        plan.totals = reviewed.totals;
+        plan.notices.extend(
+            reviewed
+                .warnings
+                .iter()
+                .map(|it| Notice::new(&it.reason, &it.message)),
+        );
+        plan.collect_notices(sheet);
+        Ok(plan)
+    }
+
+    fn collect_notices(&mut self, sheet: Option<&Sheet>) {
+        compare(
+            self.entries
+                .iter_mut()
+                .chain(&mut self.done)
+                .map(|it| &mut it.payment),
+        );
+        for Entry { payment, row, .. } in &mut self.entries {
+            // The reader has judged a file's amounts together, which the node cannot do.
+            payment
+                .warnings
+                .retain(|it| sheet.is_none() || it.reason != "AMBIGUOUS_AMOUNT");
+            self.notices.extend(Notice::about(payment, *row));
+        }
+        if let Some(sheet) = sheet {
+            let warnings = sheet.warnings.iter();
+            self.notices.extend(warnings.map(|(reason, note)| Notice {
+                row: note.line,
+                ..Notice::new(reason, note)
+            }));
+            self.doubts = self
+                .notices
+                .iter()
+                .filter(|it| is_doubt(&it.reason))
+                .cloned()
+                .collect();
+        }
+        self.notices.sort_by_key(|it| rank(&it.reason));
+    }
+
+    /// The skipped rows as errors of their file.
+    pub fn errors(&self, sheet: &Sheet) -> Vec<Note> {
+        self.skipped
+            .iter()
+            .filter_map(|it| Some(sheet.locate(it.row?, &it.error)))
+            .collect()
+    }
+}
+
+/// Why an act does not apply to a reviewed item, if it does not.
+fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemError> {
+    let own = review
+        .payment
+        .as_ref()
+        .filter(|_| review.error.is_none() && act != RequestAct::Request);
+    let Some(own) = own.filter(|it| !is_paid(it)) else {
+        return review.error.clone();
+    };
+    if is_open(own) {
+        // A file is approved again and again, and must not undo a decision about one of its rows.
+        let declines = own.request.iter().flat_map(|it| &it.declines);
+        let reasons: Vec<_> = declines
+            .map(|it| format!("{}: {:?}", it.node_id, it.reason))
+            .collect();
+        return (is_file && own.own_answer() == RequestAct::Decline).then(|| refusal("DECLINED", format!(
+            "this trustee has declined the request ({}). To change that, review and approve {} by itself",
+            reasons.join(", "), own.tx_id
+        )));
+    }
+    if !review.others.is_empty() {
+        let line = |it: &Payment| format!("\n    requested: {}", it.description);
+        let (own, others) = (
+            &own.description,
+            review.others.iter().map(line).collect::<String>(),
+        );
+        return Some(refusal(
+            "DIFFERENT",
+            format!("the request has another value\n    expected:  {own}{others}"),
+        ));
+    }
+    Some(match own.request {
+        Some(_) => refusal("ENDED", format!("the request has ended as {}", own.status)),
+        None => refusal("NOT_REQUESTED", "this value has no open request"),
+    })
+}

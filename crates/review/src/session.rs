@@ -1,0 +1,211 @@
+//! Reviews, requests and answers lists of any length, in as many calls as the node needs.
+
+use quorate_client::{Client, Error};
+use quorate_invoice::warning::item_error;
+use quorate_protocol::wire::request_item::What;
+use quorate_protocol::wire::{
+    AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, CreateRequestsRequest,
+    CreateRequestsResponse, ItemError, Payment, RequestAct, RequestItem, RequestName,
+    ReviewRequest, ReviewResponse,
+};
+use tonic::{Code, Status};
+
+/// The most items that the node takes in one call.
+const CHUNK: usize = 1_000;
+
+/// Whether the payment has a request that still takes answers.
+pub fn is_open(payment: &Payment) -> bool {
+    payment.request.as_ref().is_some_and(|it| !it.closed)
+}
+
+/// Whether this very value is paid, or is decided and on its way to the chain.
+pub fn is_paid(payment: &Payment) -> bool {
+    ["THRESHOLD_REACHED", "SUBMITTED", "CONFIRMED"].contains(&&*payment.status)
+}
+
+/// The item for exactly the reviewed bytes, which no later change of the address book can alter.
+pub fn exact(payment: &Payment, memo: &str) -> RequestItem {
+    RequestItem {
+        tx_id: payment.tx_id.clone(),
+        what: payment.value.clone().map(What::Value),
+        memo: memo.to_owned(),
+    }
+}
+
+/// A request to answer.
+pub struct Pick {
+    /// Its id and its digest.
+    pub name: RequestName,
+    /// Whether the review has shown this trustee's decline. Only then may an approval replace it.
+    pub overrules: bool,
+}
+
+impl From<&Payment> for Pick {
+    fn from(payment: &Payment) -> Self {
+        let (tx_id, digest) = (payment.tx_id.clone(), payment.digest.clone());
+        Self {
+            name: RequestName { tx_id, digest },
+            overrules: payment.own_answer() == RequestAct::Decline,
+        }
+    }
+}
+
+/// An item to which an act does not apply.
+pub struct Skipped {
+    /// Its id.
+    pub tx_id: String,
+    /// Its row, if it is from a file.
+    pub row: Option<usize>,
+    /// Why the act does not apply.
+    pub error: ItemError,
+}
+
+/// What became of the answers to some requests.
+#[derive(Default)]
+pub struct Answered {
+    /// The requests whose answers are in the replicated log.
+    pub recorded: Vec<Payment>,
+    /// How many the other trustees had paid before this trustee could approve them.
+    pub paid: usize,
+    /// The ids that the trustee's policy holds, each with what it waits for.
+    pub held: Vec<(String, String)>,
+    /// The answers that had no effect.
+    pub skipped: Vec<Skipped>,
+}
+
+/// A call has failed. Repeating the whole list is safe.
+pub struct Interrupted {
+    /// How many items were recorded before that call.
+    pub done: usize,
+    /// The error of the call.
+    pub error: Error,
+}
+
+/// The calls to one node.
+#[derive(Clone, Copy)]
+pub struct Session<'a> {
+    /// The node.
+    pub client: &'a Client,
+    /// Is told before each call how many items are done, and how many there are.
+    pub progress: &'a (dyn Fn(usize, usize) + Sync),
+}
+
+impl Session<'_> {
+    /// Has the node review items. The response has one review for each.
+    pub async fn review(self, items: &[RequestItem]) -> Result<ReviewResponse, Error> {
+        let mut all = ReviewResponse::default();
+        for chunk in items.chunks(CHUNK) {
+            (self.progress)(all.reviews.len(), items.len());
+            let (items, earlier) = (chunk.to_vec(), all.totals);
+            let part = self.client.review(ReviewRequest { items, earlier }).await?;
+            if part.reviews.len() != chunk.len()
+                || part
+                    .reviews
+                    .iter()
+                    .any(|it| it.payment.is_none() && it.error.is_none())
+            {
+                return Err(Status::data_loss("the node has not reviewed every item").into());
+            }
+            all.reviews.extend(part.reviews);
+            // The totals and their warnings already include the earlier parts.
+            all = ReviewResponse {
+                reviews: all.reviews,
+                ..part
+            };
+        }
+        Ok(all)
+    }
+
+    /// Creates requests.
+    pub async fn create(
+        self,
+        items: &[RequestItem],
+        lifetime_ms: u64,
+    ) -> Result<CreateRequestsResponse, Interrupted> {
+        let mut all = CreateRequestsResponse::default();
+        for chunk in items.chunks(CHUNK) {
+            let done = all.payments.len();
+            (self.progress)(done, items.len());
+            let part = self.client.create_requests(CreateRequestsRequest {
+                items: chunk.to_vec(),
+                lifetime_ms,
+            });
+            let part = part.await.map_err(|error| Interrupted { done, error })?;
+            all.created += part.created;
+            all.payments.extend(part.payments);
+        }
+        Ok(all)
+    }
+
+    /// Approves, declines or withdraws.
+    pub async fn answer(
+        self,
+        act: RequestAct,
+        reason: &str,
+        picks: &[Pick],
+    ) -> Result<Answered, Interrupted> {
+        let (mut all, mut sent) = (Answered::default(), 0);
+        let is_guarded = |it: &Pick| act == RequestAct::Approve && !it.overrules;
+        let alike = picks.chunk_by(|one, next| is_guarded(one) == is_guarded(next));
+        let chunks: Vec<_> = alike.flat_map(|it| it.chunks(CHUNK)).collect();
+        for chunk in chunks {
+            (self.progress)(sent, picks.len());
+            sent += chunk.len();
+            let request = AnswerRequestsRequest {
+                act: act.into(),
+                requests: chunk.iter().map(|it| it.name.clone()).collect(),
+                reason: reason.to_owned(),
+            };
+            let (done, results) = (
+                all.recorded.len(),
+                self.send(request, is_guarded(&chunk[0])).await,
+            );
+            let results = results.map_err(|error| Interrupted { done, error })?;
+            for (pick, result) in chunk.iter().zip(results) {
+                let tx_id = pick.name.tx_id.clone();
+                match result.error {
+                    None if !result.held.is_empty() => all.held.push((tx_id, result.held)),
+                    None => all.recorded.extend(result.payment),
+                    // The others were faster, and the outcome is the one that this trustee wants.
+                    Some(_)
+                        if act == RequestAct::Approve
+                            && result.payment.as_ref().is_some_and(is_paid) =>
+                    {
+                        all.paid += 1
+                    }
+                    Some(error) => all.skipped.push(Skipped {
+                        tx_id,
+                        row: None,
+                        error,
+                    }),
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    async fn send(
+        self,
+        request: AnswerRequestsRequest,
+        is_guarded: bool,
+    ) -> Result<Vec<AnswerResult>, Error> {
+        if is_guarded {
+            let requests = request.requests.clone();
+            match self
+                .client
+                .approve_unless_declined(ApproveUnlessDeclinedRequest { requests })
+                .await
+            {
+                // An older node lacks the method, and denies unknown methods to approvers.
+                Err(Error::Status(it))
+                    if matches!(it.code(), Code::Unimplemented | Code::PermissionDenied) => {}
+                answer => return Ok(answer?.results),
+            }
+        }
+        Ok(self.client.answer_requests(request).await?.results)
+    }
+}
+
+pub(crate) fn refusal(reason: &str, message: impl ToString) -> ItemError {
+    item_error("tx_id", reason, message)
+}

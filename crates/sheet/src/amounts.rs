@@ -1,0 +1,284 @@
+//! Reads the amounts of a file. Texts share one number format, and a workbook's number must be what
+//! its cell shows.
+
+use quorate_invoice::amount::{self, Mark, SPACES, Written};
+use quorate_invoice::quoted;
+
+use crate::grid::{Cell, Kind, Line};
+use crate::header::Layout;
+use crate::note::{Note, Warnings};
+use crate::workbook::format::{DIGITS, shown};
+
+pub(crate) struct Amounts<'a> {
+    layout: &'a Layout<'a>,
+    /// The file's decimal mark, and how it is known.
+    mark: Option<(Mark, String)>,
+    /// Whether the column after the amounts has a number in every row, as a column of codes does.
+    has_numbers_beside: bool,
+    /// The number of fields that most rows of a CSV file have, if that is more than the header has.
+    width: usize,
+}
+
+impl<'a> Amounts<'a> {
+    pub(crate) fn of(layout: &'a Layout<'a>) -> Self {
+        let (columns, body) = (layout.columns, layout.body);
+        let evidence = |line: &Line| {
+            let cell = columns
+                .cell(line, "amount")
+                .filter(|it| it.kind == Kind::Text && !line.is_hidden)?;
+            let mark = cell.text.parse::<Written>().ok()?.only_mark()?;
+            Some((
+                mark,
+                format!("{} in row {}", quoted(&cell.text), line.number),
+            ))
+        };
+        let given = layout
+            .options
+            .decimal_mark
+            .map(|mark| (mark, "--decimal-mark".to_owned()));
+        let next = columns.position("amount").map_or(0, |at| at + 1);
+        let has_number = |line: &Line| {
+            line.get(next)
+                .is_some_and(|it| it.text.parse::<Written>().is_ok())
+        };
+        let mut widths: Vec<_> = body.iter().map(|it| it.width).collect();
+        widths.sort_unstable();
+        Self {
+            layout,
+            mark: given.or_else(|| body.iter().find_map(evidence)),
+            has_numbers_beside: body.len() > 1 && body.iter().all(has_number),
+            width: layout.header.width.max(
+                widths
+                    .get(widths.len().saturating_sub(1) / 2)
+                    .copied()
+                    .unwrap_or(0),
+            ),
+        }
+    }
+
+    /// The amount of a row as a plain number, and the currency that stands beside it.
+    pub(crate) fn read(
+        &self,
+        line: &Line,
+        warnings: &mut Warnings,
+    ) -> Result<(String, String), Note> {
+        let note = |message: String| self.layout.columns.note(line.number, "amount", message);
+        let cell = self.layout.columns.cell(line, "amount");
+        let cell = cell
+            .ok_or_else(|| note("the amount is missing. Fill it in, or delete the row".into()))?;
+        if cell.kind != Kind::Text {
+            return number(cell).map_err(note);
+        }
+        let warn = &mut |reason, message| warnings.push((reason, note(message)));
+        self.check_whole(line, cell, warn).map_err(note)?;
+        self.text(&shown(cell).map_err(|why| note(why.into()))?, warn)
+            .map_err(note)
+    }
+
+    fn text(
+        &self,
+        text: &str,
+        warn: &mut impl FnMut(&'static str, String),
+    ) -> Result<(String, String), String> {
+        let (written, shown): (Written, _) = (text.parse()?, quoted(text));
+        let (mark, source) = self
+            .mark
+            .as_ref()
+            .map_or((Mark::Point, ""), |(mark, source)| (*mark, source));
+        let name = mark.name();
+        let number = written.with(mark).ok_or_else(|| {
+            format!(
+                "{shown} has another number format than the file, whose decimal mark is a {name} \
+                 according to {source}. Write all amounts in one format"
+            )
+        })?;
+        if let Some((point, comma)) = written
+            .ambiguity()
+            .filter(|_| self.layout.options.decimal_mark.is_none())
+        {
+            let groups_thousands = text.contains(',') == (mark == Mark::Point);
+            // Programs separate cells with commas only where the point is the decimal mark.
+            let has_commas = self.layout.table.separator == Some(b',');
+            match (self.mark.is_some(), groups_thousands) {
+                (true, true) => warn(
+                    "NUMBER_FORMAT",
+                    format!(
+                        "the amount {shown} is read as {number}, because the decimal mark is a {name} \
+                     according to {source}. If that is right, write {number} or add --decimal-mark {name}"
+                    ),
+                ),
+                (true, false) if has_commas == (mark == Mark::Point) => {}
+                (true, false) => warn(
+                    "AMBIGUOUS_AMOUNT",
+                    format!(
+                        "the amount {shown} is read as {number}, because the decimal mark is a {name} \
+                     according to {source}"
+                    ),
+                ),
+                (false, false) if has_commas => {
+                    warn("AMBIGUOUS_AMOUNT", amount::doubt(text).unwrap_or_default())
+                }
+                (false, _) => {
+                    return Err(format!(
+                        "the amount {shown} is ambiguous. Add --decimal-mark point if it means \
+                         {point}, or --decimal-mark comma if it means {comma}"
+                    ));
+                }
+            }
+        }
+        Ok((number.to_owned(), written.unit.clone()))
+    }
+
+    /// Looks for a separator without quotes that has split the amount, or has moved another cell
+    /// into its place.
+    fn check_whole(
+        &self,
+        line: &Line,
+        cell: &Cell,
+        warn: &mut impl FnMut(&'static str, String),
+    ) -> Result<(), String> {
+        let Layout {
+            columns,
+            header,
+            table,
+            options,
+            ..
+        } = self.layout;
+        let next = columns.name(cell.column + 1);
+        // A payee or an asset in its own column shows that no cell before it has moved. If one has,
+        // the node finds neither in its address book.
+        let later = ["payee", "asset"]
+            .into_iter()
+            .filter_map(|name| columns.cell(line, name));
+        let mut later = later.filter(|it| it.column > cell.column).peekable();
+        if later.peek().is_some() && later.all(|it| it.text.parse::<f64>().is_err()) {
+            return Ok(());
+        }
+        let rest = line
+            .get(cell.column + 1)
+            .filter(|_| table.separator == Some(b','));
+        let rest = rest.map_or("", |it| &it.text);
+        let joined = format!("{},{rest}", cell.text);
+        let is_amount =
+            |it: Written| amount::check_unit(&it.unit, columns.text(line, "asset")).is_ok();
+        if !joined.parse().is_ok_and(is_amount) {
+            if line.width > self.width {
+                warn(
+                    "NUMBER_FORMAT",
+                    format!(
+                        "this row has more separators than the others, so {} may belong to another \
+                     column. Put a cell that contains the separator in double quotes, and remove \
+                     extra separators",
+                        quoted(&cell.text)
+                    ),
+                );
+            }
+            return Ok(());
+        }
+        let message = format!(
+            "{} may be one amount that its comma has split into two cells. Write the whole amount \
+             with a decimal point, two or four decimals and no comma, such as 1250.00",
+            quoted(&joined)
+        );
+        let is_key = next == Some(columns.key());
+        let is_short = rest.bytes().take_while(u8::is_ascii_digit).count() <= 3;
+        match &self.mark {
+            _ if line.width > header.width || is_short && !is_key && !cell.text.contains('.') => {
+                return Err(message);
+            }
+            _ if !is_short && options.decimal_mark == Some(Mark::Point) => {}
+            _ if is_key && (self.has_numbers_beside || line.get(cell.column + 2).is_none()) => {}
+            Some((Mark::Point, _)) => warn("AMBIGUOUS_AMOUNT", message),
+            _ if self.has_numbers_beside && !is_short => warn("AMBIGUOUS_AMOUNT", message),
+            _ => warn("NUMBER_FORMAT", message),
+        }
+        Ok(())
+    }
+}
+
+/// The number of digits from the first that is not zero. Zeros at the end count, because a
+/// spreadsheet puts them in place of the digits that it drops.
+fn digits(number: &str) -> usize {
+    number
+        .trim_start_matches(['-', '0', '.'])
+        .bytes()
+        .filter(u8::is_ascii_digit)
+        .count()
+}
+
+pub(crate) fn check_digits(number: &str) -> Result<(), String> {
+    match digits(number) <= DIGITS {
+        true => Ok(()),
+        false => Err(format!(
+            "the number {number:.40} has more than {DIGITS} significant digits, so the spreadsheet \
+             may have changed it. Round it, or format the cell as text and type it again"
+        )),
+    }
+}
+
+/// Removes the error of binary arithmetic, as in 110.00000000000001. Such an error is tiny, fills
+/// almost all digits, and follows a run of zeros or nines.
+fn without_noise(stored: f64) -> f64 {
+    // A difference keeps the error of its larger operands, so small results need more tolerance.
+    let tolerance = (stored * 2e-15).max(stored.min(1.0) * 1e-8);
+    let clean = (0..=30_u8).find_map(|decimals| {
+        let rounded: f64 = format!("{stored:.*}", usize::from(decimals)).parse().ok()?;
+        let run = 2e-3 / 10_f64.powi(decimals.into());
+        ((rounded - stored).abs() <= tolerance.min(run)).then_some(rounded)
+    });
+    clean
+        .filter(|_| digits(&stored.to_string()) >= DIGITS - 3)
+        .unwrap_or(stored)
+}
+
+/// The number in a workbook's cell, and the currency that its format shows.
+pub(crate) fn number(cell: &Cell) -> Result<(String, String), String> {
+    let mut shown = shown(cell)?;
+    let stored = cell.text.parse::<f64>().ok().filter(|it| *it >= 0.0);
+    let stored = stored.ok_or_else(|| {
+        format!(
+            "the number {:.40} is negative, and cannot be paid",
+            cell.text
+        )
+    })?;
+    let is_typed = cell.kind == Kind::Number && digits(&cell.text) <= DIGITS;
+    let clean = without_noise(stored);
+    // The General format shows as many decimals as fit, and never all of an endless fraction.
+    if !is_typed
+        && cell.text.contains('.')
+        && cell
+            .format
+            .as_ref()
+            .is_none_or(|it| it.to_lowercase().contains("general"))
+    {
+        let fits = digits(&clean.to_string()) < DIGITS - 1;
+        let general = if fits {
+            Ok(clean)
+        } else {
+            format!("{clean:.9e}").parse()
+        };
+        shown = shown.replace(&*cell.text, &general.unwrap_or(clean).to_string());
+    }
+    let written = shown.trim_start_matches(|c: char| !c.is_ascii_digit() && c != '.');
+    let written = written.trim_end_matches(|c: char| !c.is_ascii_digit());
+    let visible = written
+        .replace(|c| c == ',' || SPACES.contains(&c), "")
+        .parse::<f64>();
+    let visible = visible.unwrap_or(0.0);
+    if visible != stored && visible != clean {
+        check_digits(&stored.trunc().to_string())?;
+        return Err(format!(
+            "the cell shows {}, but holds {:.40}. Round the number with ROUND, type the amount to \
+             pay, or choose a number format that shows all of its digits",
+            quoted(&shown),
+            cell.text
+        ));
+    }
+    check_digits(&visible.to_string())?;
+    let unit = shown.replacen(written, " ", 1);
+    Ok((
+        visible.to_string(),
+        unit.trim_matches(|c| ".,+-".contains(c) || SPACES.contains(&c))
+            .to_owned(),
+    ))
+}

@@ -1,0 +1,148 @@
+//! Reads a whole file: it chooses the format and the worksheet, and collects rows and warnings.
+
+use quorate_invoice::warning::is_doubt;
+use quorate_invoice::{listed, quoted};
+use quorate_protocol::wire::ItemError;
+
+use crate::grid::{HEADER_WITHIN, Line, MAX_FILE_LEN, MAX_ROWS, Table};
+use crate::header::{Columns, Layout, Options};
+use crate::note::Note;
+use crate::rows::{self, Row};
+use crate::unread::Unread;
+use crate::{csv, workbook};
+
+/// The payments of a spreadsheet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sheet {
+    /// The payments in the order of the file. Their ids are all different.
+    pub rows: Vec<Row>,
+    /// What was not read or may have been misread, each with its stable reason.
+    pub warnings: Vec<(&'static str, Note)>,
+    columns: Columns,
+}
+
+impl Sheet {
+    /// Adds the column to the node's error about the row with this number.
+    pub fn locate(&self, line: usize, error: &ItemError) -> Note {
+        let name = match error.field.as_str() {
+            "tx_id" => self.columns.key(),
+            other => other,
+        };
+        self.columns.note(line, name, &error.message)
+    }
+}
+
+/// Reads a CSV or xlsx file. The content decides which of the two it is.
+///
+/// # Errors
+/// Returns every error that was found, and then the doubts, which may explain the errors.
+pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
+    let tables = tables(bytes, options.worksheet.as_deref(), |it| {
+        options.is_header(it)
+    });
+    let mut others = tables.map_err(|it| vec![it])?;
+    let (chosen, at) = choose(&others, options).map_err(|it| vec![it])?;
+    let table = &others.remove(chosen);
+    let (above, header, body) = (&table.lines[..at], &table.lines[at], &table.lines[at + 1..]);
+    check_rows(body).map_err(|it| vec![it])?;
+    let columns = Columns::of(header, options).map_err(|it| vec![it])?;
+    let layout = Layout {
+        table,
+        options,
+        columns: &columns,
+        above,
+        header,
+        body,
+    };
+    let (unread, mut warnings) = (Unread::of(&layout), Vec::new());
+    unread.warnings(&others, &mut warnings);
+    match rows::read(&layout, &unread, &mut warnings) {
+        Ok(rows) => Ok(Sheet {
+            rows,
+            warnings,
+            columns,
+        }),
+        Err(mut errors) => {
+            errors.extend(
+                warnings
+                    .into_iter()
+                    .filter(|it| is_doubt(it.0))
+                    .map(|it| it.1),
+            );
+            Err(errors)
+        }
+    }
+}
+
+pub(crate) fn check_rows(body: &[Line]) -> Result<(), Note> {
+    match body.len() <= MAX_ROWS {
+        true => Ok(()),
+        false => Err(Note::of_file(format!(
+            "the file has more than {MAX_ROWS} rows. Split it into smaller files"
+        ))),
+    }
+}
+
+pub(crate) fn tables(
+    bytes: &[u8],
+    worksheet: Option<&str>,
+    is_header: impl Fn(&Line) -> bool,
+) -> Result<Vec<Table>, Note> {
+    if bytes.len() > MAX_FILE_LEN {
+        Err(Note::of_file(format!(
+            "the file is larger than {} MiB. Split it into smaller files",
+            MAX_FILE_LEN >> 20
+        )))
+    } else if bytes.starts_with(b"PK\x03\x04") {
+        workbook::read(bytes, worksheet)
+    } else if bytes.starts_with(b"\xd0\xcf\x11\xe0") {
+        Err(Note::damaged("it is an old xls file, or it has a password"))
+    } else if worksheet.is_some() {
+        Err(Note::of_file(
+            "a CSV file has no worksheets. Leave out --sheet",
+        ))
+    } else {
+        Ok(vec![csv::read(bytes, is_header)?])
+    }
+}
+
+/// The index of the one table that has a header, and the index of that header.
+fn choose(tables: &[Table], options: &Options) -> Result<(usize, usize), Note> {
+    let mut found = tables
+        .iter()
+        .enumerate()
+        .filter_map(|(at, it)| Some((at, options.header_of(it)?)));
+    let first_rows = tables
+        .iter()
+        .flat_map(|it| it.lines.iter().take(HEADER_WITHIN));
+    let widest = first_rows.rev().max_by_key(|it| it.cells.len().min(3));
+    Err(Note::of_file(
+        match (found.next(), found.next(), &options.worksheet) {
+            (Some(only), None, _) => return Ok(only),
+            (Some((one, _)), Some((other, _)), _) => format!(
+                "the worksheets {} and {} both have payments. Choose one with --sheet",
+                quoted(&tables[one].name),
+                quoted(&tables[other].name)
+            ),
+            (None, _, Some(name)) if widest.is_none() => format!(
+                "the worksheet {} is missing, hidden or empty. Choose one of {}",
+                quoted(name),
+                listed(
+                    tables
+                        .iter()
+                        .filter(|it| !it.is_hidden)
+                        .map(|it| quoted(&it.name)),
+                    20
+                )
+            ),
+            (None, ..) => format!(
+                "the file has no header that names the columns id, payee, amount and asset, or the \
+             columns id and value.{} Add such a row, or name your own headings, as in --column \
+             payee=Vendor",
+                widest
+                    .map(|it| format!(" Row {} is {}.", it.number, it.excerpt()))
+                    .unwrap_or_default()
+            ),
+        },
+    ))
+}

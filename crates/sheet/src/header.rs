@@ -1,0 +1,226 @@
+//! Finds the header of a table, and says which column holds what.
+
+use std::collections::BTreeMap;
+
+use quorate_invoice::amount::Mark;
+use quorate_invoice::quoted;
+
+use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
+use crate::note::{Note, letter};
+
+/// The columns that are read.
+pub const COLUMNS: [&str; 7] = ["id", "invoice", "payee", "amount", "asset", "value", "memo"];
+
+/// The headings of Safe's CSV Airdrop, which has called the amount both `amount` and `value`.
+const AIRDROP: [(&str, &str); 6] = [
+    ("receiver", "payee"),
+    ("token_address", "asset"),
+    ("amount", "amount"),
+    ("value", "amount"),
+    ("token_type", "token_type"),
+    ("id", "nft"),
+];
+
+/// What the user says about a file.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The name of the worksheet to read.
+    pub worksheet: Option<String>,
+    /// The file's own heading for each of some [`COLUMNS`].
+    pub headings: Vec<(&'static str, String)>,
+    /// The name of the batch, from which a file without ids gets them.
+    pub id_prefix: Option<String>,
+    /// The decimal mark of amounts that are text.
+    pub decimal_mark: Option<Mark>,
+}
+
+/// Compares headings without regard to letter case and line breaks.
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|it| it.split_whitespace().map(str::to_lowercase));
+    one.eq(other)
+}
+
+pub(crate) fn column_of(line: &Line, heading: &str) -> Option<usize> {
+    Some(
+        line.cells
+            .iter()
+            .find(|it| is_same(&it.text, heading))?
+            .column,
+    )
+}
+
+impl Options {
+    fn maps(&self, name: &str) -> bool {
+        self.headings.iter().any(|(mapped, _)| *mapped == name)
+    }
+
+    /// Whether a row is the header of a CSV Airdrop file.
+    fn is_airdrop(&self, line: &Line) -> bool {
+        let has = |heading| column_of(line, heading).is_some();
+        has("receiver") && has("token_address") && !has("payee") && !self.maps("payee")
+    }
+
+    /// The columns that a row would name if it were the header.
+    pub(crate) fn names(&self, line: &Line) -> Vec<(&'static str, usize)> {
+        let airdrop = if self.is_airdrop(line) {
+            &AIRDROP[..]
+        } else {
+            &[]
+        };
+        let usual = airdrop.iter().copied().chain(COLUMNS.map(|it| (it, it)));
+        let usual = usual.filter(|(_, name)| match *name {
+            "id" | "invoice" => !self.maps("id") && !self.maps("invoice"),
+            "value" => !self.maps("value") && !self.maps("amount"),
+            name => !self.maps(name),
+        });
+        let own = self
+            .headings
+            .iter()
+            .map(|(name, heading)| (&**heading, *name));
+        let known: Vec<_> = own.chain(usual).collect();
+        let name = |cell: &Cell| {
+            Some((
+                known.iter().find(|it| is_same(it.0, &cell.text))?.1,
+                cell.column,
+            ))
+        };
+        let mut names: Vec<_> = line.cells.iter().filter_map(name).collect();
+        // A file that has ids keeps them, whatever else it has.
+        if names.iter().any(|(name, _)| *name == "id") {
+            names.retain(|(name, _)| *name != "invoice");
+        }
+        names
+    }
+
+    /// A header has two known names. `invoice` does not count, because it is common in titles.
+    pub(crate) fn is_header(&self, line: &Line) -> bool {
+        self.names(line)
+            .iter()
+            .filter(|(name, _)| *name != "invoice")
+            .count()
+            >= 2
+    }
+
+    /// The index of a table's header.
+    pub(crate) fn header_of(&self, table: &Table) -> Option<usize> {
+        table
+            .lines
+            .iter()
+            .take(HEADER_WITHIN)
+            .position(|it| self.is_header(it))
+    }
+}
+
+/// The position of each column that is read.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Columns {
+    positions: BTreeMap<&'static str, usize>,
+    pub(crate) is_airdrop: bool,
+}
+
+impl Columns {
+    pub(crate) fn of(header: &Line, options: &Options) -> Result<Self, Note> {
+        let refuse = |message: &str| Err(Note::at(header.number, None, message));
+        let (mut positions, found) = (BTreeMap::new(), header.excerpt());
+        for (name, column) in options.names(header) {
+            if let Some(first) = positions.insert(name, column) {
+                let (first, second) = (letter(first), letter(column));
+                return refuse(&format!(
+                    "the columns {first} and {second} are both named {name}. Rename one of them"
+                ));
+            }
+        }
+        let has = |name: &str| positions.contains_key(name);
+        if let Some((name, heading)) = options.headings.iter().find(|(name, _)| !has(name)) {
+            return refuse(&format!(
+                "the {name} cannot be read from a column {}, because the header is {found}. Check \
+                 the spelling, use each heading once, and name either an id or an invoice column",
+                quoted(heading)
+            ));
+        }
+        let needed: &[&str] = match has("value") {
+            true if has("payee") || has("amount") || has("asset") => {
+                return refuse(
+                    "the header has a value column and also columns of a payment. Use either \
+                     id, payee, amount and asset, or id and value",
+                );
+            }
+            true => &["id"],
+            false => &["payee", "amount", "asset"],
+        };
+        if let Some(name) = needed.iter().find(|name| !has(name)) {
+            return refuse(&format!(
+                "the header {found} has no column named {name}. Add one, or name your own heading \
+                 with --column {name}=HEADING"
+            ));
+        }
+        let is_airdrop = options.is_airdrop(header);
+        match (has("id") || has("invoice"), options.id_prefix.is_some()) {
+            (true, true) => refuse(
+                "the file has its own ids, and a prefix could pay its rows again under new ones. \
+                 Leave out --id-prefix",
+            ),
+            (false, false) if is_airdrop => refuse(
+                "a CSV Airdrop file has no ids for its payments. Give the batch a name that all \
+                 trustees use, such as --id-prefix grants-2026-03",
+            ),
+            (false, false) => refuse(
+                "the header has no column named id or invoice. Add one, name your own heading \
+                 with --column id=HEADING, or name the whole batch with --id-prefix",
+            ),
+            _ => Ok(Self {
+                positions,
+                is_airdrop,
+            }),
+        }
+    }
+
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.positions.get(name).copied()
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.positions.contains_key(name)
+    }
+
+    /// The name of the column that identifies a row.
+    pub(crate) fn key(&self) -> &'static str {
+        if self.has("invoice") { "invoice" } else { "id" }
+    }
+
+    /// The name of a column, if it is read.
+    pub(crate) fn name(&self, column: usize) -> Option<&'static str> {
+        Some(self.positions.iter().find(|(_, at)| **at == column)?.0)
+    }
+
+    /// Whether a cell is part of the id or of what is paid.
+    pub(crate) fn decides(&self, cell: &Cell) -> bool {
+        self.name(cell.column).is_some_and(|name| name != "memo")
+    }
+
+    pub(crate) fn cell<'a>(&self, line: &'a Line, name: &str) -> Option<&'a Cell> {
+        line.get(self.position(name)?)
+    }
+
+    /// The stored text of a cell. It is empty if there is no such cell.
+    pub(crate) fn text<'a>(&self, line: &'a Line, name: &str) -> &'a str {
+        self.cell(line, name).map_or("", |it| &it.text)
+    }
+
+    pub(crate) fn note(&self, line: usize, name: &str, message: impl std::fmt::Display) -> Note {
+        let label = self
+            .position(name)
+            .map(|at| format!("{} ({name})", letter(at)));
+        Note::at(line, label, message)
+    }
+}
+
+/// A table whose header is known.
+pub(crate) struct Layout<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) options: &'a Options,
+    pub(crate) columns: &'a Columns,
+    pub(crate) above: &'a [Line],
+    pub(crate) header: &'a Line,
+    pub(crate) body: &'a [Line],
+}

@@ -1,0 +1,63 @@
+//! An error or a warning, with its place in the file.
+
+use std::fmt;
+
+/// What the reader says about a file, and where.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    /// The row's number, unless the note is about the whole file.
+    pub line: Option<usize>,
+    /// The column's letter and name, such as `C (amount)`, if the note is about one cell.
+    pub column: Option<String>,
+    /// What was found, and how to correct it.
+    pub message: String,
+}
+
+/// Warnings, each with its stable reason.
+pub(crate) type Warnings = Vec<(&'static str, Note)>;
+
+impl Note {
+    pub(crate) fn of_file(message: impl fmt::Display) -> Self {
+        Self {
+            line: None,
+            ..Self::at(0, None, message)
+        }
+    }
+
+    pub(crate) fn at(line: usize, column: Option<String>, message: impl fmt::Display) -> Self {
+        Self {
+            line: Some(line),
+            column,
+            message: message.to_string(),
+        }
+    }
+
+    pub(crate) fn damaged(why: impl fmt::Display) -> Self {
+        let why = why.to_string().replace(char::is_control, " ");
+        Self::of_file(format!(
+            "the file is not a valid CSV or xlsx file ({why:.200}). Save it again as CSV or xlsx"
+        ))
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.line, &self.column) {
+            (Some(line), Some(column)) => write!(f, "row {line}, column {column}: ")?,
+            (Some(line), None) => write!(f, "row {line}: ")?,
+            (None, _) => {}
+        }
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Note {}
+
+/// A column's letters: A for 0, and AA for 26.
+pub(crate) fn letter(column: usize) -> String {
+    let last = char::from(b'A' + (column % 26) as u8);
+    match column / 26 {
+        0 => last.into(),
+        more => format!("{}{last}", letter(more - 1)),
+    }
+}

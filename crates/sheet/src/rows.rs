@@ -1,0 +1,316 @@
+//! Turns the rows below a header into payments.
+
+use std::collections::HashMap;
+
+use quorate_invoice::amount::check_unit;
+use quorate_invoice::{id, quoted};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::request_item::What;
+use quorate_protocol::wire::{Choice, PaymentOrder, RequestItem, choice};
+
+use crate::amounts::{self, Amounts};
+use crate::grid::{Cell, Kind, Line};
+use crate::header::{Layout, column_of};
+use crate::note::{Note, Warnings, letter};
+use crate::totals::{self, Totals};
+use crate::unread::{Unread, is_left_out};
+use crate::workbook::format::shown;
+
+/// The longest text that is read. It fits a value of 1,024 bytes in hexadecimal.
+const MAX_TEXT_LEN: usize = 2_100;
+
+/// One row of a spreadsheet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Row {
+    /// The row's number as a spreadsheet program shows it, starting at 1.
+    pub line: usize,
+    /// What the row asks for. An amount has a decimal point and no separators.
+    pub item: RequestItem,
+    /// What the id's cell stores, if that is another valid id. Releases before protocol 9 read that
+    /// id, so the row may have been paid under it.
+    pub stored_id: Option<String>,
+}
+
+struct Reader<'a> {
+    layout: &'a Layout<'a>,
+    unread: &'a Unread<'a>,
+    warnings: &'a mut Warnings,
+    amounts: Amounts<'a>,
+    totals: Totals,
+    /// The column with the heading `id`, or else the one that identifies the rows.
+    stored_ids: Option<usize>,
+    /// The first row of each id, and how many rows have it.
+    ids: HashMap<String, (usize, usize)>,
+}
+
+pub(crate) fn read(
+    layout: &Layout<'_>,
+    unread: &Unread<'_>,
+    warnings: &mut Warnings,
+) -> Result<Vec<Row>, Vec<Note>> {
+    let columns = layout.columns;
+    let mut reader = Reader {
+        layout,
+        unread,
+        warnings,
+        amounts: Amounts::of(layout),
+        totals: Totals::default(),
+        stored_ids: column_of(layout.header, "id").or(columns.position(columns.key())),
+        ids: HashMap::new(),
+    };
+    let (mut rows, mut errors) = (Vec::new(), Vec::new());
+    for line in layout.body {
+        match reader.line(line) {
+            Ok(row) => rows.extend(row),
+            Err(error) => errors.push(error),
+        }
+    }
+    // A total cannot be right while one of its rows is wrong.
+    if errors.is_empty() {
+        errors.extend(reader.totals.errors(columns));
+    }
+    if errors.is_empty() && rows.is_empty() {
+        errors.push(Note::of_file(
+            "the file has no rows with a payment below its header",
+        ));
+    }
+    if errors.is_empty() {
+        Ok(rows)
+    } else {
+        Err(errors)
+    }
+}
+
+impl Reader<'_> {
+    fn warn(&mut self, reason: &'static str, line: &Line, what: &str) {
+        let message = format!("{} {what}", line.excerpt());
+        self.warnings
+            .push((reason, Note::at(line.number, None, message)));
+    }
+
+    fn line(&mut self, line: &Line) -> Result<Option<Row>, Note> {
+        let Layout {
+            header,
+            columns,
+            table,
+            ..
+        } = self.layout;
+        let is_heading = |it: &Cell| {
+            header
+                .get(it.column)
+                .is_some_and(|heading| heading.text.eq_ignore_ascii_case(&it.text))
+        };
+        // An unquoted separator in a cell moves all later cells, which could change the amount.
+        let unnamed = line.cells.iter().find(|it| header.get(it.column).is_none());
+        if line.cells.len() == header.cells.len() && line.cells.iter().all(is_heading) {
+            // Files that were joined repeat their header.
+        } else if is_left_out(self.layout, line) {
+            self.warn("HIDDEN_CELLS", line, match line.is_hidden {
+                true => "is hidden, and is left out. Delete the row, or unhide it if it must be paid",
+                false => "is struck out, and is left out. Delete the row, or remove the strikethrough if it must be paid",
+            });
+        } else if self.unread.is_comment(line) {
+            self.warn(
+                "UNREAD_TEXT",
+                line,
+                "is taken as a comment, and is not paid",
+            );
+        } else if let Some(cell) = unnamed.filter(|_| table.separator.is_some()) {
+            return Err(Note::at(
+                line.number,
+                Some(letter(cell.column)),
+                "this cell is in a column without a name. If an amount or a memo contains the \
+                 separator, put it in double quotes. If two rows have run together, put a line \
+                 break between them. Otherwise name the column in the header",
+            ));
+        } else if totals::is_total(columns, line) {
+            self.total(line)?;
+        } else {
+            return self.row(line).map(Some);
+        }
+        Ok(None)
+    }
+
+    fn total(&mut self, line: &Line) -> Result<(), Note> {
+        let columns = self.layout.columns;
+        let amount = match columns.cell(line, "amount") {
+            // A total is not paid, so it may be shown with fewer decimals than it has.
+            Some(cell) if matches!(cell.kind, Kind::Number | Kind::Computed) => {
+                cell.text.to_string()
+            }
+            _ => self.amounts.read(line, self.warnings)?.0,
+        };
+        let is_labelled = line.texts().any(totals::is_label);
+        if !is_labelled {
+            self.warn(
+                "UNREAD_TEXT",
+                line,
+                "has no id and no payee, so it is taken as a total and is not paid",
+            );
+        }
+        // The unused rows of a template often compute an amount of zero.
+        if is_labelled || amount != "0" {
+            self.totals.add_total(columns, line, &amount);
+        }
+        Ok(())
+    }
+
+    /// What a cell shows.
+    fn text(&self, line: &Line, name: &str) -> Result<String, Note> {
+        let note = |message: &str| self.layout.columns.note(line.number, name, message);
+        let cell = self.layout.columns.cell(line, name);
+        if let Some(cell) = cell.filter(|it| matches!(it.kind, Kind::Number | Kind::Computed)) {
+            amounts::check_digits(&cell.text).map_err(|why| note(&why))?;
+        }
+        match cell
+            .map(shown)
+            .transpose()
+            .map_err(note)?
+            .unwrap_or_default()
+        {
+            text if text.len() > MAX_TEXT_LEN => Err(note(
+                "the text is too long. Shorten it, and look for a stray double quote",
+            )),
+            text if text.is_empty() && name != "memo" => Err(note(&format!(
+                "the {name} is missing in {}. Fill it in, check the row's separators, or delete the row",
+                line.excerpt()
+            ))),
+            text => Ok(text),
+        }
+    }
+
+    fn row(&mut self, line: &Line) -> Result<Row, Note> {
+        let Layout {
+            columns, options, ..
+        } = self.layout;
+        let key = options
+            .id_prefix
+            .clone()
+            .map_or_else(|| self.text(line, columns.key()), Ok)?;
+        let what = match columns.has("value") {
+            true => What::Value(self.value(line)?),
+            false => What::Order(self.order(line)?),
+        };
+        let mut tx_id = match &what {
+            What::Order(it) if options.id_prefix.is_some() => {
+                id::of_batch(&key, &it.payee, &it.asset)
+            }
+            What::Order(it) if columns.has("invoice") => id::of_invoice(&it.payee, &key),
+            _ => self.shown_id(line, &key),
+        };
+        let (first, count) = self.ids.entry(tx_id.clone()).or_insert((line.number, 0));
+        *count += 1;
+        if *count > 1 && options.id_prefix.is_some() {
+            tx_id += &format!(".{count}");
+        } else if *count > 1 {
+            let advice = match columns.has("id") && columns.has("payee") {
+                true => ". If two payees use the same invoice number, rename the column to invoice",
+                false => "",
+            };
+            let id = quoted(&tx_id);
+            return Err(columns.note(line.number, columns.key(), format!(
+                "the id {id} is also in row {first}. If the row is a duplicate, delete it{advice}"
+            )));
+        }
+        let stored_id = self
+            .stored_ids
+            .and_then(|column| line.get(column))
+            .map(|it| &*it.text);
+        let stored_id = stored_id
+            .filter(|it| *it != tx_id && TxId::new(it).is_ok())
+            .map(str::to_owned);
+        let memo = self.text(line, "memo")?;
+        let memo = memo.split(['\r', '\n', '\t', '\u{2028}', '\u{2029}']);
+        let memo = memo
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ");
+        Ok(Row {
+            line: line.number,
+            item: RequestItem {
+                tx_id,
+                what: Some(what),
+                memo,
+            },
+            stored_id,
+        })
+    }
+
+    fn shown_id(&mut self, line: &Line, shown: &str) -> String {
+        let (id, stored) = (id::typed(shown), self.layout.columns.text(line, "id"));
+        if TxId::new(&id).is_ok() || TxId::new(stored).is_err() {
+            return id;
+        }
+        self.warnings.push(("DOUBTFUL_ID", self.layout.columns.note(line.number, "id", format!(
+            "the cell shows {}, which is not a valid id, so its stored value {stored} is used. \
+             Give the cell the format General",
+            quoted(shown)
+        ))));
+        stored.to_owned()
+    }
+
+    fn order(&mut self, line: &Line) -> Result<PaymentOrder, Note> {
+        let columns = self.layout.columns;
+        let payee = self.text(line, "payee")?;
+        let asset = if columns.is_airdrop {
+            self.airdrop_asset(line)?
+        } else {
+            self.text(line, "asset")?
+        };
+        let (mut amount, unit) = self.amounts.read(line, self.warnings)?;
+        self.totals.add_payment(&asset, &amount);
+        if asset.contains("0x") && !unit.is_empty() {
+            // Only the node knows which currency the token at an address has.
+            amount = format!("{amount} {unit}");
+        } else {
+            check_unit(&unit, &asset).map_err(|why| columns.note(line.number, "amount", why))?;
+        }
+        Ok(PaymentOrder {
+            payee,
+            amount,
+            asset,
+        })
+    }
+
+    fn airdrop_asset(&self, line: &Line) -> Result<String, Note> {
+        let text = |name| self.layout.columns.text(line, name);
+        let refuse = |name, message| Err(self.layout.columns.note(line.number, name, message));
+        match (&*text("token_type").to_lowercase(), text("asset")) {
+            ("" | "erc20" | "native", _) if !text("nft").is_empty() => refuse(
+                "nft",
+                "in a CSV Airdrop file, the column id identifies an NFT. Empty it. If it holds \
+                 your own ids, use --column id=id instead of --id-prefix",
+            ),
+            ("" | "native", "") => Ok("ETH".to_owned()),
+            ("" | "erc20", _) => self.text(line, "asset"),
+            ("native", _) => refuse(
+                "asset",
+                "a native payment has no token address. Empty it, or set the type to erc20",
+            ),
+            _ => refuse(
+                "token_type",
+                "only the types erc20 and native can be paid from a file. Delete the rows of NFTs",
+            ),
+        }
+    }
+
+    fn value(&self, line: &Line) -> Result<Choice, Note> {
+        let note = |message| self.layout.columns.note(line.number, "value", message);
+        let text = match self.layout.columns.cell(line, "value") {
+            Some(cell) if cell.kind != Kind::Text => amounts::number(cell).map_err(note)?.0,
+            _ => self.text(line, "value")?,
+        };
+        let kind = match text.strip_prefix("0x").or(text.strip_prefix("0X")) {
+            Some(digits) => hex::decode(digits).ok().map(choice::Kind::Data),
+            None => text.parse().ok().map(choice::Kind::Number),
+        };
+        kind.map(|kind| Choice { kind: Some(kind) }).ok_or_else(|| {
+            note(format!(
+                "{} is not a valid value. Write a whole number from 0 to {}, or 0x and pairs of \
+             hexadecimal digits",
+                quoted(&text),
+                u64::MAX
+            ))
+        })
+    }
+}
