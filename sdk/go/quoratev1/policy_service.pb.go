@@ -428,7 +428,9 @@ type GetPolicyResponse struct {
 	// The watchers and callbacks that run.
 	Programs []*ProgramState `protobuf:"bytes,7,rep,name=programs,proto3" json:"programs,omitempty"`
 	// The trustees whose voting has changed lately.
-	Signals       []*TrusteeSignal `protobuf:"bytes,8,rep,name=signals,proto3" json:"signals,omitempty"`
+	Signals []*TrusteeSignal `protobuf:"bytes,8,rep,name=signals,proto3" json:"signals,omitempty"`
+	// What is valid in the policy, but may not be what its author wants.
+	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -515,6 +517,13 @@ func (x *GetPolicyResponse) GetPrograms() []*ProgramState {
 func (x *GetPolicyResponse) GetSignals() []*TrusteeSignal {
 	if x != nil {
 		return x.Signals
+	}
+	return nil
+}
+
+func (x *GetPolicyResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -848,7 +857,7 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x12\n" +
-	"\x10GetPolicyRequest\"\xd0\x02\n" +
+	"\x10GetPolicyRequest\"\xec\x02\n" +
 	"\x11GetPolicyResponse\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.quorate.v1.PolicyModeR\x04mode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12 \n" +
@@ -857,7 +866,8 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\x06paused\x18\x05 \x01(\v2\x12.quorate.v1.PausedR\x06paused\x12,\n" +
 	"\x06limits\x18\x06 \x03(\v2\x14.quorate.v1.LimitUseR\x06limits\x124\n" +
 	"\bprograms\x18\a \x03(\v2\x18.quorate.v1.ProgramStateR\bprograms\x123\n" +
-	"\asignals\x18\b \x03(\v2\x19.quorate.v1.TrusteeSignalR\asignals\"[\n" +
+	"\asignals\x18\b \x03(\v2\x19.quorate.v1.TrusteeSignalR\asignals\x12\x1a\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\"[\n" +
 	"\x14ExplainPolicyRequest\x12+\n" +
 	"\x04item\x18\x01 \x01(\v2\x17.quorate.v1.RequestItemR\x04item\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\"\xb3\x01\n" +

@@ -148,7 +148,7 @@ func (PaymentSort) EnumDescriptor() ([]byte, []int) {
 // A value that somebody wants to request or to review.
 type RequestItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The transaction id. A request's id has at most 110 characters.
+	// The transaction id. A request's id has at most 110 characters. A slash is read as a hyphen.
 	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
 	// Exactly one of these fields must be set.
 	//
@@ -253,11 +253,12 @@ func (*RequestItem_Order) isRequestItem_What() {}
 // A payment as a person writes it.
 type PaymentOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name from the address book, or an address.
+	// A name from the address book, or an address. An address may have this chain's prefix from
+	// EIP-3770, such as eth:.
 	Payee string `protobuf:"bytes,1,opt,name=payee,proto3" json:"payee,omitempty"`
 	// The amount in whole units of the asset, such as "1250.50", "1,250.50" or "1.250,50". An
 	// amount such as "1,250" is refused, because it means different things in different
-	// countries.
+	// countries. The point in "1.250" is a decimal point, and gets the warning AMBIGUOUS_AMOUNT.
 	Amount string `protobuf:"bytes,2,opt,name=amount,proto3" json:"amount,omitempty"`
 	// ETH, or the symbol or address of a token in the address book.
 	Asset         string `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"`
@@ -332,7 +333,8 @@ type Payment struct {
 	// The payee's address with its checksum. It is empty unless the value is a plain payment of
 	// ether or of a token, and so are the next four fields.
 	Payee string `protobuf:"bytes,5,opt,name=payee,proto3" json:"payee,omitempty"`
-	// The payee's name. It is empty if the address book does not have the address.
+	// The payee's name. It is empty if the address book does not have the address. A decided
+	// payment to a payee's former address keeps the name.
 	PayeeName string `protobuf:"bytes,6,opt,name=payee_name,json=payeeName,proto3" json:"payee_name,omitempty"`
 	// ETH, the token's symbol, or the token's address if the address book does not have it.
 	Asset string `protobuf:"bytes,7,opt,name=asset,proto3" json:"asset,omitempty"`
@@ -373,7 +375,7 @@ type Payment struct {
 	// details.
 	BlockTimeMs uint64 `protobuf:"varint,22,opt,name=block_time_ms,json=blockTimeMs,proto3" json:"block_time_ms,omitempty"`
 	// What a trustee should know before it approves. Lists have only the warnings that need no
-	// endpoint and no search, and Review has all of them.
+	// endpoint and no search, and Review has all of them. The most important ones are first.
 	Warnings []*Warning `protobuf:"bytes,23,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// What this trustee's policy says about it. It is absent if there is no policy, and once the
 	// value is decided.
@@ -851,7 +853,9 @@ type Total struct {
 	Balance string `protobuf:"bytes,5,opt,name=balance,proto3" json:"balance,omitempty"`
 	// The sum of the other unpaid payments that this trustee has approved, or that are released
 	// or submitted.
-	Committed     string `protobuf:"bytes,6,opt,name=committed,proto3" json:"committed,omitempty"`
+	Committed string `protobuf:"bytes,6,opt,name=committed,proto3" json:"committed,omitempty"`
+	// What the reviewed payments add to each rolling limit of this asset.
+	Limits        []*LimitShare `protobuf:"bytes,7,rep,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -928,6 +932,77 @@ func (x *Total) GetCommitted() string {
 	return ""
 }
 
+func (x *Total) GetLimits() []*LimitShare {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+// What some payments add to a rolling limit.
+type LimitShare struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The limit's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The sum, in the asset's smallest unit.
+	Units string `protobuf:"bytes,2,opt,name=units,proto3" json:"units,omitempty"`
+	// The id of the payment behind which a further one would wait.
+	Blocker       string `protobuf:"bytes,3,opt,name=blocker,proto3" json:"blocker,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitShare) Reset() {
+	*x = LimitShare{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitShare) ProtoMessage() {}
+
+func (x *LimitShare) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitShare.ProtoReflect.Descriptor instead.
+func (*LimitShare) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LimitShare) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LimitShare) GetUnits() string {
+	if x != nil {
+		return x.Units
+	}
+	return ""
+}
+
+func (x *LimitShare) GetBlocker() string {
+	if x != nil {
+		return x.Blocker
+	}
+	return ""
+}
+
 // The values to review.
 type ReviewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -941,7 +1016,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1028,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1041,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReviewRequest) GetItems() []*RequestItem {
@@ -991,14 +1066,16 @@ type ReviewResponse struct {
 	// The totals, including the earlier ones.
 	Totals []*Total `protobuf:"bytes,2,rep,name=totals,proto3" json:"totals,omitempty"`
 	// Warnings about the totals, such as BALANCE_TOO_LOW.
-	Warnings      []*Warning `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []*Warning `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The protocol version in force. It is 0 if the node supports no version after 8.
+	Protocol      uint32 `protobuf:"varint,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1087,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1100,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReviewResponse) GetReviews() []*ItemReview {
@@ -1047,6 +1124,13 @@ func (x *ReviewResponse) GetWarnings() []*Warning {
 	return nil
 }
 
+func (x *ReviewResponse) GetProtocol() uint32 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
+}
+
 // The review of one item.
 type ItemReview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1056,14 +1140,16 @@ type ItemReview struct {
 	// Why the item cannot be requested. The payment is absent if the item could not be read.
 	Error *ItemError `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// The open requests with the same tx_id and another value.
-	Others        []*Payment `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
+	Others []*Payment `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
+	// With the error SAME_INVOICE, the id under which the invoice is already requested or paid.
+	EarlierTxId   string `protobuf:"bytes,4,opt,name=earlier_tx_id,json=earlierTxId,proto3" json:"earlier_tx_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1161,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1174,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -1112,6 +1198,13 @@ func (x *ItemReview) GetOthers() []*Payment {
 	return nil
 }
 
+func (x *ItemReview) GetEarlierTxId() string {
+	if x != nil {
+		return x.EarlierTxId
+	}
+	return ""
+}
+
 // The values to request.
 type CreateRequestsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1125,7 +1218,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1230,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1243,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -1180,7 +1273,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1285,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1298,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -1236,7 +1329,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1341,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1354,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -1293,7 +1386,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1398,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1411,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -1354,7 +1447,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1459,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,10 +1472,102 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// The requests to approve.
+type ApproveUnlessDeclinedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The requests. Each must have a different tx_id.
+	Requests      []*RequestName `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApproveUnlessDeclinedRequest) Reset() {
+	*x = ApproveUnlessDeclinedRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApproveUnlessDeclinedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
+
+func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
+func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+// The results of the approvals.
+type ApproveUnlessDeclinedResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each request, in the same order.
+	Results       []*AnswerResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApproveUnlessDeclinedResponse) Reset() {
+	*x = ApproveUnlessDeclinedResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApproveUnlessDeclinedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
+
+func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
+func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
 	if x != nil {
 		return x.Results
 	}
@@ -1397,8 +1582,8 @@ type AnswerResult struct {
 	// Why the answer has no effect. The reason TOO_LATE means that the payment was already
 	// decided.
 	Error *ItemError `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// If the node has stored the caller's approval, but its policy needs more approvers or a delay
-	// before the trustee approves, this says what the request waits for.
+	// If the policy needs more approvers or a delay before the trustee approves, this says what the
+	// request waits for. It also says so if the caller's approval does not count.
 	Held          string `protobuf:"bytes,3,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1406,7 +1591,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1603,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1616,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -1490,7 +1675,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1687,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1700,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -1618,7 +1803,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1630,7 +1815,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1643,7 +1828,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -1678,7 +1863,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +1875,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +1888,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -1727,7 +1912,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1924,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1937,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -1780,7 +1965,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1977,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1990,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -1823,14 +2008,16 @@ type GetAddressBookResponse struct {
 	// Ether and the tokens. The list is empty unless the cluster votes on Ethereum calls.
 	Assets []*Asset `protobuf:"bytes,2,rep,name=assets,proto3" json:"assets,omitempty"`
 	// The path of the file on the node's machine.
-	Path          string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	// Where the trustee's policy and this book do not fit together, as human-readable sentences.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1842,7 +2029,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1855,7 +2042,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -1879,20 +2066,29 @@ func (x *GetAddressBookResponse) GetPath() string {
 	return ""
 }
 
+func (x *GetAddressBookResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // A payee in the address book.
 type Payee struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The address with its checksum.
-	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// The other addresses that this node has seen under the name.
+	FormerAddresses []string `protobuf:"bytes,3,rep,name=former_addresses,json=formerAddresses,proto3" json:"former_addresses,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2100,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2113,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Payee) GetName() string {
@@ -1932,6 +2128,13 @@ func (x *Payee) GetAddress() string {
 		return x.Address
 	}
 	return ""
+}
+
+func (x *Payee) GetFormerAddresses() []string {
+	if x != nil {
+		return x.FormerAddresses
+	}
+	return nil
 }
 
 // Ether, or a token in the address book.
@@ -1953,7 +2156,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2168,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2181,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -2076,26 +2279,34 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\tItemError\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\x99\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xc9\x01\n" +
 	"\x05Total\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x16\n" +
 	"\x06amount\x18\x04 \x01(\tR\x06amount\x12\x18\n" +
 	"\abalance\x18\x05 \x01(\tR\abalance\x12\x1c\n" +
-	"\tcommitted\x18\x06 \x01(\tR\tcommitted\"k\n" +
+	"\tcommitted\x18\x06 \x01(\tR\tcommitted\x12.\n" +
+	"\x06limits\x18\a \x03(\v2\x16.quorate.v1.LimitShareR\x06limits\"P\n" +
+	"\n" +
+	"LimitShare\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05units\x18\x02 \x01(\tR\x05units\x12\x18\n" +
+	"\ablocker\x18\x03 \x01(\tR\ablocker\"k\n" +
 	"\rReviewRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12+\n" +
-	"\aearlier\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\aearlier\"\x9e\x01\n" +
+	"\aearlier\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\aearlier\"\xba\x01\n" +
 	"\x0eReviewResponse\x120\n" +
 	"\areviews\x18\x01 \x03(\v2\x16.quorate.v1.ItemReviewR\areviews\x12)\n" +
 	"\x06totals\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\x06totals\x12/\n" +
-	"\bwarnings\x18\x03 \x03(\v2\x13.quorate.v1.WarningR\bwarnings\"\x95\x01\n" +
+	"\bwarnings\x18\x03 \x03(\v2\x13.quorate.v1.WarningR\bwarnings\x12\x1a\n" +
+	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"\xb9\x01\n" +
 	"\n" +
 	"ItemReview\x12-\n" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.quorate.v1.ItemErrorR\x05error\x12+\n" +
-	"\x06others\x18\x03 \x03(\v2\x13.quorate.v1.PaymentR\x06others\"g\n" +
+	"\x06others\x18\x03 \x03(\v2\x13.quorate.v1.PaymentR\x06others\x12\"\n" +
+	"\rearlier_tx_id\x18\x04 \x01(\tR\vearlierTxId\"g\n" +
 	"\x15CreateRequestsRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12\x1f\n" +
 	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
@@ -2111,6 +2322,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\brequests\x18\x02 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"L\n" +
 	"\x16AnswerRequestsResponse\x122\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"S\n" +
+	"\x1cApproveUnlessDeclinedRequest\x123\n" +
+	"\brequests\x18\x01 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\"S\n" +
+	"\x1dApproveUnlessDeclinedResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"~\n" +
 	"\fAnswerResult\x12-\n" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
@@ -2143,14 +2358,16 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12,\n" +
 	"\aballots\x18\x02 \x03(\v2\x12.quorate.v1.BallotR\aballots\"3\n" +
 	"\x15GetAddressBookRequest\x12\x1a\n" +
-	"\bbalances\x18\x01 \x01(\bR\bbalances\"\x82\x01\n" +
+	"\bbalances\x18\x01 \x01(\bR\bbalances\"\x9e\x01\n" +
 	"\x16GetAddressBookResponse\x12)\n" +
 	"\x06payees\x18\x01 \x03(\v2\x11.quorate.v1.PayeeR\x06payees\x12)\n" +
 	"\x06assets\x18\x02 \x03(\v2\x11.quorate.v1.AssetR\x06assets\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\tR\x04path\"5\n" +
+	"\x04path\x18\x03 \x01(\tR\x04path\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"`\n" +
 	"\x05Payee\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x90\x01\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12)\n" +
+	"\x10former_addresses\x18\x03 \x03(\tR\x0fformerAddresses\"\x90\x01\n" +
 	"\x05Asset\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
@@ -2167,11 +2384,12 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x11PAYMENT_SORT_TIME\x10\x01\x12\x13\n" +
 	"\x0fPAYMENT_SORT_ID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_SORT_AMOUNT\x10\x03\x12\x16\n" +
-	"\x12PAYMENT_SORT_PAYEE\x10\x042\xfc\x03\n" +
+	"\x12PAYMENT_SORT_PAYEE\x10\x042\xea\x04\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12W\n" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12W\n" +
-	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12Q\n" +
+	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
+	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12Q\n" +
 	"\fListPayments\x12\x1f.quorate.v1.ListPaymentsRequest\x1a .quorate.v1.ListPaymentsResponse\x12K\n" +
 	"\n" +
 	"GetPayment\x12\x1d.quorate.v1.GetPaymentRequest\x1a\x1e.quorate.v1.GetPaymentResponse\x12W\n" +
@@ -2193,92 +2411,100 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_quorate_v1_request_service_proto_goTypes = []any{
-	(PaymentScope)(0),              // 0: quorate.v1.PaymentScope
-	(PaymentSort)(0),               // 1: quorate.v1.PaymentSort
-	(*RequestItem)(nil),            // 2: quorate.v1.RequestItem
-	(*PaymentOrder)(nil),           // 3: quorate.v1.PaymentOrder
-	(*Payment)(nil),                // 4: quorate.v1.Payment
-	(*PolicyRuling)(nil),           // 5: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                // 6: quorate.v1.DueVote
-	(*Warning)(nil),                // 7: quorate.v1.Warning
-	(*ItemError)(nil),              // 8: quorate.v1.ItemError
-	(*Total)(nil),                  // 9: quorate.v1.Total
-	(*ReviewRequest)(nil),          // 10: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),         // 11: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),             // 12: quorate.v1.ItemReview
-	(*CreateRequestsRequest)(nil),  // 13: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil), // 14: quorate.v1.CreateRequestsResponse
-	(*RequestName)(nil),            // 15: quorate.v1.RequestName
-	(*AnswerRequestsRequest)(nil),  // 16: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil), // 17: quorate.v1.AnswerRequestsResponse
-	(*AnswerResult)(nil),           // 18: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),    // 19: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),   // 20: quorate.v1.ListPaymentsResponse
-	(*GetPaymentRequest)(nil),      // 21: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),     // 22: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),  // 23: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil), // 24: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                  // 25: quorate.v1.Payee
-	(*Asset)(nil),                  // 26: quorate.v1.Asset
-	(*Choice)(nil),                 // 27: quorate.v1.Choice
-	(*Request)(nil),                // 28: quorate.v1.Request
-	(BallotState)(0),               // 29: quorate.v1.BallotState
-	(RequestAct)(0),                // 30: quorate.v1.RequestAct
-	(*Ballot)(nil),                 // 31: quorate.v1.Ballot
+	(PaymentScope)(0),                     // 0: quorate.v1.PaymentScope
+	(PaymentSort)(0),                      // 1: quorate.v1.PaymentSort
+	(*RequestItem)(nil),                   // 2: quorate.v1.RequestItem
+	(*PaymentOrder)(nil),                  // 3: quorate.v1.PaymentOrder
+	(*Payment)(nil),                       // 4: quorate.v1.Payment
+	(*PolicyRuling)(nil),                  // 5: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 6: quorate.v1.DueVote
+	(*Warning)(nil),                       // 7: quorate.v1.Warning
+	(*ItemError)(nil),                     // 8: quorate.v1.ItemError
+	(*Total)(nil),                         // 9: quorate.v1.Total
+	(*LimitShare)(nil),                    // 10: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 11: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 12: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 13: quorate.v1.ItemReview
+	(*CreateRequestsRequest)(nil),         // 14: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 15: quorate.v1.CreateRequestsResponse
+	(*RequestName)(nil),                   // 16: quorate.v1.RequestName
+	(*AnswerRequestsRequest)(nil),         // 17: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 18: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 19: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 20: quorate.v1.ApproveUnlessDeclinedResponse
+	(*AnswerResult)(nil),                  // 21: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 22: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 23: quorate.v1.ListPaymentsResponse
+	(*GetPaymentRequest)(nil),             // 24: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 25: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 26: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 27: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 28: quorate.v1.Payee
+	(*Asset)(nil),                         // 29: quorate.v1.Asset
+	(*Choice)(nil),                        // 30: quorate.v1.Choice
+	(*Request)(nil),                       // 31: quorate.v1.Request
+	(BallotState)(0),                      // 32: quorate.v1.BallotState
+	(RequestAct)(0),                       // 33: quorate.v1.RequestAct
+	(*Ballot)(nil),                        // 34: quorate.v1.Ballot
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	27, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	30, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
 	3,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
-	27, // 2: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	28, // 3: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	29, // 4: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	30, // 5: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	30, // 2: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	31, // 3: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	32, // 4: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	33, // 5: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
 	6,  // 6: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
 	7,  // 7: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
 	5,  // 8: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
 	7,  // 9: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	27, // 10: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	2,  // 11: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	9,  // 12: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	12, // 13: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	9,  // 14: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	7,  // 15: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	4,  // 16: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	8,  // 17: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	4,  // 18: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	2,  // 19: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	4,  // 20: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	30, // 21: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	15, // 22: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	18, // 23: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	4,  // 24: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	8,  // 25: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	0,  // 26: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	1,  // 27: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	4,  // 28: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	4,  // 29: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	31, // 30: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	25, // 31: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	26, // 32: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	10, // 33: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	13, // 34: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	16, // 35: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	19, // 36: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	21, // 37: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	23, // 38: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	11, // 39: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	14, // 40: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	17, // 41: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	20, // 42: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	22, // 43: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	24, // 44: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	39, // [39:45] is the sub-list for method output_type
-	33, // [33:39] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	30, // 10: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	10, // 11: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	2,  // 12: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	9,  // 13: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	13, // 14: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	9,  // 15: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	7,  // 16: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	4,  // 17: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	8,  // 18: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	4,  // 19: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	2,  // 20: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	4,  // 21: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	33, // 22: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	16, // 23: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	21, // 24: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	16, // 25: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	21, // 26: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	4,  // 27: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	8,  // 28: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	0,  // 29: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	1,  // 30: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	4,  // 31: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	4,  // 32: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	34, // 33: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	28, // 34: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	29, // 35: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	11, // 36: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	14, // 37: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	17, // 38: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	19, // 39: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	22, // 40: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	24, // 41: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	26, // 42: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	12, // 43: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	15, // 44: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	18, // 45: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	20, // 46: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	23, // 47: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	25, // 48: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	27, // 49: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	43, // [43:50] is the sub-list for method output_type
+	36, // [36:43] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -2300,7 +2526,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

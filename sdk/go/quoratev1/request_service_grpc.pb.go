@@ -22,12 +22,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	RequestService_Review_FullMethodName         = "/quorate.v1.RequestService/Review"
-	RequestService_CreateRequests_FullMethodName = "/quorate.v1.RequestService/CreateRequests"
-	RequestService_AnswerRequests_FullMethodName = "/quorate.v1.RequestService/AnswerRequests"
-	RequestService_ListPayments_FullMethodName   = "/quorate.v1.RequestService/ListPayments"
-	RequestService_GetPayment_FullMethodName     = "/quorate.v1.RequestService/GetPayment"
-	RequestService_GetAddressBook_FullMethodName = "/quorate.v1.RequestService/GetAddressBook"
+	RequestService_Review_FullMethodName                = "/quorate.v1.RequestService/Review"
+	RequestService_CreateRequests_FullMethodName        = "/quorate.v1.RequestService/CreateRequests"
+	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
+	RequestService_ApproveUnlessDeclined_FullMethodName = "/quorate.v1.RequestService/ApproveUnlessDeclined"
+	RequestService_ListPayments_FullMethodName          = "/quorate.v1.RequestService/ListPayments"
+	RequestService_GetPayment_FullMethodName            = "/quorate.v1.RequestService/GetPayment"
+	RequestService_GetAddressBook_FullMethodName        = "/quorate.v1.RequestService/GetAddressBook"
 )
 
 // RequestServiceClient is the client API for RequestService service.
@@ -48,6 +49,9 @@ type RequestServiceClient interface {
 	// in the replicated log. Repeating the call is safe. The caller must be an approver, client
 	// or operator of this node.
 	AnswerRequests(ctx context.Context, in *AnswerRequestsRequest, opts ...grpc.CallOption) (*AnswerRequestsResponse, error)
+	// Approves as AnswerRequests does, but leaves a request that this trustee has declined as it is,
+	// with the error DECLINED. Use it to approve a list, so that nobody's decline is undone unseen.
+	ApproveUnlessDeclined(ctx context.Context, in *ApproveUnlessDeclinedRequest, opts ...grpc.CallOption) (*ApproveUnlessDeclinedResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(ctx context.Context, in *ListPaymentsRequest, opts ...grpc.CallOption) (*ListPaymentsResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
@@ -88,6 +92,16 @@ func (c *requestServiceClient) AnswerRequests(ctx context.Context, in *AnswerReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AnswerRequestsResponse)
 	err := c.cc.Invoke(ctx, RequestService_AnswerRequests_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) ApproveUnlessDeclined(ctx context.Context, in *ApproveUnlessDeclinedRequest, opts ...grpc.CallOption) (*ApproveUnlessDeclinedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApproveUnlessDeclinedResponse)
+	err := c.cc.Invoke(ctx, RequestService_ApproveUnlessDeclined_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -142,6 +156,9 @@ type RequestServiceServer interface {
 	// in the replicated log. Repeating the call is safe. The caller must be an approver, client
 	// or operator of this node.
 	AnswerRequests(context.Context, *AnswerRequestsRequest) (*AnswerRequestsResponse, error)
+	// Approves as AnswerRequests does, but leaves a request that this trustee has declined as it is,
+	// with the error DECLINED. Use it to approve a list, so that nobody's decline is undone unseen.
+	ApproveUnlessDeclined(context.Context, *ApproveUnlessDeclinedRequest) (*ApproveUnlessDeclinedResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
@@ -166,6 +183,9 @@ func (UnimplementedRequestServiceServer) CreateRequests(context.Context, *Create
 }
 func (UnimplementedRequestServiceServer) AnswerRequests(context.Context, *AnswerRequestsRequest) (*AnswerRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AnswerRequests not implemented")
+}
+func (UnimplementedRequestServiceServer) ApproveUnlessDeclined(context.Context, *ApproveUnlessDeclinedRequest) (*ApproveUnlessDeclinedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ApproveUnlessDeclined not implemented")
 }
 func (UnimplementedRequestServiceServer) ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPayments not implemented")
@@ -251,6 +271,24 @@ func _RequestService_AnswerRequests_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RequestService_ApproveUnlessDeclined_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApproveUnlessDeclinedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).ApproveUnlessDeclined(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_ApproveUnlessDeclined_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).ApproveUnlessDeclined(ctx, req.(*ApproveUnlessDeclinedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _RequestService_ListPayments_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListPaymentsRequest)
 	if err := dec(in); err != nil {
@@ -323,6 +361,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AnswerRequests",
 			Handler:    _RequestService_AnswerRequests_Handler,
+		},
+		{
+			MethodName: "ApproveUnlessDeclined",
+			Handler:    _RequestService_ApproveUnlessDeclined_Handler,
 		},
 		{
 			MethodName: "ListPayments",

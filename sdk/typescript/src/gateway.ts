@@ -44,6 +44,7 @@ const ROUTES: Record<string, ["GET" | "POST", string]> = {
   Review: ["POST", "requests/review"],
   CreateRequests: ["POST", "requests"],
   AnswerRequests: ["POST", "requests/answers"],
+  ApproveUnlessDeclined: ["POST", "requests/approvals"],
   ListPayments: ["GET", "payments"],
   GetPayment: ["GET", "payment"],
   GetAddressBook: ["GET", "address-book"],
