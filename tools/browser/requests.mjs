@@ -63,14 +63,14 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   await t.test("the form keeps what was typed after an error, and requests after a review", async () => {
     await follow("New request");
     await page.getByLabel("Id, such as").fill("inv-17");
-    await page.getByLabel("Payee").fill("acme");
-    await page.getByLabel("Amount").fill("1,250");
-    await page.getByLabel("Asset").selectOption("USDC");
-    await page.getByLabel("Memo").fill(MARKUP);
+    await page.getByLabel(/^Payee/).fill("acme");
+    await page.getByLabel(/^Amount/).fill("1,250");
+    await page.getByLabel(/^Asset/).selectOption("USDC");
+    await page.getByLabel(/^Memo/).fill(MARKUP);
     await press("Review");
     await sees(".notice.bad", "1,250");
     await inspect(page, "new");
-    await page.getByLabel("Amount").fill("1250.50");
+    await page.getByLabel(/^Amount/).fill("1250.50");
     await press("Review");
     await sees("#reviewed", new RegExp(`1250.50? USDC.*acme ${ACME}`));
     await press("Request 1 payment");
@@ -213,7 +213,7 @@ rule = [
     await follow("Inbox");
     await box("inv-21").check();
     await press("Approve…");
-    await sees("#reviewed", `begins and ends like ${ACME}`);
+    await sees("#notices", `begins and ends like ${ACME}`);
     await sees(".ruling", "unusual payees");
     await inspect(page, "review-held");
     await press("Approve 1 request");
@@ -247,7 +247,7 @@ test("numbers on the ledger, without JavaScript", OPTIONS, async (t) => {
   const { page, sees, follow, press, upload } = await open(t, "", false);
   await follow("New request");
   await page.getByLabel("Id, such as").fill("price-1");
-  await page.getByLabel("Value").fill("42");
+  await page.getByLabel(/^Value/).fill("42");
   await press("Review");
   await press("Request 1 payment");
   await follow("Inbox");

@@ -82,6 +82,12 @@ const CASES: &[Case] = &[
         ..REQUEST
     },
     Case {
+        rows: "INV-041#,acme,1.5#",
+        says: &["41# (paid on 20", "same id or invoice number"],
+        api_signs: Some("INV-041#"),
+        ..REQUEST
+    },
+    Case {
         rows: "B#,acme,1.6#",
         says: &["b# (open since 20", "letter case"],
         api_signs: Some("B#"),

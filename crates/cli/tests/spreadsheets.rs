@@ -86,6 +86,31 @@ fn ordinary_files_are_paid_once_and_exported_as_a_workbook() {
         "march-121212121212-eth",
     );
     let two = sample("pay-two-sheets.xlsx");
+    // A flag that does not fit the file is refused, and never ignored.
+    for (line, words) in [
+        (
+            ["request", "--sheet", "May", "--decimal-mark", "point"],
+            "is missing, hidden or empty",
+        ),
+        (
+            ["approve", "--sheet", "May", "--decimal-mark", "point"],
+            "is missing, hidden or empty",
+        ),
+        (
+            ["request", "--column", "id=id", "--id-prefix", "march"],
+            "its own ids",
+        ),
+        (
+            ["approve", "--column", "id=id", "--id-prefix", "march"],
+            "its own ids",
+        ),
+    ] {
+        let said = home
+            .run(&[&line[..], &["--file", &two]].concat())
+            .expect(2)
+            .stderr;
+        assert!(said.contains(words), "{said}");
+    }
     pay(
         &[
             &two,
@@ -150,6 +175,22 @@ fn ordinary_files_are_paid_once_and_exported_as_a_workbook() {
         json!(4)
     );
     home.run(&["export", "-o", "paid.ods"]).expect(2);
+
+    // A payee's new address does not make its paid invoice a new one.
+    let moved = format!("0x{}", "34".repeat(20));
+    write(&book, &format!("payees.'Initech, Inc.' = '{moved}'"));
+    write(
+        "bills.csv",
+        &format!("invoice,payee,amount,asset\nA/1,{moved},1.1250,ETH"),
+    );
+    let said = home
+        .run(&["request", "--file", "bills.csv", "--yes"])
+        .expect(2)
+        .stderr;
+    assert!(
+        said.contains("initech-inc::A-1 is used up") && said.contains("CONFIRMED for 1.125 ETH"),
+        "{said}"
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use quorate_protocol::wire::{Payment, Warning};
 /// A warning, an anomaly signal or a ruling of the policy.
 #[derive(Clone, Debug)]
 pub struct Notice {
-    /// `warning`, `signal`, or words that begin with `policy`.
+    /// `warning`, `doubt`, `signal`, or words that begin with `policy`.
     pub kind: &'static str,
     /// A stable reason.
     pub reason: String,
@@ -76,7 +76,7 @@ pub fn warnings_of(payment: &Payment) -> Vec<&Warning> {
     let is_likely = payment
         .warnings
         .iter()
-        .any(|it| it.reason == "LIKELY_DUPLICATE");
+        .any(|it| matches!(&*it.reason, "DUPLICATE_ROW" | "LIKELY_DUPLICATE"));
     let all = payment.warnings.iter().chain(&payment.signals);
     let mut all: Vec<_> = all
         .filter(|it| !(is_likely && it.reason == "SAME_CALL"))

@@ -145,10 +145,17 @@ impl Plan {
                 .retain(|it| sheet.is_none() || it.reason != "AMBIGUOUS_AMOUNT");
             self.notices.extend(Notice::about(payment, *row));
         }
+        let known = self
+            .done
+            .iter()
+            .flat_map(|it| Notice::about(&it.payment, it.row));
+        self.notices
+            .extend(known.filter(|it| it.reason == "DECLINED"));
         if let Some(sheet) = sheet {
             let warnings = sheet.warnings.iter();
             self.notices.extend(warnings.map(|(reason, note)| Notice {
                 row: note.line,
+                kind: if is_doubt(reason) { "doubt" } else { "warning" },
                 ..Notice::new(reason, note)
             }));
             self.doubts = self
@@ -183,10 +190,10 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
         // A file is approved again and again, and must not undo a decision about one of its rows.
         let declines = own.request.iter().flat_map(|it| &it.declines);
         let reasons: Vec<_> = declines
-            .map(|it| format!("{}: {:?}", it.node_id, it.reason))
+            .map(|it| format!("{}: \"{}\"", it.node_id, it.reason))
             .collect();
         return (is_file && own.own_answer() == RequestAct::Decline).then(|| refusal("DECLINED", format!(
-            "this trustee has declined the request ({}). To change that, review and approve {} by itself",
+            "this trustee has declined the request ({}). A file never overrules that, so review {} by itself",
             reasons.join(", "), own.tx_id
         )));
     }

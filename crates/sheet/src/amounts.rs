@@ -151,7 +151,8 @@ impl<'a> Amounts<'a> {
             .into_iter()
             .filter_map(|name| columns.cell(line, name));
         let mut later = later.filter(|it| it.column > cell.column).peekable();
-        if later.peek().is_some() && later.all(|it| it.text.parse::<f64>().is_err()) {
+        let is_in_place = later.peek().is_some() && later.all(|it| it.text.parse::<f64>().is_err());
+        if is_in_place && line.width <= self.width {
             return Ok(());
         }
         let rest = line
@@ -162,7 +163,7 @@ impl<'a> Amounts<'a> {
         let is_amount =
             |it: Written| amount::check_unit(&it.unit, columns.text(line, "asset")).is_ok();
         if !joined.parse().is_ok_and(is_amount) {
-            if line.width > self.width {
+            if line.width > self.width && !is_in_place {
                 warn(
                     "NUMBER_FORMAT",
                     format!(
@@ -265,7 +266,12 @@ pub(crate) fn number(cell: &Cell) -> Result<(String, String), String> {
         .replace(|c| c == ',' || SPACES.contains(&c), "")
         .parse::<f64>();
     let visible = visible.unwrap_or(0.0);
-    if visible != stored && visible != clean {
+    let looks_negative = visible > 0.0
+        && shown
+            .split(written)
+            .take(1)
+            .any(|it| it.contains(['-', '(']));
+    if looks_negative || visible != stored && visible != clean {
         check_digits(&stored.trunc().to_string())?;
         return Err(format!(
             "the cell shows {}, but holds {:.40}. Round the number with ROUND, type the amount to \

@@ -39,10 +39,19 @@ pub fn read_contacts(bytes: &[u8]) -> Result<Vec<Result<Contact, Note>>, Note> {
     let header = lines.iter().find(|it| is_header(it)).ok_or_else(|| {
         Note::of_file("the file must have one table with the columns address, name and chainId")
     })?;
-    let columns = ["name", "address", "chainId"].map(|it| column_of(header, it));
+    let names_chain = |text: String| text.contains("chain") || text.contains("network");
+    let chain = header
+        .cells
+        .iter()
+        .find(|it| names_chain(it.text.to_lowercase()));
+    let columns = [
+        column_of(header, "name"),
+        column_of(header, "address"),
+        column_of(header, "chainId").or(chain.map(|it| it.column)),
+    ];
     let contact = |line: &Line| {
         let [name, address, chain] = columns.map(|at| line.get(at?).map(|it| it.text.to_string()));
-        let chain_id = chain.and_then(|it| it.parse().ok());
+        let chain_id = chain.and_then(|it| it.trim_end_matches(".0").parse().ok());
         let is_plain = !line.is_hidden
             && line
                 .cells
@@ -62,7 +71,7 @@ pub fn read_contacts(bytes: &[u8]) -> Result<Vec<Result<Contact, Note>>, Note> {
                 line.number,
                 None,
                 format!(
-                    "{} must have exactly one visible address, name and chain id",
+                    "{} must have exactly one visible address, name and chain id, which is a number",
                     line.excerpt()
                 ),
             )),

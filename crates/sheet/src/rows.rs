@@ -39,6 +39,8 @@ struct Reader<'a> {
     totals: Totals,
     /// The column with the heading `id`, or else the one that identifies the rows.
     stored_ids: Option<usize>,
+    /// The column with the heading `currency`, which need not be the one with the assets.
+    currencies: Option<usize>,
     /// The first row of each id, and how many rows have it.
     ids: HashMap<String, (usize, usize)>,
 }
@@ -57,6 +59,7 @@ pub(crate) fn read(
         totals: Totals::default(),
         stored_ids: column_of(layout.header, "id").or(columns.position(columns.key())),
         ids: HashMap::new(),
+        currencies: column_of(layout.header, "currency"),
     };
     let (mut rows, mut errors) = (Vec::new(), Vec::new());
     for line in layout.body {
@@ -141,12 +144,8 @@ impl Reader<'_> {
             _ => self.amounts.read(line, self.warnings)?.0,
         };
         let is_labelled = line.texts().any(totals::is_label);
-        if !is_labelled {
-            self.warn(
-                "UNREAD_TEXT",
-                line,
-                "has no id and no payee, so it is taken as a total and is not paid",
-            );
+        if !is_labelled || !columns.has(columns.key()) {
+            self.warn("UNREAD_TEXT", line, "is taken as a total, and is not paid");
         }
         // The unused rows of a template often compute an amount of zero.
         if is_labelled || amount != "0" {
@@ -191,6 +190,9 @@ impl Reader<'_> {
             true => What::Value(self.value(line)?),
             false => What::Order(self.order(line)?),
         };
+        if options.id_prefix.is_none() {
+            self.check_key(line, &key)?;
+        }
         let mut tx_id = match &what {
             What::Order(it) if options.id_prefix.is_some() => {
                 id::of_batch(&key, &it.payee, &it.asset)
@@ -236,6 +238,23 @@ impl Reader<'_> {
         })
     }
 
+    /// Looks for an id or an invoice number that identifies no invoice.
+    fn check_key(&mut self, line: &Line, key: &str) -> Result<(), Note> {
+        let columns = self.layout.columns;
+        if key.contains('+')
+            && key.replace(',', ".").parse::<f64>().is_ok()
+            && columns.text(line, columns.key()) == key
+        {
+            return Err(columns.note(line.number, columns.key(), format!(
+            "{} is a number that a spreadsheet has shortened. Format the column as text, and \
+                     type the whole number again", quoted(key))));
+        }
+        if totals::is_label(key) && columns.has("payee") {
+            self.warn("DOUBTFUL_ID", line, "looks like a total, but would be paid because it has a payee. If it is a total, empty its payee");
+        }
+        Ok(())
+    }
+
     fn shown_id(&mut self, line: &Line, shown: &str) -> String {
         let (id, stored) = (id::typed(shown), self.layout.columns.text(line, "id"));
         if TxId::new(&id).is_ok() || TxId::new(stored).is_err() {
@@ -259,6 +278,11 @@ impl Reader<'_> {
         };
         let (mut amount, unit) = self.amounts.read(line, self.warnings)?;
         self.totals.add_payment(&asset, &amount);
+        let currency = self.currencies.and_then(|column| line.get(column));
+        if currency.is_some_and(|it| !asset.contains("0x") && check_unit(&it.text, &asset).is_err())
+        {
+            self.warn("AMBIGUOUS_AMOUNT", line, "has a currency that is not its asset. The amount is paid in the asset, without a conversion");
+        }
         if asset.contains("0x") && !unit.is_empty() {
             // Only the node knows which currency the token at an address has.
             amount = format!("{amount} {unit}");

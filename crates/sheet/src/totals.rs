@@ -39,7 +39,16 @@ pub(crate) fn is_label(text: &str) -> bool {
 /// to a company named Total has both an id and a payee.
 pub(crate) fn is_total(columns: &Columns, line: &Line) -> bool {
     let names = [columns.key(), "payee"].map(|name| columns.text(line, name));
+    // In a file without ids, only the name tells a total from a company such as Total Energies.
+    let is_name = |word: String| {
+        !is_label(&word)
+            && !["", "grand", &columns.text(line, "asset").to_lowercase()].contains(&&*word)
+    };
+    let is_company = !columns.has(columns.key())
+        && columns.cell(line, "asset").is_some()
+        && words(names[1]).any(is_name);
     columns.cell(line, "amount").is_some()
+        && !is_company
         && names.contains(&"")
         && names.iter().all(|it| it.is_empty() || is_label(it))
 }

@@ -208,6 +208,7 @@ fn a_total_is_checked_and_not_paid() {
                 "Subtotal,,0.3\nc,b,1,ETH\nSubtotal,,1\nGrand total,,1.3",
                 "a=0.1 b=0.2 c=1",
             ),
+            ("Total,b,0.3,ETH", "DOUBTFUL_ID: row 4"),
             (",,0.3,", "UNREAD_TEXT: row 4"),
             ("c,Total,0.3,ETH", "a=0.1 b=0.2 c=0.3"),
             ("c,,0.3,ETH", "error: row 4, column B"),
@@ -227,6 +228,10 @@ fn ids_come_from_invoice_numbers_and_own_headings() {
     );
     assert!(
         told("invoice,id,payee,amount,asset\n7,INV/2026/01,b,1,ETH").starts_with("INV-2026-01=1")
+    );
+    assert!(error("invoice,payee,amount,asset\n2.02603E+11,b,1,ETH").contains("shortened"));
+    assert!(
+        told("id,payee,amount,currency,asset\na,b,100,USD,ETH").contains("AMBIGUOUS_AMOUNT: row 2")
     );
     let headings = [("id", "no."), ("payee", "Vendor"), ("amount", "Value")];
     let options = Options {
@@ -269,8 +274,17 @@ fn the_files_of_safe_are_read() {
     }
     assert!(told_with("id,payee,amount,asset\na,b,1,ETH", options).contains("its own ids"));
 
+    let told = told_with(
+        "payee,amount,asset\na,2,ETH\nTotal Energies,2,ETH\nTotal,4,ETH",
+        options,
+    );
+    assert!(
+        told.starts_with("m-a-eth=2 m-total-energies-eth=2 UNREAD_TEXT: row 4"),
+        "{told}"
+    );
+
     let contacts =
-        read_contacts(b"address,name,chainId\n0xab,\"Acme, Inc.\",10\n0xcd,Acme,1,1").unwrap();
+        read_contacts(b"address,name,Chain Id\n0xab,\"Acme, Inc.\",10\n0xcd,Acme,1,1").unwrap();
     let first = contacts[0].as_ref().unwrap();
     assert_eq!(
         (&*first.name, &*first.address, first.chain_id),

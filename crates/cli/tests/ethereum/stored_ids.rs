@@ -50,7 +50,7 @@ fn no_row_is_paid_under_a_second_id_during_or_after_the_upgrade() {
         (11, "000000"),
         (12, "\"INV-\"0000"),
         (13, "\"INV-\"0000"),
-        (14, "000000"),
+        (14, "\"INV-\"0000"),
     ] {
         save_workbook(
             home,
@@ -108,7 +108,7 @@ fn no_row_is_paid_under_a_second_id_during_or_after_the_upgrade() {
                 .then_some(())
         });
     }
-    for (file, id) in [("11", "11"), ("12", "12"), ("13", "13"), ("14", "000014")] {
+    for (file, id) in [("11", "11"), ("12", "12"), ("13", "13"), ("14", "INV-0014")] {
         pay(file, id, [new; 3]);
     }
     assert_eq!(act(old, "request", "14", "alice"), 2);

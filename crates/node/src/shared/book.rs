@@ -171,6 +171,20 @@ impl Book {
             .unwrap_or_default()
     }
 
+    /// The other addresses, current or former, of the payee that has or had this address.
+    pub(crate) fn other_addresses(&self, address: ChainAddress) -> BTreeSet<ChainAddress> {
+        let mut all = BTreeSet::new();
+        for name in [&self.names, &self.former_names]
+            .into_iter()
+            .filter_map(|it| it.get(&address))
+        {
+            all.extend(self.former(name));
+            all.extend(self.payees.get(&name.to_lowercase()));
+        }
+        all.remove(&address);
+        all
+    }
+
     /// The former addresses of all payees, with their names.
     pub(crate) fn former_names(&self) -> &BTreeMap<ChainAddress, String> {
         &self.former_names

@@ -252,7 +252,7 @@ fn facts(list: &CertificateRevocationList<'_>) -> CrlFacts {
             .unwrap_or(0),
         this_update_ms: millis(list.last_update().timestamp()),
         next_update_ms: list.next_update().map(|time| millis(time.timestamp())),
-        revoked: revoked(&list),
+        revoked: revoked(list),
     }
 }
 

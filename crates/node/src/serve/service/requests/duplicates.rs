@@ -6,13 +6,15 @@ use std::collections::{BTreeSet, HashMap};
 
 use quorate_invoice::warning::warning;
 use quorate_invoice::{id, listed};
-use quorate_protocol::TxId;
+use quorate_protocol::evm::Call;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::Warning;
+use quorate_protocol::{TxId, Value};
 
 use super::facts::Viewer;
 use super::known::{self, Known, Stage};
 use crate::record::replica::history::{Key, call_key, id_key, invoice_key};
+use crate::shared::book::Transfer;
 use crate::shared::status::ApiError;
 
 /// A payment that is repeated sooner than a weekly one would be is probably a mistake.
@@ -54,8 +56,13 @@ pub(super) async fn find(
     items: &[Known],
     pending: &[Known],
 ) -> Result<Vec<Duplicates>, ApiError> {
+    let moved: Vec<_> = items
+        .iter()
+        .map(|it| to_other_addresses(viewer, it))
+        .collect();
     let mut under: HashMap<Key, Vec<&Known>> = items
         .iter()
+        .chain(moved.iter().flatten())
         .flat_map(keys)
         .map(|key| (key, Vec::new()))
         .collect();
@@ -101,7 +108,43 @@ pub(super) async fn find(
         others.sort_by_key(|it| Reverse(it.stage));
         judge(item, &others, viewer.api.clock.wall_ms())
     };
-    Ok(items.iter().map(of_item).collect())
+    let with_moved = |(item, moved): (&Known, &Vec<Known>)| {
+        moved
+            .iter()
+            .map(of_item)
+            .fold(of_item(item), |mut all, mut more| {
+                more.warnings.retain(|it| !all.warnings.contains(it));
+                all.warnings.extend(more.warnings);
+                all.same_invoice = all.same_invoice.or(more.same_invoice);
+                all
+            })
+    };
+    Ok(items.iter().zip(&moved).map(with_moved).collect())
+}
+
+/// The same payment to each other address that its payee has had.
+fn to_other_addresses(viewer: &Viewer<'_>, item: &Known) -> Vec<Known> {
+    let Some(transfer) = item.transfer() else {
+        return Vec::new();
+    };
+    let to = |payee| {
+        let call = Call {
+            again: item.call.as_ref()?.again.clone(),
+            ..Transfer { payee, ..transfer }.call()
+        };
+        Some(Known::new(
+            &viewer.rules,
+            item.tx_id.clone(),
+            Value::data(&call.to_value()).ok()?,
+            item.stage,
+        ))
+    };
+    viewer
+        .book
+        .other_addresses(transfer.payee)
+        .into_iter()
+        .filter_map(to)
+        .collect()
 }
 
 fn names(all: &[&&Known]) -> String {
@@ -154,7 +197,17 @@ fn judge(item: &Known, others: &[&Known], now_ms: u64) -> Duplicates {
 
 fn is_similar(one: &Known, other: &Known) -> bool {
     let invoice = |it: &Known| invoice_key(it.tx_id.as_str(), it.call.as_ref()?);
+    // A number format can show the stored id 417 as INV-0417.
+    let shows = |shown: &Known, stored: &Known| {
+        is_number(&stored.tx_id)
+            && last_digits(&shown.tx_id) == last_digits(&stored.tx_id)
+            && shown
+                .tx_id
+                .as_str()
+                .ends_with(&format!("0{}", stored.tx_id))
+    };
     id::folded(one.tx_id.as_str()) == id::folded(other.tx_id.as_str())
+        || one.value == other.value && (shows(one, other) || shows(other, one))
         || (is_derived(&one.tx_id) || is_derived(&other.tx_id))
             && invoice(one).is_some()
             && invoice(one) == invoice(other)

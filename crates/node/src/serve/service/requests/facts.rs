@@ -267,7 +267,7 @@ impl<'a> Viewer<'a> {
         };
         match decline.reason.as_str() {
             "" => format!("{who} has declined {what} without a reason"),
-            reason => format!("{who} has declined {what}: {reason:?}"),
+            reason => format!("{who} has declined {what}: \"{reason}\""),
         }
     }
 

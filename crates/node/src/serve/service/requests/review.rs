@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use quorate_engine::Engine;
 use quorate_invoice::warning::{compare, item_error, warning};
-use quorate_invoice::{amount, id};
+use quorate_invoice::{amount, id, quoted};
 use quorate_protocol::request::RequestError;
 use quorate_protocol::statement::{RequestBody, check_memo, check_request_id};
 use quorate_protocol::wire::request_item::What;
@@ -45,13 +45,20 @@ pub(super) struct Standing {
     /// The open request for the value, or the ballot that has decided it.
     pub(super) facts: Option<Facts>,
     others: Vec<Facts>,
+    /// The ballot that has used the id for another value.
+    user: Option<Facts>,
     /// Why it cannot be requested.
     pub(super) refusal: Option<RequestError>,
 }
 
 pub(super) fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result<Item, ItemError> {
-    let tx_id =
-        TxId::new(&id::typed(&item.tx_id)).map_err(|error| item_error("tx_id", "BAD_ID", error))?;
+    let tx_id = TxId::new(&id::typed(&item.tx_id)).map_err(|error| {
+        item_error(
+            "tx_id",
+            "BAD_ID",
+            format!("{} is not a valid id: {error}", quoted(&item.tx_id)),
+        )
+    })?;
     check_memo(&item.memo).map_err(|why| item_error("memo", "BAD_MEMO", why))?;
     let mut doubt = None;
     let value = match &item.what {
@@ -104,6 +111,10 @@ pub(super) fn standing(engine: &Engine, item: &Item) -> Standing {
             .takes_request(engine.node_id(), &said)
             .err()
             .filter(|_| known.is_none()),
+        user: (known.is_none() && state.is_used(tx_id))
+            .then(|| state.ballots_of(tx_id).pop())
+            .flatten()
+            .map(|it| Facts::of_ballot(engine, &it)),
         facts: known,
         others: others.into_iter().map(facts).collect(),
     }
@@ -184,10 +195,22 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
                 "this id is already requested with a different value, and only one can be paid";
             payment.warnings.push(warning("COMPETING_REQUEST", message));
         }
+        let mut error = error_of(item, standing.refusal.as_ref());
+        if let Some((error, user)) = error.as_mut().zip(standing.user.filter(Facts::is_decided)) {
+            let Payment {
+                status,
+                description,
+                ..
+            } = viewer.payment(&item.tx_id, user);
+            error.message += &format!(
+                ". It is {status} for {description}. If this is the same invoice, leave it out, \
+                 because a new id would pay it twice"
+            );
+        }
         let others = standing.others.into_iter();
         reviews[at] = ItemReview {
             payment: Some(payment),
-            error: error_of(item, standing.refusal.as_ref()),
+            error,
             others: others.map(|it| viewer.payment(&item.tx_id, it)).collect(),
             earlier_tx_id: String::new(),
         };
