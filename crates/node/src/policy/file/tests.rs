@@ -20,6 +20,10 @@ const ETHER: u128 = 10_u128.pow(18);
 const NOW: u64 = 1_798_761_600_000;
 
 fn loaded(text: impl AsRef<[u8]>) -> Result<Loaded, PolicyError> {
+    loaded_after(Seen::new(), text)
+}
+
+fn loaded_after(seen: Seen, text: impl AsRef<[u8]>) -> Result<Loaded, PolicyError> {
     let dir = tempfile::tempdir().unwrap();
     let book = format!(
         "[payees]\nacme = '{ACME}'\nvault = '{VAULT}'\n[tokens.USDC]\naddress = '{USDC}'\ndecimals = 6"
@@ -27,7 +31,7 @@ fn loaded(text: impl AsRef<[u8]>) -> Result<Loaded, PolicyError> {
     let (path, book_path) = (dir.path().join("policy.toml"), dir.path().join("book"));
     std::fs::write(&path, text).unwrap();
     std::fs::write(&book_path, book).unwrap();
-    let seen = [("vault".into(), OLD_VAULT), ("renamed".into(), ACME)].into();
+
     load_with(
         &path,
         AddressBook::new(book_path, None, seen).current(),
@@ -66,7 +70,11 @@ fn dollars(whole: u64) -> Word {
 
 /// The result and the rule for ann, after 30 payments of about a hundredth of an ether to acme.
 fn ruling(text: &str, call: Call) -> String {
-    let (loaded, mut habits) = (loaded(text).unwrap(), Habits::default());
+    ruling_of(loaded(text).unwrap(), call)
+}
+
+fn ruling_of(loaded: Loaded, call: Call) -> String {
+    let mut habits = Habits::default();
     for at in 0..30 {
         habits.note(
             TxId::new("earlier").unwrap(),
@@ -292,6 +300,7 @@ fn a_mistake_is_named_with_its_line() {
 
 #[test]
 fn a_former_address_is_still_restricted_and_no_longer_allowed() {
+    let seen = Seen::from([("vault".into(), OLD_VAULT), ("renamed".into(), ACME)]);
     for (result, removed, renamed) in [
         ("'approve'", "allow rest", "allow rest"),
         ("'refuse'", "refuse named", "refuse named"),
@@ -306,7 +315,8 @@ fn a_former_address_is_still_restricted_and_no_longer_allowed() {
              rule = [{{ name = 'named', payees = ['some'], result = {result} }}, {{ name = 'rest', result = 'allow' }}]"
         );
         assert_eq!(
-            [OLD_VAULT, ACME].map(|to| ruling(&policy, ether(to, 1))),
+            [OLD_VAULT, ACME]
+                .map(|to| ruling_of(loaded_after(seen.clone(), &policy).unwrap(), ether(to, 1))),
             [removed, renamed]
         );
     }
