@@ -1,10 +1,11 @@
 """Verifies Ed25519 by ZIP-215, its hybrid with ML-DSA-87, and Ethereum's ECDSA."""
 
-import coincurve
 import ed25519_zebra
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.mldsa import MLDSA87PublicKey
 from eth_hash.auto import keccak
+from eth_keys.datatypes import Signature
+from eth_keys.exceptions import BadSignature
 from nacl.bindings import crypto_core_ed25519_is_valid_point
 
 from quorate.v1.rules_pb2 import SignatureScheme
@@ -46,7 +47,7 @@ def approves(address: bytes, message: bytes, signature: bytes) -> bool:
         return False
     recoverable = signature[:64] + bytes([signature[64] - 27])
     try:
-        key = coincurve.PublicKey.from_signature_and_message(recoverable, message, hasher=keccak)
-    except ValueError:
+        key = Signature(recoverable).recover_public_key_from_msg_hash(keccak(message))
+    except BadSignature:
         return False
-    return keccak(key.format(compressed=False)[1:])[12:] == address
+    return key.to_canonical_address() == address
