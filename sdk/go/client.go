@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
@@ -40,9 +39,9 @@ func NewClientFromEnv(options ...grpc.DialOption) (*Client, error) {
 	return NewClient(config, options...)
 }
 
-// NewClient reads the TLS files. The first call makes the connection.
+// NewClient checks the TLS files, which each connection reads again. The first call connects.
 func NewClient(config Config, options ...grpc.DialOption) (*Client, error) {
-	tls, err := config.tls()
+	files, err := newFileCredentials(config)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +59,7 @@ func NewClient(config Config, options ...grpc.DialOption) (*Client, error) {
 	reconnect.BaseDelay, reconnect.MaxDelay = firstPause, longestPause
 	conn, err := grpc.NewClient("quorate:///node", append([]grpc.DialOption{
 		grpc.WithResolvers(node),
-		grpc.WithTransportCredentials(credentials.NewTLS(tls)),
+		grpc.WithTransportCredentials(files),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20)),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 10 * time.Second}),
 		// Pings reveal a connection that has broken silently, on which a watch would wait forever.

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -41,6 +42,7 @@ func TestCluster(t *testing.T) {
 	s := scenario{cluster, ctx, verifier}
 	t.Run("a node is killed", s.kill)
 	t.Run("a person and a callback approve a request", s.request)
+	t.Run("a certificate is replaced", s.replace)
 	t.Run("mistakes fail without retries", s.mistakes)
 	t.Run("a dissenter is convicted", s.dissent)
 }
@@ -154,6 +156,37 @@ func (s scenario) request(t *testing.T) {
 	paid, err := client.Payment(s.ctx, "rent")
 	require.NoError(t, err)
 	require.Equal(t, []string{"node2", "node3"}, paid.Payments[0].ApprovedBy)
+}
+
+func (s scenario) replace(t *testing.T) {
+	watching, idle := s.Client(t, "node1"), s.Client(t, "node1")
+	vote := quorate.Number("renewed", 1)
+	_, err := idle.Vote(s.ctx, vote, quorate.WaitRecorded)
+	require.NoError(t, err)
+	replace := sync.OnceFunc(func() {
+		output, err := exec.Command("../replace-certificate", s.Dir, s.Config(t, "node1").Endpoint).CombinedOutput()
+		require.NoError(t, err, "%s", output)
+		_, err = s.Client(t, "node2").Vote(s.ctx, vote, quorate.WaitRecorded)
+		require.NoError(t, err)
+	})
+	for event, err := range watching.Watch(s.ctx, quorate.WatchOptions{TxID: "renewed"}) {
+		require.NoError(t, err)
+		if replace(); event.GetStateChanged().GetTo() == confirmed {
+			break
+		}
+	}
+	_, err = idle.Status(s.ctx, "renewed")
+	require.NoError(t, err)
+
+	config, link := s.Config(t, "node1"), filepath.Join(t.TempDir(), "key")
+	require.NoError(t, os.Symlink(config.Key, link))
+	config.Key = link
+	client, err := quorate.NewClient(config)
+	require.NoError(t, err)
+	defer client.Close()
+	require.NoError(t, os.Remove(link))
+	_, err = client.Rules(s.ctx)
+	require.NoError(t, err, "a client outlives its files")
 }
 
 func (s scenario) mistakes(t *testing.T) {

@@ -1,10 +1,12 @@
 """The scenario that sdk/README.md describes, on a real cluster."""
 
 import asyncio
+import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from threading import Thread
 
 import grpc
@@ -155,6 +157,37 @@ def test_a_person_and_a_callback_approve_a_request(cluster: DevCluster) -> None:
         assert any(confirms(it, "rent") for it in client.watch("rent"))
         assert client.payment("rent").payments[0].approved_by == ["node2", "node3"]
         server.shutdown()
+
+
+def test_a_certificate_is_replaced(cluster: DevCluster) -> None:
+    config = cluster.config("node1")
+    script = Path(__file__).parents[2] / "replace-certificate"
+
+    async def scenario(watching: Client, two: Client) -> None:
+        async with AsyncClient(config, timeout=120) as idle:
+            await idle.vote("renewed", 1)
+            events = watching.watch("renewed")
+            next(events)
+            await asyncio.to_thread(
+                subprocess.check_call, [str(script), str(cluster.directory), config.endpoint]
+            )
+            two.vote("renewed", 1)
+            assert any(confirms(it, "renewed") for it in events)
+            assert (await idle.status("renewed")).state == BALLOT_STATE_CONFIRMED
+
+    with connect(cluster, "node1") as watching, connect(cluster, "node2") as two:
+        asyncio.run(scenario(watching, two))
+
+
+def test_a_client_outlives_its_files_and_takes_a_new_ca(cluster: DevCluster) -> None:
+    config, link = cluster.config("node1"), cluster.directory / "link"
+    link.symlink_to("node1/node1-clients-ca.crt")
+    with Client(replace(config, cacert=link), timeout=120) as client:
+        link.unlink()
+        with pytest.raises(NodeError, match="TLS_REFUSED"):
+            client.rules()
+        link.symlink_to(config.cacert)
+        client.rules()
 
 
 def test_mistakes_fail_without_retries(cluster: DevCluster) -> None:

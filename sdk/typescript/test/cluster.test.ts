@@ -1,8 +1,11 @@
 /** The scenario that sdk/README.md describes, on a real cluster. */
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
+import { promisify } from "node:util";
 import {
   BallotState,
   type BoardEvent,
@@ -122,6 +125,28 @@ test("a browser votes, watches and verifies", async (t) => {
     { ...gateway, clusterId, timeoutMs },
   );
   assert.equal(value, 5n);
+});
+
+test("a certificate is replaced", async (t) => {
+  const idle = grpc(t, "node1");
+  await idle.vote("renewed", 1n);
+  const events = grpc(t, "node1").watch({ txId: "renewed" });
+  await events.next();
+  await promisify(execFile)("../replace-certificate", [
+    cluster.directory,
+    cluster.config("node1").endpoint,
+  ]);
+  await grpc(t, "node2").vote("renewed", 1n);
+  await until(events, "renewed", BallotState.CONFIRMED);
+  assert.equal((await idle.status("renewed")).state, BallotState.CONFIRMED);
+});
+
+test("a client outlives its files", async (t) => {
+  const key = join(cluster.directory, "link");
+  await symlink(cluster.config("node1").key, key);
+  const client = grpc(t, "node1", { key });
+  await rm(key);
+  await assert.doesNotReject(client.rules());
 });
 
 test("mistakes fail without retries", async (t) => {

@@ -2,12 +2,14 @@
 
 import re
 
-import grpc
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from quorate._config import Config, StrPath, read_text
 from quorate._errors import ConfigError
+
+# The CA's certificate, the key and the client's certificate, in the order that gRPC takes them.
+Tls = tuple[bytes, bytes, bytes]
 
 OPTIONS = (
     ("grpc.max_receive_message_length", 64 << 20),
@@ -16,6 +18,8 @@ OPTIONS = (
     # Pings reveal a connection that has broken silently, on which a watch would wait forever.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.http2.max_pings_without_data", 0),
+    # This stops a replaced channel from reconnecting with a revoked certificate.
+    ("grpc.client_idle_timeout_ms", 60_000),
 )
 
 
@@ -27,7 +31,7 @@ def endpoints(config: Config) -> list[str]:
     return found
 
 
-def credentials(config: Config) -> grpc.ChannelCredentials:
+def read_tls(config: Config) -> Tls:
     """Checks the files first, because gRPC would report a bad one as an unreachable node."""
     cacert, cert = _certificates(config.cacert), _certificates(config.cert)
     key = read_text(config.key).encode()
@@ -37,7 +41,7 @@ def credentials(config: Config) -> grpc.ChannelCredentials:
         raise ConfigError(f"{config.key} has no unencrypted private key in PEM format") from error
     if public != x509.load_pem_x509_certificate(cert).public_key():
         raise ConfigError(f"{config.key} is not the key of {config.cert}")
-    return grpc.ssl_channel_credentials(cacert, key, cert)
+    return cacert, key, cert
 
 
 def _certificates(path: StrPath) -> bytes:

@@ -4,7 +4,9 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Mapping
+from contextlib import suppress
 from datetime import timedelta
+from threading import Lock
 from typing import TypeVar
 
 import grpc
@@ -12,10 +14,11 @@ from typing_extensions import Self
 
 from quorate import _channel, _messages
 from quorate._config import Config
-from quorate._errors import NodeError, Reason
+from quorate._errors import ConfigError, NodeError, Reason
 from quorate._messages import Vote, Wait
 from quorate._resume import Backoff, Batches, Cursor
 from quorate._signer import Signer, sign_vote
+from quorate._status import from_rpc_error
 from quorate.v1 import request_service_pb2 as requests
 from quorate.v1 import vote_service_pb2 as votes
 from quorate.v1.board_pb2 import BoardEvent
@@ -31,7 +34,9 @@ _T = TypeVar("_T")
 class _Node:
     """The connection to one address of the node."""
 
-    def __init__(self, endpoint: str, credentials: grpc.ChannelCredentials) -> None:
+    def __init__(self, endpoint: str, tls: _channel.Tls) -> None:
+        self.tls = tls
+        credentials = grpc.ssl_channel_credentials(*tls)
         self.channel = grpc.secure_channel(endpoint, credentials, _channel.OPTIONS)
         self.votes = VoteServiceStub(self.channel)
         self.requests = RequestServiceStub(self.channel)
@@ -45,10 +50,12 @@ class Client:
     """
 
     def __init__(self, config: Config | None = None, *, timeout: float = 30.0) -> None:
-        config = config or Config.from_env()
-        credentials = _channel.credentials(config)
-        self._nodes = deque(_Node(it, credentials) for it in _channel.endpoints(config))
+        self._config = config or Config.from_env()
         self._timeout = timeout
+        self._lock = Lock()
+        # A replaced channel may still carry calls, so it stays open until `close`.
+        self._opened: list[_Node] = []
+        self._open(_channel.read_tls(self._config))
 
     def __enter__(self) -> Self:
         return self
@@ -58,12 +65,18 @@ class Client:
 
     def close(self) -> None:
         """Closes the connection, and cancels the calls that are in progress."""
-        for node in list(self._nodes):
+        with self._lock:
+            opened, self._opened = self._opened, []
+        for node in opened:
             node.channel.close()
 
     @property
     def channel(self) -> grpc.Channel:
-        """The channel, for the stubs in `quorate.v1` that have no method here."""
+        """The channel, for the stubs in `quorate.v1` that have no method here.
+
+        A channel keeps its TLS certificate, so ask for it again after a renewal.
+        """
+        self._reload()
         return self._nodes[0].channel
 
     def vote(
@@ -157,7 +170,7 @@ class Client:
                 cursor.ended()
                 return
             except (grpc.RpcError, NodeError) as error:
-                self._recover(node, backoff.pause_after(error))
+                self._recover(node, error, backoff)
             finally:
                 stream.cancel()
 
@@ -216,9 +229,24 @@ class Client:
             try:
                 return attempt(node, backoff.attempt_timeout())
             except (grpc.RpcError, NodeError) as error:
-                self._recover(node, backoff.pause_after(error))
+                self._recover(node, error, backoff)
 
-    def _recover(self, failed: _Node, pause: float) -> None:
+    def _recover(self, failed: _Node, cause: grpc.RpcError | NodeError, backoff: Backoff) -> None:
+        error = cause if isinstance(cause, NodeError) else from_rpc_error(cause)
+        if error.reason in (Reason.TLS_REFUSED, Reason.NODE_UNREACHABLE):
+            self._reload()
+            error.retryable |= failed.tls != self._nodes[0].tls
+        pause = backoff.pause_after(error)
         if self._nodes[0] is failed:
             self._nodes.rotate(-1)
         time.sleep(pause)
+
+    def _reload(self) -> None:
+        """Opens new channels if the TLS files have changed and are usable."""
+        with self._lock, suppress(ConfigError):
+            if self._opened and (tls := _channel.read_tls(self._config)) != self._nodes[0].tls:
+                self._open(tls)
+
+    def _open(self, tls: _channel.Tls) -> None:
+        self._nodes: deque[_Node] = deque(_Node(it, tls) for it in _channel.endpoints(self._config))
+        self._opened.extend(self._nodes)

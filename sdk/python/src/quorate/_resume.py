@@ -4,11 +4,9 @@ import random
 import time
 from collections.abc import Iterable, Mapping
 
-import grpc
-
 from quorate._errors import InputError, NodeError, Reason
 from quorate._messages import Vote, submit_request
-from quorate._status import from_rpc_error, from_status
+from quorate._status import from_status
 from quorate.v1 import vote_service_pb2 as api
 
 _FIRST_PAUSE = 0.05
@@ -33,9 +31,8 @@ class Backoff:
     def reset(self) -> None:
         self._pause = _FIRST_PAUSE
 
-    def pause_after(self, failure: grpc.RpcError | NodeError) -> float:
+    def pause_after(self, error: NodeError) -> float:
         """Returns the seconds to wait, or raises the error if another attempt is pointless."""
-        error = failure if isinstance(failure, NodeError) else from_rpc_error(failure)
         pause = max(error.retry_after, self._pause * random.uniform(0.5, 1))
         if not error.retryable or time.monotonic() + pause >= self._deadline:
             raise error from None

@@ -1,5 +1,6 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { Readable } from "node:stream";
+import { createSecureContext, type SecureContext } from "node:tls";
 import type {
   DescMessage,
   DescMethodUnary,
@@ -23,9 +24,24 @@ import { fromConnectError, fromSubmitError } from "./status.js";
 
 /** Returns a client that reaches the node over gRPC. The first call makes the connection. */
 export function connect(config: Config = configFromEnv(), options?: ClientOptions): Client {
-  const tls = readTls(config);
+  const tls = followTls(config);
   const connections = config.endpoint.split(",").map((it) => dial(it.trim(), tls));
   return new Client(new GrpcTransport(connections), options);
+}
+
+/** Returns options that read the files for each connection, which is when Node.js copies them. */
+function followTls(config: Config) {
+  let usable = readTls(config);
+  return {
+    get secureContext(): SecureContext {
+      try {
+        usable = readTls(config);
+      } catch {
+        // The last usable files serve while the files are missing or half replaced.
+      }
+      return createSecureContext(usable);
+    },
+  };
 }
 
 /** Checks the files first, because a bad one would look like an unreachable node. */
@@ -39,7 +55,7 @@ function readTls(config: Config) {
   return { ca: parseFile(config.cacert, certificate).pem, cert: cert.pem, key };
 }
 
-function dial(endpoint: string, tls: ReturnType<typeof readTls>) {
+function dial(endpoint: string, tls: ReturnType<typeof followTls>) {
   const baseUrl = `https://${endpoint}`;
   if (!/^[^\s/]+:\d+$/.test(endpoint) || !URL.canParse(baseUrl)) {
     throw new ConfigError(`the endpoint "${endpoint}" is not valid: write it as host:port`);

@@ -13,20 +13,36 @@ import java.security.Signature;
 import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 
 /** Opens channels with mutual TLS, on whichever gRPC transport is on the class path. */
 final class Channels {
-  private Channels() {}
+  private final Config config;
+  private String certificates = "";
 
-  static List<ManagedChannel> open(Config config) {
+  Channels(Config config) {
+    this.config = config;
+  }
+
+  /** Returns new channels if the TLS files have changed and are usable, and otherwise none. */
+  List<ManagedChannel> reopen() {
+    try {
+      return readCertificates().equals(certificates) ? Collections.emptyList() : open();
+    } catch (ConfigException e) {
+      return Collections.emptyList();
+    }
+  }
+
+  List<ManagedChannel> open() {
     String[] endpoints = config.getEndpoint().trim().split("\\s*,\\s*", -1);
     for (String endpoint : endpoints) {
       if (!endpoint.matches("[^\\s/]+:\\d{1,5}")) {
         throw new ConfigException("write the endpoint \"" + endpoint + "\" as host:port");
       }
     }
+    final String read = readCertificates();
     ChannelCredentials credentials = credentials(config);
     List<ManagedChannel> channels = new ArrayList<>();
     for (String endpoint : endpoints) {
@@ -37,7 +53,12 @@ final class Channels {
               .maxInboundMessageSize(64 << 20)
               .build());
     }
+    certificates = read;
     return channels;
+  }
+
+  private String readCertificates() {
+    return TextFiles.read(config.getCacert()) + TextFiles.read(config.getCert());
   }
 
   /** Checks the files first, because a bad one would look like an unreachable node. */

@@ -7,21 +7,28 @@ import io.grpc.Deadline;
 import io.grpc.ManagedChannel;
 import io.grpc.StatusRuntimeException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiFunction;
+import java.util.function.Supplier;
 
 /** Repeats calls with growing pauses, and tries the node's addresses in turn. */
 final class Connection {
   private static final long FIRST_PAUSE_MS = 50;
   private static final long LONGEST_PAUSE_MS = 2_000;
 
-  private final List<ManagedChannel> channels;
+  /** A replaced channel may still carry calls, so it stays open until {@link #close}. */
+  private final List<ManagedChannel> replaced = new ArrayList<>();
+
+  private final Supplier<List<ManagedChannel>> reopen;
+  private List<ManagedChannel> channels;
   private volatile ManagedChannel current;
 
-  Connection(List<ManagedChannel> channels) {
+  Connection(List<ManagedChannel> channels, Supplier<List<ManagedChannel>> reopen) {
+    this.reopen = reopen;
     this.channels = channels;
     this.current = channels.get(0);
   }
@@ -30,7 +37,8 @@ final class Connection {
     return current;
   }
 
-  void close() {
+  synchronized void close() {
+    replaced.forEach(ManagedChannel::shutdownNow);
     channels.forEach(ManagedChannel::shutdownNow);
   }
 
@@ -59,10 +67,15 @@ final class Connection {
     long pauseMs =
         Math.max(
             error.getRetryAfter().toMillis(), ThreadLocalRandom.current().nextLong(most / 2, most));
-    if (!error.isRetryable() || pauseMs >= remainingMs) {
+    boolean isBroken =
+        error.getReason() == Reason.TLS_REFUSED || error.getReason() == Reason.NODE_UNREACHABLE;
+    boolean isReplaced = isBroken && reload(failed);
+    if (!(error.isRetryable() || isReplaced) || pauseMs >= remainingMs) {
       throw error;
     }
-    current = channels.get((channels.indexOf(failed) + 1) % channels.size());
+    synchronized (this) {
+      current = channels.get((channels.indexOf(failed) + 1) % channels.size());
+    }
     // Otherwise gRPC would wait for up to two minutes before it connects again.
     failed.resetConnectBackoff();
     try {
@@ -70,6 +83,21 @@ final class Connection {
     } catch (InterruptedException e) {
       throw interrupted();
     }
+  }
+
+  /** Reads the TLS files again, and returns whether the failed channel has older ones. */
+  private synchronized boolean reload(ManagedChannel failed) {
+    if (failed.isShutdown()) {
+      return false;
+    }
+    List<ManagedChannel> fresh = reopen.get();
+    if (!fresh.isEmpty()) {
+      channels.forEach(ManagedChannel::enterIdle);
+      replaced.addAll(channels);
+      channels = fresh;
+      current = fresh.get(0);
+    }
+    return replaced.contains(failed);
   }
 
   static CancellationException interrupted() {

@@ -59,12 +59,15 @@ public final class QuorateClient implements AutoCloseable {
 
   /** Reads the TLS files. The first call makes the connection. */
   public static QuorateClient connect(Config config) {
-    return new QuorateClient(new Connection(Channels.open(config)), DEFAULT_TIMEOUT);
+    var channels = new Channels(config);
+    return new QuorateClient(new Connection(channels.open(), channels::reopen), DEFAULT_TIMEOUT);
   }
 
   /** Takes over a channel, such as one whose TLS key is in the Android keystore. */
   public static QuorateClient connect(ManagedChannel channel) {
-    return new QuorateClient(new Connection(Collections.singletonList(channel)), DEFAULT_TIMEOUT);
+    return new QuorateClient(
+        new Connection(Collections.singletonList(channel), Collections::emptyList),
+        DEFAULT_TIMEOUT);
   }
 
   /** Returns a client on the same connection whose calls may take this long instead of 30 s. */

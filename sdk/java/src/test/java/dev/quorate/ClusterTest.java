@@ -111,6 +111,37 @@ class ClusterTest {
   }
 
   @Test
+  void certificateIsReplaced() throws Exception {
+    Config own = cluster.config("node1");
+    try (var idle = connect(own)) {
+      idle.vote(Vote.number("renewed", 1), Wait.RECORDED);
+      Watch events = one.watch("renewed");
+      events.next();
+      Process script =
+          new ProcessBuilder(
+                  "../replace-certificate", cluster.getDirectory().toString(), own.getEndpoint())
+              .start();
+      assertEquals(0, script.waitFor(), new String(script.getErrorStream().readAllBytes()));
+      two.vote(Vote.number("renewed", 1), Wait.RECORDED);
+      until(events, "renewed", CONFIRMED);
+      assertEquals(CONFIRMED, idle.status("renewed").getState());
+    }
+  }
+
+  @Test
+  void clientOutlivesItsFilesAndTakesNewCa() throws IOException {
+    Config own = cluster.config("node1");
+    Path link = cluster.getDirectory().resolve("link");
+    Files.createSymbolicLink(link, Path.of("node1/node1-clients-ca.crt"));
+    try (var client = connect(new Config(own.getEndpoint(), link, own.getCert(), own.getKey()))) {
+      Files.delete(link);
+      assertRefused(Reason.TLS_REFUSED, client::rules);
+      Files.createSymbolicLink(link, own.getCacert());
+      client.rules();
+    }
+  }
+
+  @Test
   void mistakesFailWithoutRetries() {
     Config own = cluster.config("node1");
     Path otherKey = cluster.config("node2").getKey();
