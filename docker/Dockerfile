@@ -16,6 +16,10 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && ln -s quorate-node /out/quorate
 
 FROM debian:bookworm-slim
+# The base image trusts no public CA, so a node could reach no provider, key service or webhook.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 10001 quorate \
     && useradd --uid 10001 --gid quorate --no-create-home --home-dir /var/lib/quorate quorate \
     && install -d -o quorate -g quorate -m 0700 /cluster /shared /var/lib/quorate

@@ -15,7 +15,9 @@ import tempfile
 import time
 from contextlib import contextmanager, suppress
 from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
 
 import yaml
 from ports import free_port
@@ -91,8 +93,63 @@ def running(config, is_as_wanted):
         node.wait()
 
 
+class ApiServer(BaseHTTPRequestHandler):
+    """Answers Helm's look-ups. Only the release `old` exists, as version 0.1.0 of the chart made it."""
+
+    def do_GET(self) -> None:
+        def resources(version: str, *kinds: str) -> dict[str, object]:
+            found = [{"name": f"{it.lower()}s", "kind": it, "namespaced": True, "verbs": ["get"]} for it in kinds]
+            return {"groupVersion": version, "resources": found}
+
+        installed = {"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"podManagementPolicy": "OrderedReady"}}
+        answer = {
+            "/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
+            "/api": {"versions": ["v1"]},
+            "/apis": {"groups": [{"name": "apps", "versions": [{"groupVersion": "apps/v1", "version": "v1"}]}]},
+            "/api/v1": resources("v1", "ConfigMap", "Service"),
+            "/apis/apps/v1": resources("apps/v1", "StatefulSet"),
+            "/apis/apps/v1/namespaces/default/statefulsets/old": installed,
+        }.get(self.path.partition("?")[0])
+        self.send_response_only(200 if answer else 404)
+        self.send_header("content-type", "application/json")
+        self.end_headers()
+        self.wfile.write(json.dumps(answer or {}).encode())
+
+
+def check_values() -> None:
+    def template(release: str, flags: str = "", **values: object) -> str:
+        Path("values.json").write_text(json.dumps(values))
+        arguments = from_page("helm install quorate")
+        return shell(f"helm template {release} {arguments} -f values.json {flags} 2>&1 || true")
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), ApiServer) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        flags = f"--kube-apiserver http://127.0.0.1:{server.server_port} --dry-run=server --disable-openapi-validation"
+        for release, policy in {"old": "OrderedReady", "new": "Parallel"}.items():
+            rendered = template(release, f"{flags} --is-upgrade")
+            assert f"podManagementPolicy: {policy}" in rendered, rendered
+        server.shutdown()
+    assert "podManagementPolicy: OrderedReady" in template("old", podManagementPolicy="OrderedReady")
+    assert "must be a string" in template("new", image={"tag": 20261227})
+    assert 'quorate:20261227"' in template("new", image={"tag": "20261227"})
+    bridge = (ROOT / "examples/bridge/policy.toml").read_text()
+    assert "the pod cannot find" in template("new", policy=bridge)
+    assert "policy.toml:" in template("new", policy=bridge.replace('_path = "', '_path = "/etc/quorate/secret/'))
+    print("an upgrade keeps the pod management policy, and a numeric tag and a bare file name are refused")
+
+
+def check_image() -> None:
+    """The image needs whatever the Debian package depends on and the base image lacks."""
+    depends = re.search("^Depends:(.*)", (ROOT / "packaging/debian/control").read_text(), re.MULTILINE)[1]
+    last_stage = (ROOT / "docker/Dockerfile").read_text().rpartition("\nFROM ")[2]
+    for package in {it.split()[0] for it in depends.split(",")} - {"libc6", "libgcc-s1", "passwd"}:
+        assert re.search(f"apt-get install .* {package}", last_stage), f"the image lacks {package}"
+
+
 def check():
     objects = render()
+    check_values()
+    check_image()
     (container,) = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"]
     mounts, config = mount(objects, container), "pod" + container["args"][-1]
     checked = shell(f"quorate config check --config {config}")

@@ -3,7 +3,7 @@
 image:
   # Required. Build the image from docker/Dockerfile.
   repository: ""
-  # The default is the chart's appVersion. A digest takes the place of the tag.
+  # The default is the chart's appVersion. A digest takes the place of the tag. Quote a numeric tag.
   tag: ""
   digest: ""
   pullSecrets: []
@@ -21,6 +21,7 @@ config:
     format: json
 
 # The texts of policy.toml and address-book.toml. The node reloads them without a restart.
+# Put the files that the policy names into the Secret, and write /etc/quorate/secret/FILE.
 policy: ""
 addressBook: ""
 
@@ -33,7 +34,11 @@ service:
 persistence:
   # The journal needs a block device. Do not use a network file system.
   storageClass: ""
+  # To change the size later, follow docs/kubernetes.md.
   size: 20Gi
+
+# The default is the value of the installed StatefulSet, or else Parallel. See docs/kubernetes.md.
+podManagementPolicy: ""
 
 # An existing ServiceAccount, such as one with an IAM role for AWS KMS.
 serviceAccountName: ""

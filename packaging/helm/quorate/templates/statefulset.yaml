@@ -5,6 +5,9 @@ metadata:
 spec:
   # Never run a second replica. Two processes with the same keys could vote twice.
   replicas: 1
+  # Only Parallel replaces a pod that is not ready. The field is immutable, so an upgrade keeps it.
+  {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+  podManagementPolicy: {{ .Values.podManagementPolicy | default (dig "spec" "podManagementPolicy" "Parallel" $installed) }}
   serviceName: {{ .Release.Name | quote }}
   selector:
     matchLabels:
@@ -40,6 +43,7 @@ spec:
       containers:
         - name: node
           {{- with .Values.image }}
+          {{- if kindIs "float64" .tag }}{{ fail "image.tag must be a string: put it in quotes, or use --set-string" }}{{ end }}
           image: "{{ required "set image.repository" .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}"
           {{- end }}
           args: [run, --config, /etc/quorate/config/config.toml]
