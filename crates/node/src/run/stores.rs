@@ -24,7 +24,7 @@ pub(crate) type Stores = (
 
 /// File systems that several machines may share, by their numbers in statfs(2): NFS, SMB
 /// (three of them), 9P, AFS, Ceph, Lustre.
-const NETWORKS: [i64; 8] = [
+const NETWORKS: [i128; 8] = [
     0x6969,
     0x517b,
     0xff53_4d42,
@@ -47,7 +47,8 @@ pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartEr
         reason: e.to_string(),
     })?;
     let system = rustix::fs::statfs(shared.as_path());
-    if system.is_ok_and(|system| is_network(system.f_type)) {
+    // Only Linux gives its file systems these numbers.
+    if cfg!(target_os = "linux") && system.is_ok_and(|system| is_network(system.f_type)) {
         return Err(StartError::NetworkFileSystem(shared.clone()));
     }
     let state = shared.join("board.db");
@@ -61,9 +62,9 @@ pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartEr
     Ok(())
 }
 
-fn is_network(system: i64) -> bool {
-    // The number has 32 bits, whatever it is kept in.
-    NETWORKS.contains(&(system & 0xffff_ffff))
+fn is_network(system: impl Into<i128>) -> bool {
+    // The number has 32 bits, but its type differs between systems and C libraries.
+    NETWORKS.contains(&(system.into() & 0xffff_ffff))
 }
 
 /// What the stores are opened for.
@@ -209,7 +210,7 @@ mod tests {
 
     #[test]
     fn nfs_and_smb_are_networks_and_local_disks_are_not() {
-        assert!(is_network(0x6969) && is_network(0xff53_4d42_u32.cast_signed().into()));
+        assert!(is_network(0x6969) && is_network(0xff53_4d42_u32.cast_signed()));
         // ext4, tmpfs, overlayfs.
         assert!(
             ![0xef53, 0x0102_1994, 0x794c_7630]
