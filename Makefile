@@ -57,13 +57,16 @@ quick: ## Check formatting and lints, and run the fast tests of the pure crates
 # Tests spend much of their time waiting for servers, so run one more test than there are cores.
 export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 
+# A test process runs many clusters at once, which can exceed the usual limit of 1,024 open files.
+MORE_FILES := ulimit -Sn hard;
+
 .PHONY: test
 test: ## Run every test, and repeat the main node tests on etcd with PostgreSQL and on PBFT
 	@tools/setup test
-	cargo test --workspace --locked
-	QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
+	$(MORE_FILES) cargo test --workspace --locked
+	$(MORE_FILES) QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
-	QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
+	$(MORE_FILES) QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
 
 .PHONY: limits
@@ -86,7 +89,7 @@ sim: build ## Run the simulator for 20 seconds, starting from a random seed
 hunt: ## Run an optimised simulator on all cores for 2 minutes (HUNT_SECONDS)
 	@tools/setup build
 	cargo build --locked --profile test --workspace --example hunt
-	$(TARGET)/debug/examples/hunt $(if $(HUNT_SCHEDULES),--schedules $(HUNT_SCHEDULES),--seconds $(HUNT_SECONDS)) --threads $$(nproc) \
+	$(TARGET)/debug/examples/hunt $(if $(HUNT_SCHEDULES),--schedules $(HUNT_SCHEDULES),--seconds $(HUNT_SECONDS)) --threads $$(getconf _NPROCESSORS_ONLN) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
 .PHONY: soak
@@ -224,10 +227,18 @@ browser: build-tested ## Test the web pages and the HTTP API in Chromium, and sa
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test
-deploy-test: build-tested ## Follow docs/deploy.md with the Debian package, and check the Helm chart
+deploy-test: build-tested ## Follow docs/deploy.md with the Debian package and docs/withdraw.md, and check the Helm chart
 	@tools/setup deploy
+	$(MAKE) --jobs 2 --output-sync deploy-test-package deploy-test-withdrawal
+
+.PHONY: deploy-test-package deploy-test-withdrawal
+deploy-test-package:
 	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH python3 -B tools/deploy/test_page.py $(QUORATE) $(TOOLS)
 	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH $(TOOLS)/moto/bin/python -B tools/deploy/test_chart.py $(QUORATE)
+
+deploy-test-withdrawal:
+	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH $(TOOLS)/withdraw/bin/python -B tools/deploy/test_withdrawal.py $(QUORATE) $(TOOLS)
+	python3 -B tools/deploy/test_setup.py
 
 .PHONY: trace
 trace: build-tested ## Run four transactions with a real Jaeger, and check their traces
