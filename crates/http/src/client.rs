@@ -13,14 +13,15 @@ use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use quorate_crypto::pem;
 use rustls::version::TLS13;
-use rustls::{CertificateError, ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig};
 use tokio::time::timeout;
 
 use super::endpoint::Endpoint;
+use super::proxy::Routes;
+use super::trust::Trust;
 
 /// Some firewalls answer 403 to a request without a `User-Agent`.
 const AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
@@ -31,7 +32,7 @@ const MOST: usize = 8 << 20;
 /// An HTTP client that verifies the TLS certificates of servers. It follows no redirects.
 #[derive(Debug)]
 pub struct Http {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<HttpsConnector<Routes>, Full<Bytes>>,
     /// The setting that names the CA certificates, for error messages.
     setting: &'static str,
     patience: Duration,
@@ -83,26 +84,13 @@ impl Http {
         setting: &'static str,
         patience: Duration,
     ) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        match ca_path {
-            Some(path) => {
-                let bad = |why: String| format!("{setting}: {why}");
-                for ca in pem::certificates(path).map_err(|error| bad(error.to_string()))? {
-                    let added = roots.add(ca);
-                    added
-                        .map_err(|_| bad(format!("{} is not a CA certificate", path.display())))?;
-                }
-            }
-            // Those that cannot be read are missed when a server needs them.
-            None => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            }
-        }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let trust = Trust::load(ca_path, setting, &provider)?;
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(trust);
         let config = match own {
             None => config.with_no_client_auth(),
             Some(ClientCertificate { cert, key }) => {
@@ -122,7 +110,7 @@ impl Http {
             .with_tls_config(config)
             .https_or_http()
             .enable_http1()
-            .build();
+            .wrap_connector(Routes::new(|name| std::env::var(name).ok()));
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .build(connector);
@@ -241,6 +229,7 @@ fn tls_words(error: &rustls::Error, setting: &str) -> String {
         AlertReceived(rustls::AlertDescription::CertificateRequired) => {
             "it requires a TLS client certificate, and none was presented".into()
         }
+        rustls::Error::General(why) => why.clone(),
         _ => error.to_string(),
     }
 }

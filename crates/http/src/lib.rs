@@ -4,6 +4,9 @@
 
 mod client;
 mod endpoint;
+mod proxy;
+mod trust;
 
 pub use client::{Answer, ClientCertificate, Http};
 pub use endpoint::{BadEndpoint, Endpoint};
+pub use proxy::Routes;

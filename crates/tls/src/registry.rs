@@ -272,7 +272,7 @@ pub struct PeerInfo {
     pub remote_addr: SocketAddr,
     /// Whether this end dialled.
     pub outgoing: bool,
-    /// How the keys were agreed: "X25519MLKEM768" or "X25519".
+    /// How the keys were agreed: "X25519MLKEM768", "X25519" or "secp256r1".
     pub key_exchange: String,
     /// Ends the connection.
     pub cancel: CancellationToken,

@@ -22,6 +22,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
         kx_groups: vec![
             aws_lc_rs::kx_group::X25519MLKEM768,
             aws_lc_rs::kx_group::X25519,
+            // TLS 1.3 requires this group, and some clients may use only NIST curves.
+            aws_lc_rs::kx_group::SECP256R1,
         ],
         ..aws_lc_rs::default_provider()
     })

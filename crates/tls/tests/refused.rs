@@ -326,7 +326,7 @@ async fn without_http_2() {
 }
 
 #[tokio::test]
-async fn key_exchange_is_post_quantum_where_both_can_and_never_weaker_than_x25519() {
+async fn key_exchange_is_post_quantum_where_both_can_and_otherwise_x25519_or_p256() {
     let world = World::new(&["node1", "node2"]);
     let mut node1 = Node::start(world.material("node1")).await;
     let tls = world.material("node2").client();
@@ -337,17 +337,19 @@ async fn key_exchange_is_post_quantum_where_both_can_and_never_weaker_than_x2551
 
     let alice = world.issue("node1", PersonRole::Client, "alice");
     let mut client = Blunt::new(&world, Some(&alice));
-    client.groups = vec![aws_lc_rs::kx_group::X25519];
-    let tcp = TcpStream::connect(node1.addr).await.unwrap();
-    let name = ServerName::try_from("localhost").unwrap();
-    let stream = TlsConnector::from(Arc::new(client.config()))
-        .connect(name, tcp)
-        .await
-        .unwrap();
-    let group = stream.get_ref().1.negotiated_key_exchange_group().unwrap();
-    assert_eq!(format!("{:?}", group.name()), "X25519");
+    for offered in [aws_lc_rs::kx_group::X25519, aws_lc_rs::kx_group::SECP256R1] {
+        client.groups = vec![offered];
+        let tcp = TcpStream::connect(node1.addr).await.unwrap();
+        let name = ServerName::try_from("localhost").unwrap();
+        let stream = TlsConnector::from(Arc::new(client.config()))
+            .connect(name, tcp)
+            .await
+            .unwrap();
+        let group = stream.get_ref().1.negotiated_key_exchange_group().unwrap();
+        assert_eq!(group.name(), offered.name());
+    }
 
-    client.groups = vec![aws_lc_rs::kx_group::SECP256R1];
+    client.groups = vec![aws_lc_rs::kx_group::SECP384R1];
     client.knock(&node1).await;
     assert_eq!(node1.refusal().await.0, "protocol");
 }
