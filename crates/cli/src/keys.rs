@@ -27,7 +27,7 @@ pub(crate) struct KeyArgs {
     #[arg(long, value_name = "URI")]
     pkcs11: Option<String>,
 
-    /// The pkcs11: URI of the vote key, which is generated if it does not exist
+    /// The pkcs11: URI of the vote key, which is generated if it does not exist, or awskms:ARN
     #[arg(long, value_name = "URI")]
     vote_key_uri: Option<String>,
 
@@ -40,7 +40,8 @@ pub(crate) struct KeyArgs {
     #[arg(long, conflicts_with_all = ["pkcs11", "vote_key_uri", "node_key_uri"])]
     hybrid: bool,
 
-    /// The pkcs11: URI of the chain key, which is generated if it does not exist, or awskms:ARN
+    /// The pkcs11: URI of the chain key, which is generated if it does not exist, or awskms:ARN,
+    /// or azurekv:URL
     #[arg(long, value_name = "URI", conflicts_with_all = ["chain_key", "chain_password_file", "chain_signer"])]
     chain_key_uri: Option<String>,
 
@@ -167,6 +168,9 @@ impl KeyArgs {
         let files = NodeFiles::in_dir(dir, node_id);
         let vote = uri("--vote-key-uri", self.vote_key_uri.as_ref())?.or(in_token("vote")?);
         let node = uri("--node-key-uri", self.node_key_uri.as_ref())?;
+        if let Some(Err(why)) = node.as_ref().map(KeySource::check_for_node_key) {
+            return Err(Failure::usage(format!("--node-key-uri {why}")));
+        }
         Ok(TrusteeKeys {
             vote: vote.unwrap_or(KeySource::file(files.vote_key)),
             node: node.unwrap_or(KeySource::file(files.node_key)),

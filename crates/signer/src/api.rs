@@ -7,6 +7,9 @@ use quorate_crypto::{EthereumKey, SigningKey};
 use quorate_protocol::PublicKey;
 use quorate_protocol::evm::ChainAddress;
 
+/// The [`Signer::place`] of a key that was read from a file.
+pub const KEY_FILE: &str = "a key file";
+
 /// The algorithm of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Curve {
@@ -81,7 +84,7 @@ pub trait Signer: Send + Sync {
 #[async_trait]
 impl Signer for SigningKey {
     fn place(&self) -> String {
-        "a key file".into()
+        KEY_FILE.into()
     }
 
     async fn identity(&self) -> Result<Identity, SignError> {
@@ -96,7 +99,7 @@ impl Signer for SigningKey {
 #[async_trait]
 impl Signer for EthereumKey {
     fn place(&self) -> String {
-        "a key file".into()
+        KEY_FILE.into()
     }
 
     async fn identity(&self) -> Result<Identity, SignError> {

@@ -1,28 +1,35 @@
-//! Signs for an Ethereum address with an `ECC_SECG_P256K1` key in AWS KMS.
+//! Signs with a secp256k1 key or an Ed25519 key in AWS KMS.
 //!
 //! Only two calls of KMS are needed, so they use the node's own HTTP client instead of the AWS SDK.
 //! `reqsign` finds the credentials and signs the requests.
 
 mod context;
+mod credentials;
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::Request;
+use http::{Request, StatusCode};
 use quorate_http::{Endpoint, Http};
+use quorate_protocol::PublicKey;
 use quorate_protocol::evm::keccak;
-use reqsign_aws_v4::{Credential, DefaultCredentialProvider, RequestSigner};
+use quorate_protocol::wire::SignatureScheme;
+use reqsign_aws_v4::{Credential, RequestSigner};
 use reqsign_core::Env;
 use serde_json::{Value, json};
 
 use crate::SignError::{self, Unavailable, WrongKey};
-use crate::{Identity, Signer, ecdsa};
+use crate::{Curve, Identity, Signer, ecdsa};
+use credentials::Sources;
+
+/// The DER that precedes the 32 bytes of an Ed25519 public key (RFC 8410).
+const ED25519_PREFIX: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
 /// `awskms:` followed by the ARN of a key or an alias. An ARN fixes the account and the region, so
 /// the URI means the same key in a shell and in a service.
@@ -65,7 +72,9 @@ pub struct Kms {
     uri: KmsUri,
     endpoint: Endpoint,
     http: Arc<Http>,
-    requests: reqsign_core::Signer<Credential>,
+    curve: Curve,
+    /// This keeps its credentials until they expire, which those from a file never do.
+    requests: Mutex<reqsign_core::Signer<Credential>>,
 }
 
 impl Kms {
@@ -73,7 +82,7 @@ impl Kms {
     ///
     /// # Errors
     /// A description of the variable that is unusable.
-    pub fn new(uri: &KmsUri, env: impl Env) -> Result<Self, String> {
+    pub fn new(uri: &KmsUri, curve: Curve, env: impl Env) -> Result<Self, String> {
         let set = |name| env.var(name).filter(|value| !value.is_empty());
         let china = if uri.region.starts_with("cn-") {
             ".cn"
@@ -91,20 +100,34 @@ impl Kms {
         let http = Arc::new(Http::trusting(ca, "AWS_CA_BUNDLE", Duration::from_secs(4))?);
         let requests = reqsign_core::Signer::new(
             context::over(http.clone()).with_env(env),
-            DefaultCredentialProvider::new(),
+            Sources::new(),
             RequestSigner::new("kms", &uri.region),
         );
         Ok(Self {
             uri: uri.clone(),
             endpoint,
             http,
-            requests,
+            curve,
+            requests: Mutex::new(requests),
         })
     }
 
-    /// Calls an action for this key, and returns one Base64 field of the answer.
-    async fn call(&self, action: &str, mut body: Value, field: &str) -> Result<Vec<u8>, SignError> {
-        body["KeyId"] = self.uri.arn.clone().into();
+    fn requests(&self) -> MutexGuard<'_, reqsign_core::Signer<Credential>> {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn discard_credentials(&self) {
+        let mut requests = self.requests();
+        *requests = requests.clone().with_credential_provider(Sources::new());
+    }
+
+    /// After its first line, a complaint about a request repeats the session token.
+    fn first_line(&self, message: &str) -> String {
+        self.endpoint
+            .hide(message.lines().next().unwrap_or_default(), 400)
+    }
+
+    async fn send(&self, action: &str, body: &Value) -> Result<(StatusCode, Value), SignError> {
         let body = body.to_string();
         let request = Request::post(self.endpoint.uri())
             .header("content-type", "application/x-amz-json-1.1")
@@ -117,30 +140,36 @@ impl Kms {
         let (mut head, body) = request
             .map_err(|e| Unavailable(e.to_string()))?
             .into_parts();
-        self.requests.sign(&mut head, None).await.map_err(|error| {
-            Unavailable(format!(
-                "no AWS credentials were found in the environment, in ~/.aws, or in the role of \
-                 this pod, task or instance ({error})"
-            ))
-        })?;
+        let requests = self.requests().clone();
+        let signed = requests.sign(&mut head, None).await;
+        signed.map_err(|error| Unavailable(self.first_line(&error.to_string())))?;
         let answer = self
             .http
             .send(Request::from_parts(head, body))
             .await
             .map_err(Unavailable)?;
         let json: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        if answer.status.is_success() {
+        Ok((answer.status, json))
+    }
+
+    /// Calls an action for this key, and returns one Base64 field of the answer.
+    async fn call(&self, action: &str, mut body: Value, field: &str) -> Result<Vec<u8>, SignError> {
+        body["KeyId"] = self.uri.arn.clone().into();
+        let (mut status, mut json) = self.send(action, &body).await?;
+        // AWS refuses credentials under many names, and mostly with the status 400.
+        if status.is_client_error() && !json["__type"].to_string().contains("Throttling") {
+            self.discard_credentials();
+            (status, json) = self.send(action, &body).await?;
+        }
+        if status.is_success() {
             let bytes = json[field].as_str().and_then(|it| STANDARD.decode(it).ok());
             return bytes
                 .ok_or_else(|| Unavailable(format!("its answer to {action} has no {field}")));
         }
-        let kind = json["__type"].as_str().unwrap_or(answer.status.as_str());
+        let kind = json["__type"].as_str().unwrap_or(status.as_str());
         let message = json["message"].as_str().or(json["Message"].as_str());
-        // After its first line, a complaint about a request repeats the session token.
-        let message = message.and_then(|it| it.lines().next()).unwrap_or_default();
-        let why = self
-            .endpoint
-            .hide(&format!("kms:{action} failed with {kind}: {message}"), 400);
+        let message = message.unwrap_or_default();
+        let why = self.first_line(&format!("kms:{action} failed with {kind}: {message}"));
         Err(match kind.ends_with("NotFoundException") {
             true => WrongKey(why),
             false => Unavailable(why),
@@ -156,11 +185,36 @@ impl Signer for Kms {
 
     async fn identity(&self) -> Result<Identity, SignError> {
         let key = self.call("GetPublicKey", json!({}), "PublicKey").await?;
-        let address = ecdsa::address_in(&key).map(Identity::Address);
-        address.ok_or_else(|| WrongKey("the key spec must be ECC_SECG_P256K1".into()))
+        let ed25519 = |bytes: &[u8]| {
+            Identity::Key(PublicKey {
+                scheme: SignatureScheme::Ed25519,
+                bytes: bytes.into(),
+            })
+        };
+        let (identity, spec) = match self.curve {
+            Curve::Ed25519 => (
+                key.strip_prefix(ED25519_PREFIX)
+                    .filter(|it| it.len() == 32)
+                    .map(ed25519),
+                "ECC_NIST_EDWARDS25519",
+            ),
+            Curve::Secp256k1 => (
+                ecdsa::address_in(&key).map(Identity::Address),
+                "ECC_SECG_P256K1",
+            ),
+        };
+        identity.ok_or_else(|| WrongKey(format!("the key spec must be {spec}")))
     }
 
     async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        if self.curve == Curve::Ed25519 {
+            let question = json!({
+                "Message": STANDARD.encode(message),
+                "MessageType": "RAW",
+                "SigningAlgorithm": "ED25519_SHA_512",
+            });
+            return self.call("Sign", question, "Signature").await;
+        }
         // KMS takes any 32 bytes as the digest, although the algorithm's name says SHA-256.
         let question = json!({
             "Message": STANDARD.encode(keccak(&[message])),

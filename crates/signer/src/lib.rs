@@ -1,4 +1,4 @@
-//! Signs with keys that are in files, in PKCS#11 tokens, in AWS KMS or in a Web3Signer.
+//! Signs with keys that are in files, PKCS#11 tokens, AWS KMS, Azure Key Vault or a Web3Signer.
 //!
 //! Each of these places implements [`Signer`], and a [`KeySource`] says which one to open. Other
 //! crates sign through [`StatementKey`] and [`AccountKey`]. Those types verify every signature,
@@ -9,6 +9,7 @@
 )]
 
 mod api;
+mod azure;
 mod ecdsa;
 mod key;
 mod kms;
@@ -16,7 +17,8 @@ mod pkcs11;
 mod source;
 mod web3signer;
 
-pub use api::{Curve, Identity, SignError, Signer};
+pub use api::{Curve, Identity, KEY_FILE, SignError, Signer};
+pub use azure::{AzureLogin, KeyVault, VaultUri};
 pub use key::{AccountKey, Condition, Key, StatementKey};
 pub use kms::{Kms, KmsUri};
 pub use pkcs11::{Token, TokenUri};

@@ -5,6 +5,7 @@
 //! key again, because object handles die with their session.
 
 mod login;
+mod module;
 mod session;
 mod uri;
 
@@ -18,6 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::key::AT_ONCE;
 use crate::{Curve, Identity, SignError, Signer};
+use module::{Generation, Module};
 use session::KeySession;
 pub use uri::TokenUri;
 
@@ -46,7 +48,8 @@ struct Worker {
     uri: TokenUri,
     curve: Curve,
     state: Option<PathBuf>,
-    session: Option<KeySession>,
+    module: Option<Arc<Module>>,
+    session: Option<(KeySession, Generation)>,
 }
 
 impl Worker {
@@ -55,6 +58,19 @@ impl Worker {
         while let Some(job) = next() {
             job(&mut self);
         }
+        if let Some(module) = self.module.take() {
+            let generation = module.enter();
+            drop(self.take_session(&generation));
+        }
+    }
+
+    fn take_session(&mut self, current: &Generation) -> Option<KeySession> {
+        let (session, generation) = self.session.take()?;
+        if Arc::ptr_eq(&generation, current) {
+            return Some(session);
+        }
+        session.abandon();
+        None
     }
 
     /// Tokens close idle sessions, so a failure in an old session is repeated in a new one.
@@ -62,13 +78,31 @@ impl Worker {
         &mut self,
         work: impl Fn(&mut KeySession) -> Result<T, SignError>,
     ) -> Result<T, SignError> {
-        if let Some(Ok(done)) = self.session.as_mut().map(&work) {
+        let module = self
+            .module
+            .clone()
+            .map_or_else(|| Module::load(&self.uri.module), Ok)?;
+        self.module = Some(module.clone());
+        let generation = module.enter();
+        if let Some(mut session) = self.take_session(&generation)
+            && let Ok(done) = work(&mut session)
+        {
+            self.session = Some((session, Arc::clone(&generation)));
             return Ok(done);
         }
-        self.session = None;
-        let mut session = KeySession::open(&self.uri, self.curve, self.state.as_deref())?;
+        let state = self.state.as_deref();
+        // A node only signs. Commands, which have no state directory, may also generate keys.
+        let opened = match login::open(&module.library, &self.uri, state.is_none()) {
+            Ok(opened) => opened,
+            Err(error) => {
+                drop(generation);
+                module.restart()?;
+                return Err(error);
+            }
+        };
+        let mut session = KeySession::new(opened, &self.uri, self.curve, state)?;
         let done = work(&mut session)?;
-        self.session = Some(session);
+        self.session = Some((session, Arc::clone(&generation)));
         Ok(done)
     }
 }
@@ -99,6 +133,7 @@ impl Token {
                 uri: uri.clone(),
                 curve,
                 state: state.map(Path::to_owned),
+                module: None,
                 session: None,
             };
             let (queue, alive) = (queue.clone(), alive.clone());

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use quorate_crypto::{EthereumKey, EthereumKeyError, KeyError, SigningKey};
 use quorate_protocol::PublicKey;
 use quorate_protocol::evm::ChainAddress;
+use reqsign_core::OsEnv;
 
 use crate::key::answer_of;
 use crate::web3signer::Web3Signer;
 use crate::{
-    AccountKey, Curve, Identity, Kms, KmsUri, SignError, Signer, StatementKey, Token, TokenUri,
-    Web3SignerAt,
+    AccountKey, Curve, Identity, KeyVault, Kms, KmsUri, SignError, Signer, StatementKey, Token,
+    TokenUri, VaultUri, Web3SignerAt,
 };
 
 /// The name of a key in hardware. It contains no secret.
@@ -23,13 +24,17 @@ pub enum KeyUri {
     Token(Box<TokenUri>),
     /// `awskms:…`
     Kms(KmsUri),
+    /// `azurekv:…`
+    Vault(Box<VaultUri>),
 }
 
 impl KeyUri {
     /// Whether a text is meant as a key's URI, even if it is not a valid one.
     pub fn is_meant(text: &str) -> bool {
         let text = text.trim_start().to_ascii_lowercase();
-        text.starts_with("pkcs11:") || text.starts_with("awskms:")
+        ["pkcs11:", "awskms:", "azurekv:"]
+            .iter()
+            .any(|it| text.starts_with(it))
     }
 }
 
@@ -41,7 +46,8 @@ impl FromStr for KeyUri {
         match text.trim() {
             text if text.starts_with("pkcs11:") => Ok(Self::Token(Box::new(text.parse()?))),
             text if text.starts_with("awskms:") => Ok(Self::Kms(text.parse()?)),
-            _ => Err("a key's URI must begin with pkcs11: or awskms:".into()),
+            text if text.starts_with("azurekv:") => Ok(Self::Vault(Box::new(text.parse()?))),
+            _ => Err("a key's URI must begin with pkcs11:, awskms: or azurekv:".into()),
         }
     }
 }
@@ -51,6 +57,7 @@ impl fmt::Display for KeyUri {
         match self {
             Self::Token(uri) => uri.fmt(f),
             Self::Kms(uri) => uri.fmt(f),
+            Self::Vault(uri) => uri.fmt(f),
         }
     }
 }
@@ -65,7 +72,7 @@ pub enum KeySource {
         /// For an Ethereum keystore, the file with its password.
         password: Option<PathBuf>,
     },
-    /// In a PKCS#11 token or in AWS KMS.
+    /// In a PKCS#11 token, in AWS KMS or in Azure Key Vault.
     Uri(KeyUri),
     /// In a Web3Signer.
     Web3Signer(Box<Web3SignerAt>),
@@ -90,8 +97,8 @@ pub enum OpenError {
 
 fn wrong_curve() -> OpenError {
     OpenError::Settings(
-        "a vote key or a node key must be an Ed25519 key in a file or a PKCS#11 token, and a \
-         chain key or a gas wallet must be a secp256k1 key"
+        "a vote key or a node key must be an Ed25519 key, which Azure Key Vault and Web3Signer do \
+         not offer, and a chain key or a gas wallet must be a secp256k1 key"
             .into(),
     )
 }
@@ -121,6 +128,20 @@ impl KeySource {
         }
     }
 
+    /// Checks that this place can hold a node key.
+    ///
+    /// # Errors
+    /// The reason, which continues a sentence that begins with the name of the setting.
+    pub fn check_for_node_key(&self) -> Result<(), &'static str> {
+        match self {
+            Self::File { .. } | Self::Uri(KeyUri::Token(_)) => Ok(()),
+            _ => Err(
+                "must be a pkcs11: URI. The node key signs up to 16 KiB with Ed25519, but \
+                 AWS KMS accepts only 4 KiB, and Azure Key Vault has no Ed25519",
+            ),
+        }
+    }
+
     fn signer(
         &self,
         curve: Curve,
@@ -135,9 +156,12 @@ impl KeySource {
             (Self::Uri(KeyUri::Token(uri)), _) => {
                 Arc::new(Token::new(uri, curve, state).map_err(OpenError::Settings)?)
             }
-            (_, Curve::Ed25519) => return Err(wrong_curve()),
             (Self::Uri(KeyUri::Kms(uri)), _) => {
-                Arc::new(Kms::new(uri, reqsign_core::OsEnv).map_err(OpenError::Settings)?)
+                Arc::new(Kms::new(uri, curve, OsEnv).map_err(OpenError::Settings)?)
+            }
+            (_, Curve::Ed25519) => return Err(wrong_curve()),
+            (Self::Uri(KeyUri::Vault(uri)), _) => {
+                Arc::new(KeyVault::new(uri, OsEnv).map_err(OpenError::Settings)?)
             }
             (Self::Web3Signer(at), _) => {
                 Arc::new(Web3Signer::new(at, address).map_err(OpenError::Settings)?)
@@ -219,7 +243,7 @@ impl KeySource {
     }
 
     /// Generates the key in its file or its token, unless it exists there. Returns whether it is
-    /// new. Keys in AWS KMS and Web3Signer are created with those services' own tools.
+    /// new. Keys in a service are created with that service's own tools.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -234,7 +258,9 @@ impl KeySource {
                 let token = Token::new(uri, curve, None).map_err(OpenError::Settings)?;
                 return Ok(answer_of(&token, token.generate_if_missing()).await?);
             }
-            (Self::Uri(KeyUri::Kms(_)) | Self::Web3Signer(_), _) => return Ok(false),
+            (Self::Uri(KeyUri::Kms(_) | KeyUri::Vault(_)) | Self::Web3Signer(_), _) => {
+                return Ok(false);
+            }
         }
         Ok(true)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_signer::{AccountKey, Identity, Kms, SignError, Signer as _};
+use quorate_signer::{AccountKey, Curve, Identity, Kms, SignError, Signer as _};
 use quorate_testkit::servers::Moto;
 use reqsign_core::StaticEnv;
 
@@ -16,7 +16,14 @@ async fn kms_passes_the_suite_and_finds_credentials_in_the_usual_places() {
         envs: moto.env().into_iter().collect(),
     };
     let open = |key, env: &StaticEnv| {
-        Arc::new(Kms::new(&moto.uri(key).parse().unwrap(), env.clone()).unwrap())
+        Arc::new(
+            Kms::new(
+                &moto.uri(key).parse().unwrap(),
+                Curve::Secp256k1,
+                env.clone(),
+            )
+            .unwrap(),
+        )
     };
     let Identity::Address(address) = open("chain", &env).identity().await.unwrap() else {
         panic!()
@@ -29,6 +36,14 @@ async fn kms_passes_the_suite_and_finds_credentials_in_the_usual_places() {
         open("p256", &env).identity().await,
         Err(SignError::WrongKey(_))
     ));
+
+    let as_vote_key = Kms::new(
+        &moto.uri("chain").parse().unwrap(),
+        Curve::Ed25519,
+        env.clone(),
+    );
+    let wrong = SignError::WrongKey("the key spec must be ECC_NIST_EDWARDS25519".into());
+    assert_eq!(as_vote_key.unwrap().identity().await, Err(wrong));
 
     let secret = env
         .envs

@@ -1,6 +1,9 @@
 //! Runs one suite on every kind of signer, and tests what is particular to each.
 
+mod clouds;
+mod https;
 mod kms;
+mod services;
 mod suite;
 mod token;
 mod waiting;

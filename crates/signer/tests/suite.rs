@@ -8,8 +8,8 @@ use quorate_protocol::{Domain, Verifier as _};
 use quorate_signer::{AccountKey, Condition, SignError, StatementKey};
 
 /// So many that a signer which does not normalise s returns a high one.
-fn messages() -> impl Iterator<Item = Vec<u8>> {
-    (0..32).chain([MAX_STATEMENT_LEN]).map(|len| vec![7; len])
+fn messages(longest: usize) -> impl Iterator<Item = Vec<u8>> {
+    (0..32).chain([longest]).map(|len| vec![7; len])
 }
 
 pub(crate) fn stranger() -> EthereumKey {
@@ -17,8 +17,12 @@ pub(crate) fn stranger() -> EthereumKey {
 }
 
 pub(crate) async fn statements(key: &StatementKey) {
+    statements_up_to(key, MAX_STATEMENT_LEN).await;
+}
+
+pub(crate) async fn statements_up_to(key: &StatementKey, longest: usize) {
     assert_eq!(key.key().check().await, Ok(()));
-    join_all(messages().map(async |it| {
+    join_all(messages(longest).map(async |it| {
         let signature = key.sign(&Ed25519Verifier, Domain::Vote, &it).await.unwrap();
         let is_valid = |domain| Ed25519Verifier.verify(key.public_key(), domain, &it, &signature);
         assert!(is_valid(Domain::Vote) && !is_valid(Domain::Decision));
@@ -28,7 +32,7 @@ pub(crate) async fn statements(key: &StatementKey) {
 
 pub(crate) async fn payments(key: &AccountKey) {
     assert_eq!(key.key().check().await, Ok(()));
-    join_all(messages().map(async |it| {
+    join_all(messages(MAX_STATEMENT_LEN).map(async |it| {
         assert_eq!(
             signer_of(&it, &key.sign(&it).await.unwrap()),
             Some(key.address())

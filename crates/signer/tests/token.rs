@@ -120,6 +120,56 @@ async fn many_keys_and_threads_try_a_wrong_pin_once() {
     assert_eq!(hsm.wrong_pins(), 1);
 }
 
+#[tokio::test]
+async fn a_token_that_differs_from_softhsm_generates_and_signs() {
+    let Some(hsm) = in_own_process("differs_from_softhsm") else {
+        return;
+    };
+    let mut cc = Command::new("cc");
+    cc.args(["-Wall", "-Werror", "-shared", "-fPIC", "-o", "vendors.so"])
+        .arg(format!("-DDIR={:?}", hsm.0));
+    cc.args([
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vendors.c"),
+        "-ldl",
+    ]);
+    assert!(cc.current_dir(&hsm.0).status().unwrap().success());
+    let source = KeySource::Uri(
+        hsm.uri("vote")
+            .replace("module.so", "vendors.so")
+            .parse()
+            .unwrap(),
+    );
+    assert!(source.generate_if_missing(Curve::Ed25519).await.unwrap());
+    let public = source
+        .find_statement_key()
+        .await
+        .unwrap()
+        .public_key()
+        .clone();
+    // Each start logs in again, because the sessions of the previous start are closed.
+    let start = async |state: &str, faults: &[&str]| {
+        for fault in faults {
+            std::fs::write(hsm.0.join(fault), "").unwrap();
+        }
+        let key = source.statement_key(&public, &hsm.0.join(state)).unwrap();
+        key.key().check().await.map_err(|why| why.to_string())
+    };
+    assert_eq!(start("a", &["throttled"]).await, Ok(()));
+    assert!(!hsm.0.join("throttled").exists());
+    let why = start("a", &["throttled", "throttled-again"])
+        .await
+        .unwrap_err();
+    assert!(
+        why.contains("FunctionFailed") && why.contains("pin-refused-"),
+        "{why}"
+    );
+    assert_eq!(start("a", &[]).await, Err(why));
+
+    hsm.write_pin("wrong-S3CRET");
+    assert!(start("b", &[]).await.is_err());
+    assert_eq!(hsm.wrong_pins(), 1);
+}
+
 #[test]
 fn a_bad_uri_is_explained_without_being_repeated() {
     for (uri, why) in [
@@ -146,6 +196,16 @@ fn a_bad_uri_is_explained_without_being_repeated() {
         ),
         ("awskms:alias/S3CRET", "ARN"),
         ("awskms:arn:aws:kms:example.org/:1:key/S3CRET", "ARN"),
+        ("azurekv:https://v.vault.azure.net/keys/S3CRET", "version"),
+        (
+            "azurekv:https://me:S3CRET@v.vault.azure.net/keys/k/1",
+            "identifier",
+        ),
+        (
+            "azurekv:http+insecure://v.vault.azure.net/keys/k/1",
+            "https://",
+        ),
+        ("azurekv:https://v.vault.azure.net.test/keys/k/1", "domains"),
         ("S3CRET", "must begin with"),
     ] {
         let error = uri.parse::<KeyUri>().unwrap_err();

@@ -25,7 +25,7 @@ fn own() -> EthereumKey {
     EthereumKey::from_bytes(&[1; 32]).unwrap()
 }
 
-struct Tls(TcpListener, TlsAcceptor);
+pub(crate) struct Tls(pub(crate) TcpListener, pub(crate) TlsAcceptor);
 
 impl axum::serve::Listener for Tls {
     type Io = TlsStream<TcpStream>;

@@ -33,8 +33,8 @@ pub(crate) struct KeygenArgs {
     #[arg(short, long, value_name = "FILE", required_unless_present = "uri")]
     output: Option<PathBuf>,
 
-    /// Generate the key in a PKCS#11 token instead. For a key that exists there or in AWS KMS, only
-    /// show its public key or address
+    /// Generate the key in a PKCS#11 token instead. For a key that exists there, in AWS KMS or in
+    /// Azure Key Vault, only show its public key or address
     #[arg(long, value_name = "URI", conflicts_with_all = ["output", "password_file"])]
     uri: Option<String>,
 

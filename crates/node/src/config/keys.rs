@@ -22,6 +22,9 @@ pub struct KeysSection {
 impl Reader {
     pub(super) fn keys(&self) -> Result<KeysSection, ConfigError> {
         let node = self.file_or_uri("keys", ["node_key_path", "node_key_uri"])?;
+        if let Some(Err(why)) = node.as_ref().map(KeySource::check_for_node_key) {
+            self.take::<()>("keys", "node_key_uri", |_| Err(why.to_owned()))?;
+        }
         let chain = [
             "chain_key_path",
             "chain_key_uri",

@@ -1,15 +1,14 @@
-//! Opens a session and logs in, with at most one attempt for a wrong PIN.
+//! Opens a session and logs in, without repeating a PIN that the token has called wrong.
 //!
 //! Tokens lock or erase themselves after a few wrong PINs, and a service manager restarts a node
 //! many times a minute. So a marker file is made durable before each login, and removed only when
 //! the token has not counted a wrong PIN. While the marker exists, no login is tried.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::path::Path;
+use std::time::Duration;
 
-use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, SessionState, UserType};
 use cryptoki::slot::{Slot, TokenInfo};
@@ -18,24 +17,18 @@ use quorate_crypto::file;
 use super::TokenUri;
 use crate::SignError::{self, Unavailable};
 
-/// A process initialises each module once, and never unloads it.
-static MODULES: Mutex<BTreeMap<PathBuf, Pkcs11>> = Mutex::new(BTreeMap::new());
+/// How long to wait before the second and last login at a token that may be throttling.
+const THROTTLED: Duration = Duration::from_secs(2);
 
 const MARKER: &str = "A login to a PKCS#11 token failed or was interrupted. Quorate does not try \
      again while this file exists.\nCorrect the PIN first, because the token may lock itself.\n";
 
-fn module(path: &Path) -> Result<Pkcs11, SignError> {
-    let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(module) = modules.get(path) {
-        return Ok(module.clone());
-    }
-    let module = Pkcs11::new(path)?;
-    match module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
-        // Two paths can lead to one library.
-        Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {}
-        Err(error) => return Err(error.into()),
-    }
-    Ok(modules.entry(path.to_owned()).or_insert(module).clone())
+/// A session that may not be logged in yet.
+pub(super) struct Opened<'a> {
+    module: &'a Pkcs11,
+    slot: Slot,
+    token: TokenInfo,
+    session: Session,
 }
 
 /// Finds the one token that the URI names. A PIN must never be sent to another token.
@@ -57,14 +50,39 @@ fn token(module: &Pkcs11, uri: &TokenUri) -> Result<(Slot, TokenInfo), SignError
     }
 }
 
-pub(super) fn log_in(uri: &TokenUri, state: Option<&Path>) -> Result<Session, SignError> {
-    let module = module(&uri.module)?;
-    let (slot, token) = token(&module, uri)?;
-    // A node only signs. Commands, which have no state directory, may also generate keys.
-    let session = match state.is_some() || token.write_protected() {
-        true => module.open_ro_session(slot)?,
-        false => module.open_rw_session(slot)?,
+pub(super) fn open<'a>(
+    module: &'a Pkcs11,
+    uri: &TokenUri,
+    writes: bool,
+) -> Result<Opened<'a>, SignError> {
+    let (slot, token) = token(module, uri)?;
+    let session = match (token.write_protected(), writes) {
+        (true, _) => module.open_ro_session(slot)?,
+        (false, true) => module.open_rw_session(slot)?,
+        // Some versions of CloudHSM have no read-only sessions.
+        (false, false) => module
+            .open_ro_session(slot)
+            .or_else(|_| module.open_rw_session(slot))?,
     };
+    Ok(Opened {
+        module,
+        slot,
+        token,
+        session,
+    })
+}
+
+pub(super) fn log_in(
+    opened: Opened<'_>,
+    uri: &TokenUri,
+    state: Option<&Path>,
+) -> Result<Session, SignError> {
+    let Opened {
+        module,
+        slot,
+        token,
+        session,
+    } = opened;
     // Other threads and `quorate doctor` must see the result of this attempt before their own.
     let dir = state.map(lock).transpose()?;
     let now = session.get_session_info()?.session_state();
@@ -94,16 +112,37 @@ pub(super) fn log_in(uri: &TokenUri, state: Option<&Path>) -> Result<Session, Si
     let pin = uri.pin().map_err(Unavailable)?;
     if let Some(marker) = &marker {
         if marker.exists() {
-            return Err(refused(
+            let text = fs::read_to_string(marker).unwrap_or_default();
+            let why = text.strip_prefix(MARKER).and_then(|it| it.lines().next());
+            return Err(refused(why.unwrap_or(
                 "the token refused the PIN earlier, or that login was interrupted",
-            ));
+            )));
         }
         file::write_new(marker, MARKER.as_bytes(), file::PUBLIC).map_err(unrecorded)?;
     }
-    let result = match session.login(UserType::User, Some(&pin)) {
+    let mut result = session.login(UserType::User, Some(&pin));
+    // CloudHSM throttles with this code, but other modules use it for a wrong PIN.
+    if matches!(result, Err(Error::Pkcs11(RvError::FunctionFailed, _))) {
+        std::thread::sleep(THROTTLED);
+        if module
+            .get_token_info(slot)
+            .is_ok_and(|it| !has_counted_a_wrong_pin(&it))
+        {
+            result = session.login(UserType::User, Some(&pin));
+        }
+    }
+    let result = match result {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
         Err(Error::Pkcs11(code, _)) if !is_outage(code) => {
-            return Err(refused(&format!("the token refused the PIN ({code:?})")));
+            let why = match code {
+                RvError::PinIncorrect => format!("the token refused the PIN ({code:?})"),
+                _ => format!("C_Login failed with {code:?}, which may mean a wrong PIN"),
+            };
+            if let Some(marker) = &marker {
+                // The marker prevents further logins even if the reason cannot be added.
+                let _ = fs::write(marker, format!("{MARKER}{why}\n"));
+            }
+            return Err(refused(&why));
         }
         Err(error) => Err(error.into()),
     };
@@ -113,6 +152,10 @@ pub(super) fn log_in(uri: &TokenUri, state: Option<&Path>) -> Result<Session, Si
             .map_err(unrecorded)?;
     }
     result
+}
+
+fn has_counted_a_wrong_pin(token: &TokenInfo) -> bool {
+    token.user_pin_count_low() || token.user_pin_final_try() || token.user_pin_locked()
 }
 
 /// Whether the login did not reach the token. Any other error counts as a wrong PIN, because

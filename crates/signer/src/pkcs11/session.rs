@@ -11,13 +11,18 @@ use quorate_protocol::evm::keccak;
 use quorate_protocol::wire::SignatureScheme;
 
 use super::TokenUri;
-use super::login::log_in;
+use super::login::{Opened, log_in};
 use crate::SignError::{self, WrongKey};
 use crate::{Curve, Identity, ecdsa};
 
 /// The DER of the object identifiers 1.3.101.112 and 1.3.132.0.10.
 const ED25519: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x70];
 const SECP256K1: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
+
+/// Luna knows Ed25519 by its older identifier, 1.3.6.1.4.1.11591.15.1.
+const OLD_ED25519: &[u8] = &[
+    0x06, 0x09, 0x2b, 0x06, 0x01, 0x04, 0x01, 0xda, 0x47, 0x0f, 0x01,
+];
 
 pub(super) struct KeySession {
     session: Session,
@@ -28,7 +33,8 @@ pub(super) struct KeySession {
 }
 
 impl KeySession {
-    pub(super) fn open(
+    pub(super) fn new(
+        opened: Opened<'_>,
         uri: &TokenUri,
         curve: Curve,
         state: Option<&Path>,
@@ -42,11 +48,17 @@ impl KeySession {
             ));
         }
         Ok(Self {
-            session: log_in(uri, state)?,
+            session: log_in(opened, uri, state)?,
             curve,
             names,
             private: None,
         })
+    }
+
+    /// Gives up a session that `C_Finalize` has ended. Closing it could close a newer session that
+    /// has the same handle.
+    pub(super) fn abandon(self) {
+        std::mem::forget(self.session);
     }
 
     fn named(&self, more: &[Attribute]) -> Vec<Attribute> {
@@ -99,10 +111,17 @@ impl KeySession {
         if !self.session.find_objects(&self.names)?.is_empty() {
             return Ok(false);
         }
-        let (mechanism, curve) = match self.curve {
-            Curve::Ed25519 => (Mechanism::EccEdwardsKeyPairGen, ED25519),
-            Curve::Secp256k1 => (Mechanism::EccKeyPairGen, SECP256K1),
-        };
+        let edwards = |curve| self.generate(&Mechanism::EccEdwardsKeyPairGen, curve);
+        match self.curve {
+            Curve::Ed25519 => {
+                edwards(ED25519).or_else(|first| edwards(OLD_ED25519).or(Err(first)))?
+            }
+            Curve::Secp256k1 => self.generate(&Mechanism::EccKeyPairGen, SECP256K1)?,
+        }
+        Ok(true)
+    }
+
+    fn generate(&self, mechanism: &Mechanism<'_>, curve: &[u8]) -> Result<(), SignError> {
         let public = [
             Attribute::Token(true),
             Attribute::Verify(true),
@@ -116,8 +135,8 @@ impl KeySession {
             Attribute::Extractable(false),
         ];
         self.session
-            .generate_key_pair(&mechanism, &self.named(&public), &self.named(&private))?;
-        Ok(true)
+            .generate_key_pair(mechanism, &self.named(&public), &self.named(&private))?;
+        Ok(())
     }
 }
 
