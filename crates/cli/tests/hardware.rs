@@ -1,4 +1,7 @@
-//! Tests real nodes whose keys are in SoftHSM and in moto's KMS, also while those fail.
+//! Tests real nodes whose keys are in SoftHSM and in imitated clouds, also while those fail.
+
+#[path = "../../signer/tests/clouds/mod.rs"]
+mod clouds;
 
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, Certificates, Moto, SoftHsm, TokenFault,
@@ -6,6 +9,7 @@ use quorate_testkit::servers::{
 
 use crate::common::trustee::{CONFIG, Trustee, finish};
 use crate::common::{signal, until};
+use clouds::{Clouds, VOTE_KEY};
 
 const READY: &str = "\"ready\":true";
 
@@ -122,6 +126,99 @@ fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     for tx_id in ["first", "second"] {
         alice.until(&format!("status {tx_id}"), "transaction 0x");
     }
+}
+
+/// The level that `doctor --config` gives to a key, and what it has found.
+fn doctor_on(trustee: &Trustee, key: &str) -> String {
+    let report = trustee
+        .try_run(&format!("doctor --config {CONFIG} --verbose"))
+        .stdout;
+    let lines = report
+        .lines()
+        .filter(|it| it.contains(&format!("signer: {key}")));
+    let [line] = Vec::from_iter(lines)[..] else {
+        panic!("{report}")
+    };
+    line.to_owned()
+}
+
+#[test]
+fn keys_in_key_vault_and_a_vote_key_in_kms_pay_and_doctor_asks_the_running_node() {
+    let anvil = Anvil::start(&AnvilOptions {
+        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    });
+    let (clouds, mut me, url) = (Clouds::start(), Trustee::new("me"), anvil.endpoint());
+    me.home.env.extend(clouds.env());
+    me.run(&format!(
+        "setup invite --cluster club --trustees me -t 1 --chain-id 31337 --rpc-url {url}"
+    ));
+    let [chain, gas] = ["chain", "gas"].map(|it| clouds.vault_key(it));
+    me.join(&me, &format!("--rpc-url {url} --vote-key-uri {VOTE_KEY} --chain-key-uri {chain} --wallet-key-uri {gas}"));
+    let accepted = finish(std::slice::from_ref(&me)).remove(0);
+    for name in ["gas_wallet", "account"] {
+        let address = accepted[name].as_str().expect("text").parse();
+        anvil.set_balance(address.expect("an address"), 10_u128.pow(19));
+    }
+    me.run(&format!("safe create --config {CONFIG}"));
+    for words in [
+        format!("certs request --cluster c --node-id n --node-key-uri {VOTE_KEY}"),
+        format!(
+            "config check --config {CONFIG} --set keys.node_key_path= --set keys.node_key_uri={VOTE_KEY}"
+        ),
+    ] {
+        assert!(me.try_run(&words).expect(2).stderr.contains("16 KiB"));
+    }
+
+    // AWS refuses the node's credentials, and accepts those of the operator's shell.
+    clouds.write("refused", "first");
+    let _node = me.start();
+    me.home
+        .env
+        .push(("AWS_ACCESS_KEY_ID".into(), "shell".into()));
+    me.until_ready_says("UnrecognizedClientException");
+    me.until("doctor", "UnrecognizedClientException");
+    let expect = |me: &Trustee, level: &str, words: &str| {
+        let line = doctor_on(me, "the vote key");
+        assert!(line.starts_with(level) && line.contains(words), "{line}");
+    };
+    expect(&me, "bad", "the running node cannot sign");
+    me.home
+        .env
+        .push(("QUORATE_NODE_HEALTH_ADDR".into(), "none".into()));
+    expect(&me, "warn", "cannot be asked");
+    me.home.env.pop();
+    clouds.write("refused", "shell");
+    me.until_ready_says(READY);
+    expect(&me, "warn", "fails for this command");
+    clouds.write("refused", "");
+    expect(&me, "good", "also for the running node");
+
+    let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+    confirm(
+        std::slice::from_ref(&me),
+        "first",
+        &format!("--call {payee} --amount 5wei"),
+    );
+    assert_eq!(anvil.balance(payee.parse().expect("an address")), 5);
+}
+
+#[test]
+fn a_node_finds_a_token_that_arrives_after_its_start() {
+    let (me, hsm) = with_token("me");
+    me.run("setup invite --cluster club --trustees me -t 1 --chain-id none");
+    me.join(&me, &all_keys_in(&hsm));
+    let all = [me];
+    finish(&all);
+    let [tokens, away] = ["tokens", "away"].map(|it| hsm.0.join(it));
+    std::fs::rename(&tokens, &away).expect("the token");
+    std::fs::create_dir(&tokens).expect("an empty directory");
+    let _node = all[0].start();
+    all[0].until_ready_says("the token is not present");
+    std::fs::rename(&away, &tokens).expect("the token");
+    all[0].until_ready_says(READY);
+    confirm(&all, "late", "--value 1");
 }
 
 #[test]

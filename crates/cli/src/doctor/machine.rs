@@ -10,7 +10,6 @@ use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_node::offline::audit::{look_at_log, open_record};
-use quorate_node::run::keys::open_keys;
 use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::configured_rules;
 use quorate_protocol::Rules;
@@ -19,7 +18,7 @@ use quorate_tls::pki::{self, CertFacts, Verify};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
 use tokio::net::TcpStream;
 
-use super::{Findings, expiry};
+use super::{Findings, expiry, signers};
 use crate::output::clock_ms;
 
 /// How long to wait for a port, a store or a peer to answer.
@@ -62,11 +61,13 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
             );
         }
     }
-    if let Some(rules) = &usable {
-        signers(&config, rules, findings).await;
-    }
     data_dir(&config, findings);
     let runs = ports(&config, findings).await;
+    let running = match runs {
+        true => Some(signers::ask(&config, config.node.health_addr.map(reachable)).await),
+        false => None,
+    };
+    signers::examine(&config, usable.as_deref(), running, findings).await;
     stores(&config, findings).await;
     peers(&config, findings).await;
     if !runs {
@@ -158,25 +159,6 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     ];
     for path in others.into_iter().flatten() {
         secret(path, findings);
-    }
-}
-
-/// Has each key make a test signature. A PIN that the token has refused is not tried again.
-async fn signers(config: &Config, rules: &Rules, findings: &mut Findings) {
-    // The rehearsal has reported keys that cannot be opened.
-    let Ok(keys) = open_keys(config, rules) else {
-        return;
-    };
-    for (name, checked) in keys.check().await {
-        match checked {
-            Ok(place) => findings.good("signer", name, format!("signs in {place}")),
-            Err(why) => findings.bad(
-                "signer",
-                (name, why),
-                "repair the signer or the access to it. Run this command with the user and the \
-                 environment of the node, because a signer's credentials may depend on them",
-            ),
-        }
     }
 }
 

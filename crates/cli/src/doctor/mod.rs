@@ -4,6 +4,7 @@
 
 pub(crate) mod machine;
 pub(crate) mod nodes;
+mod signers;
 
 use serde_json::json;
 

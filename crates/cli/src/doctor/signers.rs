@@ -1,0 +1,110 @@
+//! Checks a node's signers for `quorate doctor --config`.
+//!
+//! A test signature by this command does not show that the node can sign, because a service has its
+//! own environment, sandbox and sessions. So a running node is asked what it has observed.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use quorate_http::{Endpoint, Http};
+use quorate_node::Config;
+use quorate_node::run::keys::open_keys;
+use quorate_protocol::Rules;
+use quorate_signer::{KEY_FILE, SignError};
+use serde_json::Value;
+
+use super::Findings;
+
+/// The keys that fail in a running node, each with its reason, or why the node cannot be asked.
+pub(super) type Observed = Result<Vec<(String, String)>, String>;
+
+/// Reads `/ready` of the running node.
+pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed {
+    let address = health.ok_or("node.health_addr is none")?;
+    let url = format!("http+insecure://{address}/ready").parse::<Endpoint>();
+    let url = url.map_err(|error| error.to_string())?;
+    let http = Http::trusting(None, "node.health_addr", Duration::from_secs(5))?;
+    let answer = http
+        .get(&url, url.uri())
+        .await
+        .map_err(|why| format!("{address}: {why}"))?;
+    let ready: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    if ready["node_id"] != config.node.node_id.as_str() {
+        return Err(format!("another program answers at {address}"));
+    }
+    let causes = ready["causes"].as_array().cloned().unwrap_or_default();
+    if causes.is_empty() && ready["ready"] != true {
+        return Err("it has not finished its first health check".into());
+    }
+    let failing = causes
+        .iter()
+        .filter(|it| it["cause"] == "signer_unavailable");
+    let failing = failing.filter_map(|it| it["detail"].as_str()?.split_once(": "));
+    Ok(failing
+        .map(|(key, why)| (key.to_owned(), why.to_owned()))
+        .collect())
+}
+
+/// Reports what a running node has observed. Each key also makes a test signature here, because the
+/// configuration may have changed since the node started. A refused PIN is not tried again.
+pub(super) async fn examine(
+    config: &Config,
+    rules: Option<&Rules>,
+    running: Option<Observed>,
+    findings: &mut Findings,
+) {
+    let failing = running.clone().and_then(Result::ok).unwrap_or_default();
+    for (name, why) in &failing {
+        findings.bad(
+            "signer",
+            (name, format!("the running node cannot sign: {why}")),
+            "repair the signer, or the node's access to it. A service has its own environment and \
+             sandbox, which docs/keys.md describes",
+        );
+    }
+    // The rehearsal has reported keys that cannot be opened.
+    let Some(keys) = rules.and_then(|rules| open_keys(config, rules).ok()) else {
+        return;
+    };
+    for (name, checked) in keys.check().await {
+        match (checked, &running) {
+            _ if failing.iter().any(|(key, _)| key == name) => {}
+            (Ok(place), _) if place == KEY_FILE => {
+                findings.good("signer", name, format!("signs in {place}"))
+            }
+            (Ok(place), None) => findings.good(
+                "signer",
+                name,
+                format!("signs in {place} for this command. Check again when the node runs"),
+            ),
+            (Ok(place), Some(Ok(_))) => findings.good(
+                "signer",
+                name,
+                format!("signs in {place}, also for the running node"),
+            ),
+            (Ok(_), Some(Err(why))) => findings.warn(
+                "signer",
+                (
+                    name,
+                    format!("signs for this command, but the running node cannot be asked: {why}"),
+                ),
+                "run `quorate doctor` without --config, which asks the node as an operator",
+            ),
+            (Err(SignError::Unavailable(why)), Some(Ok(_))) => findings.warn(
+                "signer",
+                (
+                    name,
+                    format!("last worked for the running node, but fails for this command: {why}"),
+                ),
+                "run this command with the user and the environment of the node. If the key still \
+                 fails, repair the signer or its settings before you restart the node",
+            ),
+            (Err(why), _) => findings.bad(
+                "signer",
+                (name, why),
+                "repair the signer or the access to it. Run this command with the user and the \
+                 environment of the node, because a signer's credentials may depend on them",
+            ),
+        }
+    }
+}
