@@ -105,12 +105,25 @@ def check_installation(server):
     server.must("dpkg --purge quorate; test ! -e /usr/bin/quorate; test -s /etc/quorate/$NAME-chain.key")
 
 
+def check_usb_override() -> None:
+    """Asks systemd what the unit allows with the override for USB tokens from docs/keys.md."""
+    blocks = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/keys.md").read_text(), flags=re.DOTALL)
+    (override,) = (block for block in blocks if "usb" in block)
+    with tempfile.TemporaryDirectory() as directory:
+        unit = Path(directory, "quorate.service")
+        unit.write_text((ROOT / "packaging/debian/quorate.service").read_text() + override)
+        report = subprocess.check_output(["systemd-analyze", "security", "--offline=true", unit], text=True)
+    for allowed in ("may allocate netlink", "may allocate Internet", "has access to hardware", "char-usb_device:rw"):
+        assert allowed in report, f"{allowed}: {report}"
+
+
 def main():
     quorate, tools, *flags = sys.argv[1:]
     isolated = flags != ["--directories"] and machines.can_isolate()
     # The threshold is in tenths. A service without a sandbox has an exposure of 9.6.
     analyse = ["systemd-analyze", "security", "--offline=true", "--threshold=15"]
     print(subprocess.check_output([*analyse, ROOT / "packaging/debian/quorate.service"], text=True).splitlines()[-1])
+    check_usb_override()
     with ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True)))
         package = Path(subprocess.check_output([ROOT / "tools/deb", quorate, root, "-Znone"], text=True).strip())
