@@ -241,6 +241,8 @@ fn the_flags_of_each_step_reach_the_rules_and_the_configuration() {
         "d",
         "--data-dir",
         "state",
+        "--policy",
+        "limits.toml",
         "--hybrid",
         "--chain-key",
         "mine.key",
@@ -288,6 +290,7 @@ fn the_flags_of_each_step_reach_the_rules_and_the_configuration() {
         "300000 gas",
         "127.0.0.1:2",
         "/state",
+        "/limits.toml",
         "pbft",
         key["address"].as_str().expect("an address"),
     ] {
@@ -337,4 +340,64 @@ fn a_terminal_is_asked_for_what_the_flags_do_not_say() {
         finished["cluster_id"].as_str().expect("an id"),
     );
     me.run(&format!("config check --config {CONFIG}"));
+}
+
+#[test]
+fn accepting_adds_the_peers_even_after_the_rules_were_pinned() {
+    let [alice, bob] = &joined();
+    let finished = alice.run("setup finish alice.enrolment bob.enrolment");
+    let id = finished["cluster_id"].as_str().expect("an id");
+    alice.run(&format!(
+        "rules accept founder/cluster.rules --cluster-id {id} --config {CONFIG}"
+    ));
+    alice.run("setup accept club.cluster");
+    assert!(alice.read(CONFIG).contains(&format!("bob@{}", bob.address)));
+}
+
+#[test]
+fn a_revocation_covers_the_whole_key_and_keeps_the_life_of_the_list() {
+    let all = joined();
+    finish(&all);
+    let [alice, bob] = &all;
+    let certs = |words: &str| bob.run(&format!("certs {words} --dir own"));
+    let end = certs("crl --node-id bob")["lists"][0]["next_update_ms"].clone();
+    bob.write("laptop.crt", &bob.read("own/clients/client.crt"));
+    certs("renew own/clients/client.crt");
+    let other = certs("renew own/clients/client.crt --new-key -o other.crt");
+    let _node = bob.start();
+    let laptop = "rules show --cert laptop.crt --key own/clients/client.key";
+    bob.run(laptop);
+    let revoked = certs("revoke own/clients/client.crt");
+    until("the laptop to be refused", || {
+        bob.try_run(laptop)
+            .stderr
+            .to_lowercase()
+            .contains("revoked")
+            .then_some(())
+    });
+    bob.run("rules show --cert other.crt --key other.key");
+    let warnings = revoked["warnings"].to_string();
+    assert!(warnings.contains(other["facts"]["serial"].as_str().expect("a serial")));
+    assert!(!warnings.contains("may have other"), "{warnings}");
+    assert_eq!(revoked["list"]["next_update_ms"], end);
+    assert_eq!(
+        certs("crl --renew --node-id bob")["lists"][0]["next_update_ms"],
+        end
+    );
+
+    // The serial number of a node's earlier certificate leads to the later one.
+    let first = alice.run("certs show founder/nodes/bob.crt");
+    let second = alice.run("certs renew founder/nodes/bob.crt --dir founder");
+    let first = first["serial"].as_str().expect("a serial");
+    let revoked = alice.run(&format!("certs revoke --serial {first} --dir founder"));
+    assert_eq!(revoked["revoked"][1], second["facts"]["serial"]);
+
+    // Earlier releases kept no record.
+    std::fs::remove_file(bob.home.path().join("own/bob-clients-ca.issued")).expect("a record");
+    certs("renew own/clients/operator.crt");
+    let revoked = certs("revoke own/clients/operator.crt");
+    assert_eq!(revoked["revoked"].as_array().map(Vec::len), Some(2));
+    assert!(revoked["warnings"].to_string().contains("earlier release"));
+    certs("issue --node-id bob --name ann");
+    assert_eq!(certs("revoke own/ann.crt")["warnings"].to_string(), "[]");
 }

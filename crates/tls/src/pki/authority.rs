@@ -13,6 +13,7 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
+use super::issued::{Issued, IssuedRecord};
 use super::{PkiError, Validity, cluster_ca_cert, cluster_ca_key};
 use crate::identity;
 
@@ -125,6 +126,7 @@ pub(super) fn make_authority(
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = params.self_signed(&key)?;
     write_key(key_path, &key)?;
+    IssuedRecord::beside(key_path).begin()?;
     Ok(file::write_new(
         cert_path,
         certificate.pem().as_bytes(),
@@ -136,6 +138,7 @@ pub(super) fn make_authority(
 pub(super) struct Authority {
     pub(super) name: AuthorityName,
     pub(super) issuer: Issuer<'static, KeyPair>,
+    pub(super) record: IssuedRecord,
     public_key: Vec<u8>,
 }
 
@@ -158,6 +161,7 @@ impl Authority {
         Ok(Self {
             name,
             issuer,
+            record: IssuedRecord::beside(key_path),
             public_key,
         })
     }
@@ -167,16 +171,20 @@ impl Authority {
         super::crl::has_signed(&self.public_key, message, signature)
     }
 
-    /// A leaf for this public key.
+    /// A leaf for this public key. It is in the record before anybody can use it.
     pub(super) fn certify(
         &self,
         mut params: CertificateParams,
         public_key: &impl PublicKeyData,
+        is_new_key: bool,
     ) -> Result<Certificate, PkiError> {
         params.use_authority_key_identifier_extension = true;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        Ok(params.signed_by(public_key, &self.issuer)?)
+        let certificate = params.signed_by(public_key, &self.issuer)?;
+        self.record
+            .add(&Issued::of(certificate.der(), is_new_key)?)?;
+        Ok(certificate)
     }
 }
 

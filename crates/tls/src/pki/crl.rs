@@ -117,17 +117,27 @@ pub struct Revoke {
     pub validity: Validity,
 }
 
-/// Adds to a CA's revocation list and signs it anew, under the next number.
+/// Adds to a CA's revocation list and signs it anew, under the next number. The list lasts at
+/// least as long as before, because its expiry locks out every certificate of the CA.
 ///
 /// # Errors
 /// [`PkiError`]; then the old list is untouched.
 pub fn revoke(params: &Revoke) -> Result<CrlFacts, PkiError> {
+    sign_again(params, false)
+}
+
+/// Like [`revoke`], but with `may_shorten` the list can end earlier than before.
+///
+/// # Errors
+/// As [`revoke`].
+pub fn sign_again(params: &Revoke, may_shorten: bool) -> Result<CrlFacts, PkiError> {
     let authority = Authority::load(&params.ca_cert, &params.ca_key)?;
     let lists = match params.crl.exists() {
         true => pem::revocation_lists(&params.crl)?,
         false => Vec::new(),
     };
     let (mut others, mut number, mut revoked) = (String::new(), 0, BTreeMap::new());
+    let mut validity = params.validity;
     for list in &lists {
         let parsed = parsed(list, &params.crl)?;
         let signature = &parsed.signature_value.data;
@@ -138,6 +148,10 @@ pub fn revoke(params: &Revoke) -> Result<CrlFacts, PkiError> {
         // Merge all lists from this CA into one.
         let own = facts(&parsed);
         number = own.number.max(number);
+        if let Some(until) = own.next_update_ms.filter(|_| !may_shorten) {
+            let until = SystemTime::UNIX_EPOCH + Duration::from_millis(until);
+            validity.not_after = validity.not_after.max(until);
+        }
         for (serial, since) in own.revoked {
             let since = SystemTime::UNIX_EPOCH + Duration::from_millis(since);
             revoked.entry(serial).or_insert(since);
@@ -149,7 +163,7 @@ pub fn revoke(params: &Revoke) -> Result<CrlFacts, PkiError> {
     }
     let revoked: Vec<_> = revoked.into_iter().collect();
     let number = number.saturating_add(1);
-    let made = sign(&authority, &revoked, number, params.validity)?;
+    let made = sign(&authority, &revoked, number, validity)?;
     let file = format!("{}{others}", made.pem()?);
     file::write_atomic(&params.crl, file.as_bytes(), file::PUBLIC)?;
     Ok(facts(&parsed(made.der(), &params.crl)?))

@@ -177,7 +177,7 @@ pub fn sign_request(params: &SignRequest) -> Result<(), PkiError> {
     let mut leaf = base(params.node_id.as_str(), params.validity)?;
     leaf.subject_alt_names = csr.params.subject_alt_names;
     leaf.extended_key_usages = usages(Role::Node);
-    let certificate = authority.certify(leaf, &csr.public_key)?;
+    let certificate = authority.certify(leaf, &csr.public_key, false)?;
     Ok(file::write_atomic(
         &params.out,
         certificate.pem().as_bytes(),
@@ -258,7 +258,7 @@ pub fn issue(params: &Issue) -> Result<PersonFiles, PkiError> {
     leaf.subject_alt_names = vec![uri(&identity)?];
     leaf.extended_key_usages = usages(identity.role);
     let key = new_key()?;
-    let certificate = authority.certify(leaf, &key)?;
+    let certificate = authority.certify(leaf, &key, true)?;
 
     file::create_private_dir(&params.out_dir)?;
     let files = PersonFiles::in_dir(&params.out_dir, &params.name);

@@ -16,17 +16,20 @@ pub(crate) mod authority;
 pub(crate) mod crl;
 mod enroll;
 pub(crate) mod inspect;
+mod issued;
 mod renew;
 
 pub use authority::{AuthorityKind, InitCa, init_cluster_ca};
 pub use crl::{
     CRL_DAYS, CrlFacts, MakeCrl, Revoke, adopt_crl, make_crl, revoke, serial_issued_by, show_crls,
+    sign_again,
 };
 pub use enroll::{
     Issue, Request, Requested, SignRequest, default_sans, issue, request, request_certificate,
     request_with, sign_request,
 };
 pub use inspect::{CertFacts, Verify, VerifyError, show, verify};
+pub use issued::{Cover, ISSUED_EXTENSION, ISSUED_GAP, Issued, IssuedRecord};
 pub use renew::{Renew, RequestAgain, renew, request_again};
 
 /// Days that a CA is valid.

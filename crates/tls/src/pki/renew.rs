@@ -61,11 +61,14 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
             wanted: format!("the CA of {}", old.identity),
         });
     }
-    let own = serial(&old.parsed);
+    authority.record.learn(&params.cert)?;
+    let own = authority.record.cover(&[serial(&old.parsed)], 0)?.serials;
     if let Some(crl) = &params.crl
-        && show_crls(crl)?
-            .iter()
-            .any(|list| list.revoked.iter().any(|(revoked, _)| *revoked == own))
+        && show_crls(crl)?.iter().any(|list| {
+            list.revoked
+                .iter()
+                .any(|(revoked, _)| own.contains(revoked))
+        })
     {
         return Err(PkiError::Revoked(params.cert.clone()));
     }
@@ -80,11 +83,11 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
     let (certificate, key) = match &params.new_key {
         None => {
             let key = SubjectPublicKeyInfo::from_der(old.parsed.public_key().raw)?;
-            (authority.certify(leaf, &key)?, None)
+            (authority.certify(leaf, &key, false)?, None)
         }
         Some(path) => {
             let key = new_key()?;
-            (authority.certify(leaf, &key)?, Some((path, key)))
+            (authority.certify(leaf, &key, true)?, Some((path, key)))
         }
     };
     if let Some((path, key)) = key {

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use quorate_protocol::NodeId;
-use quorate_tls::pki::{self, CRL_DAYS, CrlFacts, PkiError, Revoke, Validity};
+use quorate_tls::pki::{self, CRL_DAYS, CrlFacts, IssuedRecord, PkiError, Revoke, Validity};
 use quorate_tls::{Role, Serial};
 use serde_json::{Value, json};
 
@@ -20,6 +20,9 @@ use crate::output::{Out, ago, clock, clock_ms};
   quorate certs revoke certs/node5.crt                 at the cluster CA: writes certs/ca.crl
   quorate certs revoke certs/app.crt                   at the trustee: certs/node1-clients-ca.crl
   quorate certs revoke --serial 4f2a… --node-id node1  if you do not have the certificate file
+
+The command also revokes every other unexpired certificate of the same key, whether older or newer.
+It warns if the CA's record of issued certificates may lack one.
 
 Give the list to every node that trusts the CA, as [mtls] crl_path. Within a second after that
 file changes, the node closes all connections that use a revoked certificate.")]
@@ -45,7 +48,7 @@ pub(super) struct RevokeArgs {
     crl: Option<PathBuf>,
 
     /// Days until the list expires. Renew it before then, or nodes refuse all certificates of this
-    /// CA
+    /// CA. A list that already lasts longer keeps its date
     #[arg(long, default_value_t = CRL_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
     days: u64,
 }
@@ -55,7 +58,7 @@ pub(super) struct RevokeArgs {
 #[command(after_help = "Examples:
   quorate certs crl                                  show certs/ca.crl
   quorate certs crl --node-id node1                  show the list of the trustee's own CA
-  quorate certs crl --renew                          at the CA: sign the list again, for 90 days
+  quorate certs crl --renew                          at the CA: sign the list again
   quorate certs crl --renew --node-id node1 --days 30")]
 pub(super) struct CrlArgs {
     /// Use this trustee's own CA instead of the cluster CA
@@ -74,9 +77,9 @@ pub(super) struct CrlArgs {
     #[arg(long)]
     renew: bool,
 
-    /// With --renew: days until the list expires
-    #[arg(long, default_value_t = CRL_DAYS, value_parser = clap::value_parser!(u64).range(1..=3650))]
-    days: u64,
+    /// With --renew: days until the list expires [default: 90, or longer if the list lasts longer]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=3650))]
+    days: Option<u64>,
 }
 
 fn parse_serial(text: &str) -> Result<Serial, String> {
@@ -98,18 +101,26 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         }
         issuer = this;
         serials.push(pki::serial_issued_by(file, &issuer.cert).map_err(failed)?);
+        IssuedRecord::beside(&issuer.key)
+            .learn(file)
+            .map_err(failed)?;
     }
+    let record = IssuedRecord::beside(&issuer.key);
+    let cover = record.cover(&serials, clock_ms()).map_err(failed)?;
     let crl = args.crl.unwrap_or_else(|| issuer.crl.clone());
     let facts = pki::revoke(&Revoke {
         ca_cert: issuer.cert,
         ca_key: issuer.key,
-        serials: serials.clone(),
+        serials: cover.serials.clone(),
         crl: crl.clone(),
         validity: Validity::days(SystemTime::now(), args.days),
     })
     .map_err(failed)?;
-    let hex: Vec<_> = serials.iter().map(ToString::to_string).collect();
-    out.json_pretty(&json!({ "crl": crl, "revoked": hex, "list": list_json(&facts) }));
+    let hex: Vec<_> = cover.serials.iter().map(ToString::to_string).collect();
+    let warnings = warnings(&cover, &facts);
+    out.json_pretty(&json!({
+        "crl": crl, "revoked": hex, "list": list_json(&facts), "warnings": warnings,
+    }));
     for serial in &hex {
         out.line(format!("revoked   {serial}"));
     }
@@ -121,7 +132,34 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
          certificate, and `quorate doctor` says so.",
         crl.display()
     ));
+    for warning in warnings {
+        out.line(format!("warning: {warning}"));
+    }
     Ok(())
+}
+
+/// Names what the revocation has not covered.
+fn warnings(cover: &pki::Cover, list: &CrlFacts) -> Vec<String> {
+    let uncertain = cover.uncertain.iter().map(|serial| {
+        format!(
+            "the key of {serial} may have other certificates that are still valid. The CA has no \
+             record of what an earlier release issued or renewed, or of what was issued after a \
+             backup that was restored. Revoke those by their files or with --serial, or replace \
+             the CA. See \"What a revocation covers\" in docs/operations.md"
+        )
+    });
+    let others = cover.other_keys.iter();
+    let others = others.filter(|it| list.revoked.iter().all(|(serial, _)| *serial != it.serial));
+    let others = others.map(|it| {
+        format!(
+            "{} also has the certificate {} for another key, which stays valid until {}. If that \
+             key must not work either, revoke it with --serial",
+            it.holder,
+            it.serial,
+            clock(it.not_after_ms)
+        )
+    });
+    uncertain.chain(others).collect()
 }
 
 pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
@@ -131,16 +169,14 @@ pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
     };
     let crl = args.crl.unwrap_or_else(|| issuer.crl.clone());
     let lists = if args.renew {
-        vec![
-            pki::revoke(&Revoke {
-                ca_cert: issuer.cert,
-                ca_key: issuer.key,
-                serials: Vec::new(),
-                crl: crl.clone(),
-                validity: Validity::days(SystemTime::now(), args.days),
-            })
-            .map_err(failed)?,
-        ]
+        let list = Revoke {
+            ca_cert: issuer.cert,
+            ca_key: issuer.key,
+            serials: Vec::new(),
+            crl: crl.clone(),
+            validity: Validity::days(SystemTime::now(), args.days.unwrap_or(CRL_DAYS)),
+        };
+        vec![pki::sign_again(&list, args.days.is_some()).map_err(failed)?]
     } else {
         pki::show_crls(&crl).map_err(|error| {
             failed(error).hint(

@@ -111,12 +111,16 @@ pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
     )?;
     files::write_atomically(&files.cert, &files::read(&staged.certificate)?)?;
     files::write_atomically(&home.file("cluster.rules"), &cluster.rules)?;
+    let mut settings = Vec::new();
+    let known = config_file::get(&home.config(), "network.bootstrap_peers");
+    if pinned.is_none() || known.is_none_or(|it| it.as_array().is_some_and(Vec::is_empty)) {
+        settings.push(("network.bootstrap_peers".into(), peers.into()));
+    }
     if pinned.is_none() {
-        let settings = [
-            ("network.bootstrap_peers".into(), peers.into()),
-            text("consensus.cluster_id", agreed),
-            path("consensus.rules_path", &home.file("cluster.rules")),
-        ];
+        settings.push(text("consensus.cluster_id", agreed));
+        settings.push(path("consensus.rules_path", &home.file("cluster.rules")));
+    }
+    if !settings.is_empty() {
         config_file::set(&home.config(), &settings)?;
     }
     pin_in_contexts(home, agreed)?;

@@ -1,7 +1,9 @@
 //! `quorate setup join` creates a trustee's keys, TLS certificates, context and configuration.
 //! Whatever exists already is kept, so the command also continues after a failure.
 
+use std::fs::{self, Permissions};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -37,6 +39,17 @@ address or the endpoint.";
 
 const HEADER: &str = "# `quorate run --print-default-config` explains every key.";
 
+/// A node whose configuration names a policy signs nothing without the file.
+const FIRST_POLICY: &str = r#"# This policy restricts nothing. Replace it with one from `quorate policy init`.
+# With "report", the node only records what the rules below would do.
+mode = "report"
+
+[[rule]]
+name = "no policy has been written yet"
+kind = "any"
+result = "allow"
+"#;
+
 /// Step 2, for each trustee: create its keys and configuration, and the enrolment for the founder
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -67,6 +80,11 @@ pub(super) struct JoinArgs {
     /// The node's data directory [default: /var/lib/quorate with /etc/quorate, otherwise DIR/data]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+
+    /// The policy, without which the node then signs nothing. If the file does not exist, one that
+    /// restricts nothing is created [default with /etc/quorate: policy.toml in the data directory]
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
 
     #[command(flatten)]
     keys: KeyArgs,
@@ -127,6 +145,7 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
     invitation.write(&home.invitation())?;
     if is_new {
         settings.extend(keys.into_iter().chain(joining.defaults()));
+        settings.extend(joining.create_policy()?);
         files::write_atomically(
             &home.config(),
             config_file::with(HEADER, &settings).as_bytes(),
@@ -297,6 +316,7 @@ impl<'a> Joining<'a> {
                 .iter()
                 .map(|dir| path("node.data_dir", dir)),
         );
+        asked.extend(self.args.policy.iter().map(|it| path("node.policy", it)));
         match asked
             .iter()
             .find(|(key, value)| home.setting(key).as_deref() != value.as_str())
@@ -384,18 +404,38 @@ impl<'a> Joining<'a> {
         PersonFiles::in_dir(&self.home.file("clients"), name)
     }
 
+    fn data_dir(&self) -> PathBuf {
+        let given = self.args.data_dir.clone();
+        given.unwrap_or_else(|| self.home.default_data_dir())
+    }
+
+    /// Returns the setting that names the policy. The default is the file that the node would read
+    /// anyway. A directory other than the system's gets none, because its node may run on another
+    /// machine, as with the Helm chart, which would lack the file.
+    fn create_policy(&self) -> Outcome<Option<Setting>> {
+        let dir = Some(self.data_dir()).filter(|it| self.home.is_system() && it.is_dir());
+        let Some(policy) = self
+            .args
+            .policy
+            .clone()
+            .or(dir.map(|it| it.join("policy.toml")))
+        else {
+            return Ok(None);
+        };
+        if !policy.exists() {
+            files::write_atomically(&policy, FIRST_POLICY.as_bytes())?;
+            // The node's user must be able to read it, whatever root's umask is.
+            fs::set_permissions(&policy, Permissions::from_mode(file::PUBLIC))
+                .map_err(Failure::failed)?;
+        }
+        Ok(Some(path("node.policy", &policy)))
+    }
+
     /// The settings that suit trustees who share no server and no file.
     fn defaults(&self) -> [Setting; 7] {
         let Self { home, files, .. } = self;
         [
-            path(
-                "node.data_dir",
-                &self
-                    .args
-                    .data_dir
-                    .clone()
-                    .unwrap_or_else(|| home.default_data_dir()),
-            ),
+            path("node.data_dir", &self.data_dir()),
             path("mtls.ca_cert_path", &home.file("ca.crt")),
             path("mtls.clients_ca_path", &files.clients_ca_cert),
             path("mtls.node_cert_path", &files.cert),
