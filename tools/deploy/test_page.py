@@ -93,6 +93,19 @@ class Reader:
                     self.type(server, command, shown)
 
 
+def check_restore(server):
+    """Restores on a machine where the node's user has another number."""
+    listing = "stat -c '%n %U %G %a' /etc/quorate/{,*,clients/*} /var/lib/quorate/{,policy.toml}"
+    before = server.must(listing)
+    server.must("grep '^policy = ' /etc/quorate/config.toml")
+    server.must("quorate drain; flock -w 60 /var/lib/quorate/lock true")
+    server.must("rm -r /etc/quorate /var/lib/quorate .config /run/notify")
+    server.must("sed -i -E 's/^quorate:x:[0-9]+/quorate:x:4321/' /etc/passwd; dpkg -i quorate_*.deb")
+    server.must("quorate restore first.age --identity backup.key")
+    assert server.must(listing) == before
+    server.must("systemctl enable --now quorate")
+
+
 def check_installation(server):
     server.must("systemd-analyze verify --recursive-errors=no --man=no quorate.service")
     as_node = "setpriv --reuid quorate --regid quorate --init-groups"
@@ -139,6 +152,7 @@ def main():
             raise
         assert int(reader.rpc("eth_getBalance", PAYEE, "latest"), 16) == 3 * 10**15, "each payment arrives once"
         if isolated:
+            check_restore(servers["carol"])
             check_installation(servers["bob"])
     print(f"docs/deploy.md works, with a {'network namespace' if isolated else 'directory'} for each trustee")
 

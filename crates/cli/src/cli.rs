@@ -7,8 +7,8 @@ use crate::commands::requests::{addresses, answer, export, inbox, request};
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
     drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, pause,
-    peers, policy, reconcile, reputation, rules, run, safe, send, setup, status, surface, trace,
-    ui, unban, verify, version, violations, vote, watch,
+    peers, policy, reconcile, reputation, restore, rules, run, safe, send, setup, status, surface,
+    trace, ui, unban, verify, version, violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
@@ -90,6 +90,7 @@ enum Command {
     Verify(verify::VerifyArgs),
     Audit(audit::AuditArgs),
     Backup(backup::BackupArgs),
+    Restore(restore::RestoreArgs),
     Gc(gc::GcArgs),
     Reconcile(reconcile::ReconcileArgs),
     Rules(rules::RulesArgs),
@@ -149,6 +150,7 @@ impl Cli {
             Command::Verify(args) => verify::run(args, out).await,
             Command::Audit(args) => audit::run(args, out).await,
             Command::Backup(args) => backup::run(&args, out),
+            Command::Restore(args) => restore::run(&args, out),
             Command::Gc(args) => gc::run(args, out).await,
             Command::Reconcile(args) => reconcile::run(args, out).await,
             Command::Rules(args) => rules::run(args, out).await,

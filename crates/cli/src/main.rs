@@ -6,6 +6,7 @@
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
+mod archive;
 mod args;
 mod calls;
 mod cli;

@@ -72,6 +72,7 @@ const COMMANDS: &[&[&str]] = &[
     &["audit", "verify"],
     &["audit", "migrate"],
     &["backup"],
+    &["restore"],
     &["gc"],
     &["reconcile"],
     &["rules"],

@@ -294,6 +294,7 @@ fn with_operators(seen: &mut Seen) {
     seen.run(home, "benchmark", &["--ballots", "1"]);
     let config = "cluster/node1/config.toml";
     seen.run(home, "backup", &["copy", "--config", config]);
+    seen.run(home, "restore", &["copy", "--dry-run"]);
     seen.run(home, "log-level", &["error"]);
     seen.run(home, "ban", &["node3", "--all"]);
     until("the cluster's ban", || {

@@ -31,6 +31,7 @@ mod policy_changes;
 mod reconcile;
 mod remote;
 mod requests;
+mod restore;
 mod rules;
 mod setup;
 mod sim;

@@ -30,6 +30,7 @@ pub(crate) mod policy;
 pub(crate) mod reconcile;
 pub(crate) mod reputation;
 pub(crate) mod requests;
+pub(crate) mod restore;
 pub(crate) mod rules;
 pub(crate) mod run;
 pub(crate) mod safe;

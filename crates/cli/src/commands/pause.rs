@@ -1,11 +1,16 @@
 //! `quorate pause` is a trustee's emergency stop, and `quorate resume` ends it.
 
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
 use clap::Args;
+use quorate_node::Config;
+use quorate_node::offline::backup::UNCONFIRMED;
 use quorate_wire::v1::{PauseRequest, ResumeRequest};
 use serde_json::json;
 
 use crate::client::Client;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
@@ -24,6 +29,8 @@ signatures can still be sent by anybody.";
 const RESUME: &str = "\
 Examples:
   quorate resume
+After `quorate restore`, on the node's machine:
+  quorate resume --config /etc/quorate/config.toml --revocations-checked --policy-checked
 
 The node at once signs every payment that is SUBMITTED, whatever its policy says. So first look at
 `quorate list`, and cancel what must not be paid with `quorate give-up`, which works during a pause.
@@ -45,6 +52,18 @@ pub(crate) struct PauseArgs {
 #[derive(Debug, Args)]
 #[command(after_help = RESUME)]
 pub(crate) struct ResumeArgs {
+    /// After a restore: the configuration file of the restored node
+    #[arg(long, value_name = "FILE", requires_all = ["revocations_checked", "policy_checked"])]
+    config: Option<PathBuf>,
+
+    /// After a restore: confirm that every TLS certificate revoked since the backup is revoked again
+    #[arg(long, requires = "config")]
+    revocations_checked: bool,
+
+    /// After a restore: confirm that the policy and the address book are up to date
+    #[arg(long, requires = "config")]
+    policy_checked: bool,
+
     #[command(flatten)]
     operator: OperatorArgs,
 }
@@ -61,7 +80,23 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
     })
 }
 
+fn confirm_restore(config: &Path) -> Outcome {
+    let config = Config::load(Some(config), &[]).map_err(Failure::usage)?;
+    let marker = config.node.data_dir.join(UNCONFIRMED);
+    match std::fs::remove_file(&marker) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(Failure::failed(format!(
+            "cannot remove {}: {error}",
+            marker.display()
+        ))
+        .hint("run the command as root or as the node's user")),
+        _ => Ok(()),
+    }
+}
+
 pub(crate) async fn resume(args: ResumeArgs, out: Out) -> Outcome {
+    if let Some(config) = &args.config {
+        confirm_restore(config)?;
+    }
     let act = async |target: &Target| Client::connect(target)?.resume(ResumeRequest {}).await;
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("ResumeResponse") }));

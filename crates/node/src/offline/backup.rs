@@ -1,12 +1,21 @@
-//! Makes a consistent backup of a node's data directory, even while the node runs.
+//! Makes a consistent backup of a node's data directory, even while the node runs, and prepares
+//! such a backup for a restore.
 
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use quorate_engine::Record;
+use quorate_protocol::wire::Paused;
+use quorate_protocol::{ClusterId, NodeId};
 use rusqlite::{Connection, OpenFlags};
 
-use crate::record::journal::{JournalError, from_sql};
+use crate::record::journal::{Journal, JournalError, from_sql};
+pub use crate::shared::restored::UNCONFIRMED;
+use crate::shared::restored::WHY;
+
+/// The files that [`back_up`] writes.
+pub const DATABASES: [&str; 2] = ["journal.db", "log.db"];
 
 /// What was copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +38,49 @@ pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
         // It was made just now; the first error is the one to tell.
         let _ = fs::remove_dir_all(to);
     })
+}
+
+/// Pauses the trustee in a copy of its backup, and returns the pause that the backup had.
+///
+/// # Errors
+/// [`JournalError`] if the copy is damaged, belongs to another node, or is not from [`back_up`].
+pub fn mark_as_restored(
+    dir: &Path,
+    node_id: &NodeId,
+    cluster_id: &ClusterId,
+    now_ms: u64,
+) -> Result<Option<Paused>, JournalError> {
+    for name in DATABASES {
+        let check = || {
+            Connection::open(dir.join(name))?
+                .query_row("PRAGMA quick_check(1)", [], |row| row.get(0))
+        };
+        let found: String = check().map_err(|error| failed(name.as_ref(), &error))?;
+        if found != "ok" {
+            return Err(failed(name.as_ref(), &found));
+        }
+    }
+    let mut journal = Journal::open(dir, node_id, cluster_id)?;
+    if journal.durable()?.generation != 0 {
+        let why = "it is a plain file copy, from which the node could vote twice. Use a backup \
+                   made by `quorate backup`, or start with an empty data_dir";
+        return Err(failed("journal.db".as_ref(), &why));
+    }
+    let earlier = journal.policy_records()?.paused;
+    journal.commit(&[Record::Pause(Some(Paused {
+        client: "`quorate restore`".to_owned(),
+        reason: WHY.to_owned(),
+        since_ms: now_ms,
+    }))])?;
+    drop(journal);
+    // Closing moves the pause into the main file, but does not report a failure.
+    match dir.join("journal.db-wal").exists() {
+        true => Err(failed(
+            dir,
+            &"the pause could not be written. Make room on the disk",
+        )),
+        false => Ok(earlier),
+    }
 }
 
 fn failed(path: &Path, error: &dyn std::fmt::Display) -> JournalError {

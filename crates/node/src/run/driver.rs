@@ -14,6 +14,7 @@ mod signing;
 mod snapshot;
 
 use std::collections::{HashMap, VecDeque};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -41,6 +42,7 @@ use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Message, Pulse, Received};
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::queue::Queue;
+use crate::shared::restored;
 use crate::shared::rules::InForce;
 use crate::watch::alerts::Alerts;
 use crate::watch::metrics::{Meter, number};
@@ -77,6 +79,7 @@ pub(crate) struct Ports {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) quota: Arc<Quota>,
     pub(crate) oversight: Arc<Oversight>,
+    pub(crate) data_dir: PathBuf,
     pub(crate) faults: Faults,
     /// Whether log output shows the values that were voted for.
     pub(crate) shows_values: bool,
@@ -294,6 +297,10 @@ impl Driver {
                 self.traces.submitted(request, &submit, arrived, link);
                 self.handle(now, Event::Submit { request, submit }, span, effects);
                 self.traces.checked(request);
+            }
+            Message::Operate(_, act, answer) if restored::forbids(&self.ports.data_dir, &act) => {
+                // The caller may have given up.
+                let _ = answer.send(Err(restored::refusal()));
             }
             Message::Operate(request, act, answer) => {
                 self.operators.insert(request, answer);

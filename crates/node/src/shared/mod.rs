@@ -11,5 +11,6 @@ pub(crate) mod mailbox;
 pub(crate) mod network;
 pub(crate) mod prewarm;
 pub(crate) mod queue;
+pub(crate) mod restored;
 pub(crate) mod rules;
 pub(crate) mod status;

@@ -117,6 +117,7 @@ impl Common {
         beat: watch::Sender<Pulse>,
     ) -> Driver {
         let ports = Ports {
+            data_dir: self.data_dir.clone(),
             switch: self.switch.clone(),
             prewarmer: self.prewarmer.clone(),
             rules: self.rules.clone(),

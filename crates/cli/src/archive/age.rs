@@ -1,0 +1,65 @@
+//! Encrypts and decrypts through a pipe to the `age` program, so that no secret is written to a
+//! temporary file.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+
+fn start(command: &mut Command) -> Result<Child> {
+    command.stderr(Stdio::piped()).spawn().context(
+        "cannot run the program `age`, which encrypted backups need. Install it, on Debian with \
+         `apt install age`",
+    )
+}
+
+/// A complaint of age comes first, because it is the cause of a broken pipe or a short archive.
+fn finish<T>(child: Child, result: Result<T>) -> Result<T> {
+    let ended = child.wait_with_output()?;
+    let said = String::from_utf8_lossy(&ended.stderr);
+    let complaint = said.lines().find(|it| it.contains("error"));
+    ensure!(
+        ended.status.success(),
+        "{}",
+        complaint.unwrap_or("age has failed")
+    );
+    result
+}
+
+pub(crate) fn encrypt(
+    recipients: &[String],
+    to: File,
+    write: impl FnOnce(&mut dyn Write) -> Result<()>,
+) -> Result<()> {
+    let flags = recipients.iter().flat_map(|it| ["-r", it]);
+    let mut child = start(
+        Command::new("age")
+            .args(flags)
+            .stdin(Stdio::piped())
+            .stdout(to),
+    )?;
+    let result = write(&mut child.stdin.take().context("age has no input")?);
+    finish(child, result)
+}
+
+/// Succeeds only if the whole file is intact.
+pub(crate) fn decrypt<T>(
+    identity: &Path,
+    from: File,
+    read: impl FnOnce(&mut dyn Read) -> Result<T>,
+) -> Result<T> {
+    let mut command = Command::new("age");
+    let mut child = start(
+        command
+            .args(["-d", "-i"])
+            .arg(identity)
+            .stdin(from)
+            .stdout(Stdio::piped()),
+    )?;
+    let mut plain = child.stdout.take().context("age has no output")?;
+    let result = read(&mut plain);
+    io::copy(&mut plain, &mut io::sink())?;
+    finish(child, result)
+}

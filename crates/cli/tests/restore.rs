@@ -1,0 +1,311 @@
+//! Tests `quorate backup` and `quorate restore`. The encrypted backups need the program `age`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::common::trustee::{CONFIG, Trustee, finish};
+use crate::common::{Home, Running, until};
+
+const CONFIRM: &str = "resume --config own/config.toml --revocations-checked --policy-checked";
+
+const POLICY: &str = r#"
+[callback.books]
+url = "http://SERVICE"
+secret_path = "../callback-secret"
+
+[[rule]]
+name = "small numbers"
+kind = "number"
+up_to = 100
+result = "allow"
+"#;
+
+/// A cluster in which every trustee must vote, and whose quarantine is short.
+fn cluster<const N: usize>(names: [&'static str; N]) -> [Trustee; N] {
+    let all = names.map(Trustee::new);
+    all[0].run(&format!(
+        "setup invite --cluster club --trustees {} --threshold {N} --chain-id none \
+         --vote-timeout-ms 8000 --clock-skew-ms 2000",
+        names.join(",")
+    ));
+    for it in &all {
+        it.join(&all[0], "--policy own/policy.toml");
+    }
+    finish(&all);
+    all
+}
+
+/// The mode and the bytes of every file below a directory.
+fn tree(dir: &Path) -> BTreeMap<PathBuf, (u32, Vec<u8>)> {
+    let mut all = BTreeMap::new();
+    for path in dir.read_dir().unwrap().map(|it| it.unwrap().path()) {
+        if path.is_dir() {
+            all.extend(tree(&path));
+        } else if let (Ok(facts), Ok(bytes)) = (path.metadata(), fs::read(&path)) {
+            all.insert(path, (facts.mode(), bytes));
+        }
+    }
+    all
+}
+
+#[track_caller]
+fn shell(trustee: &Trustee, line: &str) {
+    let line = format!(
+        "quorate() {{ '{}' \"$@\"; }}; {line}",
+        env!("CARGO_BIN_EXE_quorate")
+    );
+    until(&line, || {
+        let ended = trustee
+            .home
+            .command_of("sh")
+            .args(["-ec", &line])
+            .output()
+            .unwrap();
+        let said = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
+        // The page says to repeat this one until it passes, and 3 means "not now".
+        let may_repeat = line.ends_with("quorate doctor") || ended.status.code() == Some(3);
+        assert!(ended.status.success() || may_repeat, "{line}\n{said}");
+        ended.status.success().then_some(())
+    });
+}
+
+/// The commands in one section of the page.
+fn commands(heading: &str, safe: &Home) -> Vec<String> {
+    let page = fs::read_to_string("../../docs/recovery.md").unwrap();
+    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).unwrap();
+    let section = rest.split("\n#").next().unwrap();
+    let section = section
+        .replace("/etc/quorate", "own")
+        .replace("/backups", safe.path().to_str().unwrap());
+    let blocks = section.split("```sh\n").skip(1);
+    let lines = blocks.flat_map(|it| it.split("```").next().unwrap().trim().lines());
+    lines.map(|it| it.trim().to_owned()).collect()
+}
+
+#[track_caller]
+fn is_refused(trustee: &Trustee, words: &str, why: &str) {
+    let run = trustee.try_run(words);
+    let said = run.stdout + &run.stderr;
+    assert!(run.code != 0 && said.contains(why), "{words}: {said}");
+}
+
+fn decide(all: &[Trustee], id: &str) {
+    // A new cluster takes requests only when all its nodes have started.
+    until("the request", || {
+        (all[0].try_run(&format!("request {id} --value 7")).code == 0).then_some(())
+    });
+    for it in all {
+        it.until("inbox", id);
+        it.run(&format!("approve {id} --yes"));
+    }
+    all[0].until(&format!("status {id}"), "CONFIRMED");
+}
+
+fn add_files(trustee: &Trustee) {
+    let nobody = format!("127.0.0.1:{}", quorate_testkit::servers::free_port());
+    trustee.write("own/policy.toml", &POLICY.replace("SERVICE", &nobody));
+    shell(
+        trustee,
+        "umask 077; mkdir -p own/data
+         echo whsec_S3CRETS3CRETS3CRETS3CRETS3CRETS3 > callback-secret
+         echo TOKEN=S3CRET > own/environment; echo S3CRET > own/data/notes
+         echo '[payees]' > own/data/address-book.toml; echo 17 > own/data/watcher-old.cursor",
+    );
+}
+
+#[test]
+fn a_trustee_that_has_lost_everything_follows_the_page() {
+    let (all, safe) = (cluster(["alice", "bob", "carol", "dave"]), Home::new());
+    let dave = &all[3];
+    add_files(dave);
+    dave.run("certs issue --node-id dave --name ann --dir own");
+    let mut before = tree(dave.home.path());
+    let mut nodes: Vec<Running> = all.iter().map(Trustee::start).collect();
+    decide(&all, "first");
+    for line in commands("Back up", &safe) {
+        shell(dave, &line);
+    }
+    let key = dave.read("backup.key");
+    decide(&all, "second");
+
+    nodes.pop();
+    fs::remove_dir_all(dave.home.path()).unwrap();
+    fs::create_dir(dave.home.path()).unwrap();
+    dave.write("backup.key", &key);
+    for line in commands("Restore a node that lost its disk", &safe) {
+        if line == "systemctl enable --now quorate" {
+            nodes.push(dave.start());
+            dave.until("info", "signing_stopped");
+            is_refused(dave, "resume", "restored from a backup");
+            is_refused(
+                dave,
+                &CONFIRM.replace("--policy-checked", ""),
+                "--policy-checked",
+            );
+            is_refused(
+                dave,
+                &CONFIRM.replace("--revocations-checked", ""),
+                "--revocations-checked",
+            );
+            assert!(
+                dave.run("policy explain")
+                    .to_string()
+                    .contains("quorate restore")
+            );
+        } else {
+            shell(dave, &line);
+        }
+    }
+    let after = tree(dave.home.path());
+    let mail = ["invitation", "enrolment", "cluster", "issued"];
+    before.retain(|path, _| !mail.iter().any(|it| path.extension() == Some(it.as_ref())));
+    for (path, file) in &before {
+        assert!(after.get(path) == Some(file), "{}", path.display());
+    }
+    decide(&all, "third");
+    // The CA may have renewed Ann's certificate after the backup.
+    let revoked = dave.run("certs revoke own/ann.crt --dir own");
+    assert!(revoked["warnings"].to_string().contains("may have other"));
+}
+
+#[test]
+fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
+    let ([me], [other]) = (&cluster(["me"]), &cluster(["other"]));
+    add_files(me);
+    let (node, home) = (me.start(), me.home.path());
+    me.run("pause --reason theft");
+    let plain = me
+        .home
+        .run(&["backup", "plain", "--config", CONFIG, "--json"])
+        .expect(0)
+        .json();
+    for (field, names) in [
+        (
+            "files",
+            &[
+                "config.toml",
+                "policy.toml",
+                "address-book",
+                "old.cursor",
+                "operator.crt",
+                ".crl",
+            ],
+        ),
+        (
+            "left_out",
+            &[
+                "me-vote.key",
+                "operator.key",
+                "callback-secret",
+                "environment",
+                "notes",
+                "audit.db",
+            ],
+        ),
+    ] {
+        assert!(
+            names.iter().all(|it| plain[field].to_string().contains(it)),
+            "{plain}"
+        );
+    }
+    shell(
+        me,
+        "age-keygen -o right; age-keygen -o wrong; age-keygen -y right > public",
+    );
+    let public = me.read("public");
+    me.home
+        .run(&[
+            "backup",
+            "sealed",
+            "-c",
+            CONFIG,
+            "--encrypt-to",
+            public.trim(),
+            "--include",
+            "founder",
+        ])
+        .expect(0);
+    shell(me, "age -d -i right sealed | tar -t | grep founder/ca.key");
+    let config = me.read(CONFIG);
+    me.write(
+        CONFIG,
+        &config.replace(
+            "[storage]",
+            "[storage]\npostgres_url = 'postgresql://u:S3CRET@localhost/d'",
+        ),
+    );
+    shell(me, "cat own/me.key >> own/clients/client.crt");
+    me.run("backup inline -c own/config.toml");
+    me.write(CONFIG, &config);
+    shell(me, "! grep -rE 'PRIVATE KEY|S3CRET' plain inline sealed");
+    is_refused(me, "backup sealed -c own/config.toml", "already exists");
+    is_refused(
+        me,
+        "backup x -c own/config.toml --encrypt-to nobody",
+        "recipient",
+    );
+    assert!(!home.join("x").exists());
+
+    is_refused(me, "restore plain", "already holds");
+    me.home
+        .run(&["restore", "sealed", "--identity", "right", "--dry-run"])
+        .expect(0);
+    shell(me, "mv own/data copy");
+    is_refused(me, "restore plain", "may still be running");
+    drop(node);
+    shell(
+        me,
+        "cp -R plain damaged; echo >> $(find damaged -name policy.toml)
+         mkdir old; cp plain/*.db old; head -c $(($(wc -c < sealed) - 1)) sealed > short",
+    );
+    let before = tree(home);
+    for (words, why) in [
+        ("sealed", "--identity"),
+        ("sealed --identity wrong", "no identity matched"),
+        ("short --identity right", "age: error"),
+        ("damaged", "policy.toml is damaged"),
+        ("old", "--config"),
+        ("copy --config own/config.toml", "plain file copy"),
+        (
+            &format!("old --config {}", other.home.path().join(CONFIG).display()),
+            "belongs to me",
+        ),
+    ] {
+        is_refused(me, &format!("restore {words}"), why);
+        assert!(tree(home) == before, "{words}");
+    }
+    me.write(CONFIG, &other.read(CONFIG));
+    is_refused(me, "restore plain", "another trustee");
+    me.write(CONFIG, &config);
+
+    // What has survived is newer than the backup.
+    let stricter = me.read("own/policy.toml").replace("= 100", "= 10");
+    me.write("own/policy.toml", &stricter);
+    let restored = me.run("restore plain");
+    assert!(restored["kept"].to_string().contains("policy.toml"));
+    assert_eq!(restored["earlier_pause"], "client (theft)");
+    assert_eq!(me.read("own/policy.toml"), stricter);
+
+    me.write(CONFIG, &config.replace("own/data", "moved"));
+    me.run("restore plain --config own/config.toml");
+    assert_eq!(me.read("moved/watcher-old.cursor"), "17\n");
+
+    // Earlier releases wrote only the two databases.
+    shell(me, "rm -r moved");
+    me.home
+        .run(&["restore", "old", "--config", CONFIG])
+        .expect(0);
+    let _node = me.start();
+    me.until("policy explain", "quorate restore");
+    is_refused(me, "resume", "restored from a backup");
+    let resumed = me.home.vote(&[
+        "resume",
+        "--config",
+        CONFIG,
+        "--revocations-checked",
+        "--policy-checked",
+    ]);
+    assert!(resumed.stdout.contains("has resumed"));
+}
