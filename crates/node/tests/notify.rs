@@ -268,6 +268,51 @@ async fn a_webhook_hears_of_every_later_request_despite_failures_and_restarts() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_messages_are_split_and_a_refused_event_is_set_aside_across_a_restart() {
+    let (mut cluster, receiver) = (Cluster::new(1, 1).without_pbft(), Receiver::start().await);
+    let node = receiver.node(&mut cluster, "json", |_| {}).await;
+    takes_requests(&[&node]).await;
+    let ids: Vec<_> = (0..250).map(|n| format!("inv-{n:03}")).collect();
+    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
+    let (bad, mut told) = ("request.created inv-007 OPEN".to_owned(), Vec::new());
+    // The second call's event is sent only after the outcome of the others has been saved.
+    for (ids, count) in [(&ids[..], 249), (&["later"][..], 250)] {
+        create(requests(&cluster, 0, "client"), ids, "")
+            .await
+            .unwrap();
+        let accepted = async {
+            while told.len() < count {
+                let mut post = receiver.next().await;
+                let status = match post.headers["content-length"].parse::<usize>().unwrap() {
+                    64_001.. => panic!("the message should have been split"),
+                    20_000.. => "413 Too Large",
+                    _ if post.events().contains(&bad) => "422 Unprocessable",
+                    _ => {
+                        told.extend(post.events());
+                        "200 OK"
+                    }
+                };
+                post.answer(status).await;
+            }
+        };
+        soon("the other events", accepted).await;
+    }
+    assert!(told.is_sorted_by(|a, b| a < b), "{told:?}");
+    node.kill().await;
+    let receiver = Receiver::start().await;
+    let node = receiver.node(&mut cluster, "json", |_| {}).await;
+    let warning = warned(&node, "webhook_failing", true).await.unwrap();
+    assert!(
+        warning.contains("inv-007") && warning.contains("422"),
+        "{warning}"
+    );
+    let mut post = receiver.next().await;
+    assert_eq!(post.events(), [bad]);
+    post.answer("200 OK").await;
+    warned(&node, "webhook_failing", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
     let (mut cluster, receiver) = (Cluster::new(3, 2).without_pbft(), Receiver::start().await);
     let others = [cluster.start(1).await, cluster.start(2).await];

@@ -1,6 +1,7 @@
 //! Follows the replicated log, and tells the trustee's webhook of new requests and their outcomes.
 //!
-//! A file in the data directory holds the last revision whose events the receiver has accepted.
+//! A file in the data directory holds the last revision whose events the receiver has accepted or
+//! refused. Each further line holds a refused event, which is set aside and sent again later.
 //! The file is written after the delivery, so a crash can repeat an event but cannot lose one.
 
 use std::io::ErrorKind;
@@ -12,6 +13,7 @@ use quorate_crypto::file;
 use quorate_protocol::wire::{BoardEntry, Request, RequestChange, board_event::Event};
 use quorate_protocol::{NodeId, TxId, Value};
 use rand::Rng as _;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -42,6 +44,28 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 /// The longest `Retry-After` that is obeyed.
 const LONGEST_ASKED: Duration = Duration::from_secs(3_600);
 
+/// A larger message is split before it is sent. Express accepts 100 kB by default.
+const MOST_BYTES: usize = 64_000;
+
+/// The statuses with which receivers and their firewalls answer content that they cannot handle.
+/// Any other failure is about the receiver, so sending other events would not help.
+const REFUSALS: [u16; 7] = [400, 403, 406, 409, TOO_LARGE, 422, 500];
+const TOO_LARGE: u16 = 413;
+
+/// A new message is split after so many refusals.
+const TRIES: u32 = 3;
+
+/// With so many events set aside, the receiver is at fault, and later events wait.
+const MOST_ASIDE: usize = 500;
+
+/// An event that the receiver has refused in a message of its own.
+#[derive(Serialize, Deserialize)]
+struct Aside {
+    name: String,
+    why: String,
+    message: Message,
+}
+
 /// The task that sends notifications.
 pub(crate) struct Notifier {
     pub(crate) webhook: Webhook,
@@ -64,29 +88,96 @@ impl Notifier {
         let Ok(present) = in_service.map(|pulse| pulse.revision) else {
             return;
         };
+        let (cursor, mut aside) = self.load().await.unwrap_or((present, Vec::new()));
         // A cursor is ahead of the log if the log was restored from a backup.
-        let mut cursor = self.load().await.map_or(present, |at| at.min(present));
-        self.save(cursor).await;
-        let mut saved = cursor;
+        let mut cursor = cursor.min(present);
+        self.save(cursor, &aside).await;
+        let (mut saved, mut heads) = (cursor, self.feed.heads());
+        let (mut pause, mut retry_at) = (PAUSES.0, Instant::now());
         loop {
-            let batch = self.gather(&mut cursor).await;
-            let message = batch.message(self.rules.get().cluster_name(), self.own.as_str());
-            if let Some(message) = &message {
-                self.deliver(message).await;
-                tracing::debug!(events = batch.count(), cursor, "notify.delivered");
+            self.report(None, &aside);
+            let before = aside.len();
+            let is_retry = tokio::select! {
+                () = tokio::time::sleep_until(retry_at), if before > 0 => true,
+                _ = heads.wait_for(|head| *head > cursor), if before < MOST_ASIDE => false,
+            };
+            let has_changed = if is_retry {
+                self.retry(&mut aside, true).await;
+                pause = (pause * 2).min(PAUSES.1);
+                aside.len() < before
+            } else {
+                let batch = self.gather(&mut cursor, &aside).await;
+                let has_events = batch.count() > 0;
+                self.send(batch, &mut aside).await;
+                has_events
+            };
+            if before == 0 {
+                pause = PAUSES.0;
             }
-            if message.is_some() || cursor - saved >= SAVE_EVERY {
-                self.save(cursor).await;
+            if is_retry || before == 0 {
+                retry_at = Instant::now() + pause;
+            }
+            if has_changed || cursor - saved >= SAVE_EVERY {
+                self.save(cursor, &aside).await;
                 saved = cursor;
             }
         }
     }
 
+    /// Delivers a batch. A message that is too large or is refused is halved, until the events at
+    /// fault are alone and can be set aside.
+    async fn send(&self, batch: Batch, aside: &mut Vec<Aside>) {
+        // Without pauses between tries, a receiver is unlikely to recover just after the retry below.
+        let (mut parts, mut tries) = (vec![batch], if aside.is_empty() { TRIES } else { 1 });
+        while let Some(mut part) = parts.pop() {
+            let Some(message) = part.message(self.rules.get().cluster_name(), self.own.as_str())
+            else {
+                continue;
+            };
+            if message.body.len() > MOST_BYTES
+                && let Some(first) = part.split()
+            {
+                parts.extend([part, first]);
+                continue;
+            }
+            // A receiver that refused everything and has recovered gets the events in their order.
+            self.retry(aside, false).await;
+            let Err(why) = self.deliver(&message, tries, aside).await else {
+                tracing::debug!(events = part.count(), "notify.delivered");
+                continue;
+            };
+            tries = 1;
+            match part.split() {
+                Some(first) => parts.extend([part, first]),
+                None => {
+                    let name = part.name();
+                    tracing::warn!(name, why, "notify.set_aside");
+                    aside.push(Aside { name, why, message });
+                }
+            }
+        }
+    }
+
+    /// Sends what was set aside, oldest first: all of it, or up to the first refusal.
+    async fn retry(&self, aside: &mut Vec<Aside>, all: bool) {
+        let mut at = 0;
+        while at < aside.len() && (all || at == 0) {
+            match self.deliver(&aside[at].message, 1, aside).await {
+                Ok(()) => {
+                    aside.remove(at);
+                    self.report(None, aside);
+                }
+                Err(why) => {
+                    aside[at].why = why;
+                    at += 1;
+                }
+            }
+        }
+    }
+
     /// Reads on from `cursor`. If it finds events, it waits for those that follow closely.
-    async fn gather(&self, cursor: &mut u64) -> Batch {
+    async fn gather(&self, cursor: &mut u64, aside: &[Aside]) -> Batch {
         let mut heads = self.feed.heads();
-        // This cannot fail, because `self.feed` holds the sender.
-        let _ = heads.wait_for(|head| *head > *cursor).await;
         let mut batch = Batch::new(self.webhook.format);
         let mut quiet_at = Instant::now();
         let latest = quiet_at
@@ -96,7 +187,7 @@ impl Notifier {
             });
         loop {
             let before = batch.count();
-            for entry in self.read(*cursor).await {
+            for entry in self.read(*cursor, aside).await {
                 self.add(&entry, &mut batch);
                 *cursor = entry.revision;
                 if batch.is_full() {
@@ -117,14 +208,14 @@ impl Notifier {
         }
     }
 
-    async fn read(&self, after: u64) -> Vec<Arc<BoardEntry>> {
+    async fn read(&self, after: u64, aside: &[Aside]) -> Vec<Arc<BoardEntry>> {
         loop {
             match self.feed.read(after, PAGE).await {
                 Ok(entries) => {
-                    self.report(None);
+                    self.report(None, aside);
                     return entries;
                 }
-                Err(error) => self.report(Some(error.to_string())),
+                Err(error) => self.report(Some(error.to_string()), aside),
             }
             sleep(PAUSES.0).await;
         }
@@ -160,23 +251,39 @@ impl Notifier {
         !self.signs_votes && request.approved_by.iter().any(|id| id == self.own.as_str())
     }
 
-    /// Repeats the message until the receiver accepts it. Even a refusal is retried, because it
-    /// usually comes from a wrong secret or URL that an operator will correct.
-    async fn deliver(&self, message: &Message) {
+    /// Repeats the message until the receiver accepts it, or has refused its content `tries` times.
+    async fn deliver(
+        &self,
+        message: &Message,
+        mut tries: u32,
+        aside: &[Aside],
+    ) -> Result<(), String> {
         let mut pause = PAUSES.0;
         while let Err(failure) = self.webhook.post(message, wall_ms()).await {
-            self.report(Some(failure.why));
             let asked = failure.retry_after.unwrap_or_default().min(LONGEST_ASKED);
+            tries -= u32::from(failure.status.is_some_and(|it| REFUSALS.contains(&it)));
+            if tries == 0 || failure.status == Some(TOO_LARGE) {
+                sleep(asked).await;
+                return Err(failure.why);
+            }
+            self.report(Some(failure.why), aside);
             let jittered = pause.mul_f64(rand::rng().random_range(0.5..=1.0));
             sleep(jittered.max(asked)).await;
             pause = (pause * 2).min(PAUSES.1);
         }
-        self.report(None);
+        Ok(())
     }
 
-    fn report(&self, why: Option<String>) {
+    fn report(&self, why: Option<String>, aside: &[Aside]) {
         let trouble = why.map(|why| {
             format!("Notifications are delayed, and the node keeps trying. The cause is that {why}")
+        });
+        let trouble = trouble.or_else(|| {
+            Some(format!(
+                "These notifications are set aside, and the node keeps trying them: {}. The cause is that {}",
+                quorate_invoice::listed(aside.iter().map(|it| &it.name), 10),
+                aside.first()?.why
+            ))
         });
         if self.trouble.send_replace(trouble.clone()) != trouble
             && let Some(why) = trouble
@@ -185,12 +292,17 @@ impl Notifier {
         }
     }
 
-    async fn load(&self) -> Option<u64> {
+    async fn load(&self) -> Option<(u64, Vec<Aside>)> {
         let why = match tokio::fs::read_to_string(self.data_dir.join(CURSOR)).await {
-            Ok(text) => match text.trim().parse::<u64>() {
-                Ok(revision) => return Some(revision),
-                Err(error) => error.to_string(),
-            },
+            Ok(text) => {
+                let mut lines = text.trim().lines();
+                match lines.next().unwrap_or("").trim().parse::<u64>() {
+                    Ok(revision) => {
+                        return Some((revision, lines.filter_map(read_aside).collect()));
+                    }
+                    Err(error) => error.to_string(),
+                }
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             Err(error) => error.to_string(),
         };
@@ -198,11 +310,21 @@ impl Notifier {
         None
     }
 
-    async fn save(&self, revision: u64) {
-        let (path, text) = (self.data_dir.join(CURSOR), format!("{revision}\n"));
-        let write = move || file::write_atomic(&path, text.as_bytes(), file::PUBLIC);
+    async fn save(&self, revision: u64, aside: &[Aside]) {
+        let (path, mut text) = (self.data_dir.join(CURSOR), format!("{revision}\n"));
+        text.extend(
+            aside
+                .iter()
+                .map(|it| format!("{}\n", serde_json::json!(it))),
+        );
+        let write = move || file::write_atomic(&path, text.as_bytes(), file::SECRET);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
             tracing::warn!(%error, "notify.cursor_not_saved: a restart may repeat notifications");
         }
     }
+}
+
+fn read_aside(line: &str) -> Option<Aside> {
+    let warn = |why: &serde_json::Error| tracing::warn!(%why, "notify.cursor_unreadable: an event is not announced");
+    serde_json::from_str(line).inspect_err(warn).ok()
 }

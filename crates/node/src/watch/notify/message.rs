@@ -56,6 +56,7 @@ struct Event {
 }
 
 /// A message and its id. Both stay the same when the message is sent again.
+#[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct Message {
     pub(crate) id: String,
     pub(crate) body: String,
@@ -104,6 +105,26 @@ impl Batch {
                 payment: describe(),
             });
         }
+    }
+
+    /// Takes the earlier half of the events out, unless the message shows only one.
+    pub(crate) fn split(&mut self) -> Option<Self> {
+        let mut first = Self::new(self.format);
+        first.shown.extend(self.shown.drain(..self.shown.len() / 2));
+        for event in &first.shown {
+            *first.counts.entry(event.kind).or_default() += 1;
+            self.counts
+                .entry(event.kind)
+                .and_modify(|count| *count -= 1);
+        }
+        self.counts.retain(|_, count| *count > 0);
+        (!first.shown.is_empty()).then_some(first)
+    }
+
+    /// Names the first event for an operator.
+    pub(crate) fn name(&self) -> String {
+        let name = |it: &Event| format!("{} for {}", it.kind.name(), it.request.tx_id);
+        self.shown.first().map(name).unwrap_or_default()
     }
 
     /// Writes the message, or returns `None` if there are no events.

@@ -70,6 +70,8 @@ pub(crate) struct Undelivered {
     pub(crate) why: String,
     /// How long the receiver asks the node to wait.
     pub(crate) retry_after: Option<Duration>,
+    /// The status of the answer, if one came.
+    pub(crate) status: Option<u16>,
 }
 
 impl Webhook {
@@ -138,9 +140,10 @@ impl Webhook {
         message: &Message,
         now_ms: u64,
     ) -> Result<HttpAnswer, Undelivered> {
-        let failed = |why: String, retry_after| Undelivered {
+        let failed = |why: String, answer: Option<&HttpAnswer>| Undelivered {
             why: format!("the webhook at {} failed: {why}", self.url),
-            retry_after,
+            retry_after: answer.and_then(|it| it.retry_after),
+            status: answer.map(|it| it.status.as_u16()),
         };
         let seconds = now_ms / 1_000;
         let signed = self
@@ -164,7 +167,7 @@ impl Webhook {
         let answer = posted.await.map_err(|why| failed(why, None))?;
         match answer.status {
             status if status.is_success() => Ok(answer),
-            status => Err(failed(format!("it answered {status}"), answer.retry_after)),
+            status => Err(failed(format!("it answered {status}"), Some(&answer))),
         }
     }
 }
