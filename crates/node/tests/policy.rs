@@ -65,6 +65,9 @@ async fn only_a_signed_answer_for_this_very_question_approves() {
     let service = axum::Router::new().fallback(async move |headers: HeaderMap, body: String| {
         let question: Value = body.parse().unwrap();
         count.send_modify(|all| all.push(question["data"]["tx_id"].clone()));
+        if question["data"]["tx_id"] == "silent" {
+            std::future::pending::<()>().await;
+        }
         reply(&headers, &question)
     });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -99,9 +102,33 @@ async fn only_a_signed_answer_for_this_very_question_approves() {
         .await
         .unwrap();
     warned(&node, "automation_stopped", true).await;
+
+    // The next question is asked while this one is still open, and so is not yet named as failed.
+    create(requests(&cluster, 0, "client"), &["silent"], "")
+        .await
+        .unwrap();
+    soon(
+        "the question",
+        asked.wait_for(|all| all.contains(&json!("silent"))),
+    )
+    .await
+    .unwrap();
     create(requests(&cluster, 0, "client"), &["valid"], "")
         .await
         .unwrap();
+    soon(
+        "the next question",
+        asked.wait_for(|all| all.contains(&json!("valid"))),
+    )
+    .await
+    .unwrap();
+    let mut policy = PolicyServiceClient::new(cluster.channel(0, &cluster.person(0, "client")));
+    let state = policy.get_policy(wire::GetPolicyRequest {}).await.unwrap();
+    let trouble = &state.get_ref().programs[0].trouble;
+    assert!(
+        FLAWS.iter().all(|id| trouble.contains(id)) && !trouble.contains("silent"),
+        "{trouble}"
+    );
     let ballots = node.until(|engine: &quorate_engine::Engine| {
         let is_paid = engine.state().ballot(&tx("valid"))?.state == BallotState::Confirmed;
         is_paid.then(|| engine.state().ballots().count())

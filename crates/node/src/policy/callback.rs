@@ -1,10 +1,10 @@
 //! Asks the trustee's own service about each request. Only a signed answer that names the request's
 //! digest can approve it. Every other outcome leaves the request waiting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use quorate_engine::Reject;
 use quorate_protocol::Value;
 use quorate_protocol::request::MAX_LIFETIME_MS;
@@ -12,6 +12,8 @@ use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::RequestAct;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::program::{Desk, Later, Waiting, answer};
 use crate::shared::mailbox::Gone;
@@ -22,7 +24,8 @@ const EVERY: Duration = Duration::from_secs(1);
 /// The longest pause after failures.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// How many questions are open at once.
+/// How many questions are open at once. Those that have failed before get at most half of the
+/// places, so that they cannot keep new requests waiting.
 const AT_ONCE: usize = 8;
 
 /// A `[callback.NAME]` table.
@@ -53,37 +56,62 @@ struct Reply {
 impl Callback {
     pub(super) async fn run(self, desk: Desk) {
         let (mut later, mut failures) = (Later::default(), BTreeMap::new());
-        while let Ok(waiting) = desk.awaited(&self.name, String::new()).await {
+        let (this, mut tasks, mut open) = (Arc::new(self), JoinSet::new(), BTreeSet::new());
+        while let Ok(waiting) = desk.awaited(&this.name, String::new()).await {
             let mut before = std::mem::take(&mut failures);
             failures.extend(
                 waiting
                     .iter()
                     .filter_map(|(_, it)| before.remove_entry(&it.digest)),
             );
-            for some in later.due(waiting).chunks(AT_ONCE) {
-                let asked: Vec<_> = some.iter().map(|it| self.settle(&desk, it)).collect();
-                let results = join_all(asked).await;
-                let is_down = results.iter().all(Result::is_err);
-                for ((tx_id, request), result) in some.iter().zip(results) {
-                    failures.remove(&request.digest);
-                    match result {
-                        Ok(wait) => later.defer(request, wait, wait),
-                        Err(why) => {
-                            later.defer(request, EVERY, LONGEST);
-                            failures.insert(
-                                request.digest,
-                                format!("it has no valid answer for {tx_id}: {why}"),
-                            );
+            let mut due = later.due(waiting);
+            due.retain(|(_, it)| !open.contains(&it.digest));
+            let (mut failed, mut fresh): (VecDeque<_>, VecDeque<_>) = due
+                .into_iter()
+                .partition(|(_, it)| failures.contains_key(&it.digest));
+            let round_ends = Instant::now() + EVERY;
+            loop {
+                while open.len() < AT_ONCE {
+                    let may_repeat = open.len() < AT_ONCE / 2;
+                    let next = fresh
+                        .pop_front()
+                        .or_else(|| failed.pop_front_if(|_| may_repeat));
+                    let Some(waiting) = next else { break };
+                    open.insert(waiting.1.digest);
+                    let (this, desk) = (this.clone(), desk.clone());
+                    tasks.spawn(async move {
+                        let result = this.settle(&desk, &waiting).await;
+                        // A failure keeps its place for the round, which spares a service that is down.
+                        if result.is_err() {
+                            sleep_until(round_ends).await;
                         }
+                        (waiting, result)
+                    });
+                }
+                let Ok(Some(Ok(((tx_id, request), result)))) =
+                    timeout_at(round_ends, tasks.join_next()).await
+                else {
+                    break;
+                };
+                open.remove(&request.digest);
+                failures.remove(&request.digest);
+                match result {
+                    Ok(wait) => later.defer(&request, wait, wait),
+                    Err(why) => {
+                        later.defer(&request, EVERY, LONGEST);
+                        failures.insert(request.digest, (tx_id, why));
                     }
                 }
-                if is_down {
+                if Instant::now() >= round_ends {
                     break;
                 }
             }
-            desk.oversight
-                .program(&self.name, 0, failures.values().next().cloned());
-            tokio::time::sleep(EVERY).await;
+            let trouble = failures.values().next().map(|(_, why)| {
+                let ids = quorate_invoice::listed(failures.values().map(|(id, _)| id), 10);
+                format!("it has no valid answer for {ids}: {why}")
+            });
+            desk.oversight.program(&this.name, 0, trouble);
+            sleep_until(round_ends).await;
         }
     }
 
