@@ -43,6 +43,7 @@ const COMMANDS: &[&[&str]] = &[
     &["policy", "check"],
     &["policy", "explain"],
     &["policy", "replay"],
+    &["policy", "unpaid"],
     &["pause"],
     &["resume"],
     &["vote"],

@@ -394,6 +394,18 @@ fn with_ethereum(seen: &mut Seen) {
     seen.run(home, "policy init", &[]);
     seen.run(home, "policy check", &[]);
     seen.run(home, "policy replay", &[]);
+    let bridge = include_str!("../../../examples/bridge/policy.toml")
+        .replace("= 900", "= 31337")
+        .replace("agree = 2", "agree = 1")
+        .replace("from_block = 1", "from_block = 0");
+    std::fs::write(home.path().join("bridge.toml"), bridge).expect("a file");
+    let (path, url) = (
+        home.path().join("source-endpoints"),
+        dev.ready()["chain"]["rpc_url"].take(),
+    );
+    let url = url.as_str().expect("a URL").as_bytes();
+    quorate_crypto::file::write_new(&path, url, quorate_crypto::file::SECRET).expect("a file");
+    seen.run(home, "policy unpaid", &["bridge.toml"]);
     crate::policy::install(home, &dev, quorate_node::policy::TEMPLATE);
     crate::policy::until_policy(home, "node1", |it| it["limits"][0].is_object());
     seen.run(home, "pause", &[]);

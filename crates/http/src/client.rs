@@ -36,6 +36,7 @@ pub struct Http {
     /// The setting that names the CA certificates, for error messages.
     setting: &'static str,
     patience: Duration,
+    most: usize,
 }
 
 /// The PEM files with which a client authenticates itself in the TLS handshake.
@@ -118,7 +119,15 @@ impl Http {
             client,
             setting,
             patience,
+            most: MOST,
         })
+    }
+
+    /// Accepts answers of up to `most` bytes that take up to `patience`.
+    #[must_use]
+    pub fn with_limits(mut self, most: usize, patience: Duration) -> Self {
+        (self.most, self.patience) = (most, patience);
+        self
     }
 
     /// Posts JSON with an endpoint's credentials. An error never repeats the URL, because
@@ -179,7 +188,7 @@ impl Http {
         let answered = async {
             let response = self.client.request(request).await.map_err(|e| words(&e))?;
             let (head, body) = response.into_parts();
-            let body = Limited::new(body, MOST).collect().await;
+            let body = Limited::new(body, self.most).collect().await;
             let seconds = head.headers.get(RETRY_AFTER).and_then(|v| v.to_str().ok());
             Ok(Answer {
                 status: head.status,

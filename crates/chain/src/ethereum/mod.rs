@@ -61,7 +61,7 @@ pub use repair::{read_safe, send_repair};
 pub use rpc::{Endpoints, RpcError};
 pub use signature::{Parameter, Signature};
 pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
-pub use source::{Source, SourceBlock, SourceError, SourceEvent};
+pub use source::{Source, SourceBlock, SourceError, SourceEvent, SourceLogs, SourcePlace};
 
 use self::blocks::{Header, trouble};
 use self::deliverer::Deliverer;

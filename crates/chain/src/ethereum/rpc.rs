@@ -177,6 +177,16 @@ impl Endpoints {
         Self { patience, ..self }
     }
 
+    /// Accepts answers of this size and duration, but only one at a time, which bounds the memory.
+    #[must_use]
+    pub(super) fn with_large_answers(self, (bytes, time): (usize, Duration)) -> Self {
+        Self {
+            http: self.http.with_limits(bytes, time),
+            turns: Semaphore::new(1),
+            ..self
+        }
+    }
+
     /// Delays requests so that no more than this many are sent in any 24 hours.
     #[must_use]
     pub(super) fn with_budget(self, per_day: Option<u64>) -> Self {
@@ -406,10 +416,11 @@ impl Endpoints {
         let endpoint = &asked.endpoint;
         let answer = self
             .http
-            .post(endpoint, endpoint.uri(), request.to_string());
-        let reply = match answer.await {
-            Ok(answer) => Reply::of(endpoint, &answer),
-            Err(why) => Reply::Failed(why),
+            .post(endpoint, endpoint.uri(), request.to_string())
+            .await;
+        let reply = match &answer {
+            Ok(answer) => Reply::of(endpoint, answer),
+            Err(why) => Reply::Failed(why.clone()),
         };
         let now = Instant::now();
         let mut standing = locked(&asked.standing);
@@ -434,7 +445,7 @@ impl Endpoints {
         }
         drop(standing);
         let none = |_| RpcError::Unavailable(format!("it returned no valid result for {method}"));
-        Ok(serde_json::from_value(result?).map_err(none)?)
+        Ok(serde_json::from_str(result?).map_err(none)?)
     }
 
     /// Waits until the endpoint's rate limit and the budget allow one more request.

@@ -4,12 +4,15 @@
 //! endpoints. An answer counts only if enough of them give it and none gives another. A log query
 //! only says where to look, and each event is taken from its transaction's receipt.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod receipts;
+
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::{StreamExt as _, stream};
 use quorate_http::Endpoint;
 use quorate_protocol::evm::{ChainAddress, Word};
 use serde::Deserialize;
@@ -27,8 +30,9 @@ const QUERIES: usize = 50;
 /// One step ends with the block in which it has found so many transactions.
 const TRANSACTIONS: usize = 1_000;
 
-/// How many receipts are asked for at once.
-const AT_ONCE: usize = 4;
+/// The limits for an answer whose size a depositor chooses. An empty event costs at least 375 gas
+/// and takes about 360 bytes of JSON, so this is enough for more than 250 million gas.
+const LARGE: (usize, Duration) = (256 << 20, Duration::from_secs(120));
 
 /// Why the source chain cannot be read now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,32 +78,44 @@ pub struct SourceEvent {
     pub data: Vec<u8>,
 }
 
-#[derive(Clone, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Receipt {
-    status: Quantity,
-    block_number: Quantity,
-    block_hash: Bytes<32>,
-    logs: Vec<Log>,
+/// Where a log query says that events are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SourcePlace {
+    /// The height of the block.
+    pub block: u64,
+    /// The transaction, or `None` for a whole block whose logs cannot be listed.
+    pub transaction: Option<Word>,
 }
 
-#[derive(Clone, PartialEq, Deserialize)]
-struct Log {
-    address: Bytes<20>,
-    topics: Vec<Bytes<32>>,
-    data: Data,
+impl std::fmt::Display for SourcePlace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(hash) = self.transaction {
+            write!(f, "transaction 0x{} in ", hex::encode(hash))?;
+        }
+        write!(f, "block {}", self.block)
+    }
 }
+
+/// What log queries show. These events must never cause a payment, because their positions count
+/// from the start of the block and not of the receipt.
+pub type SourceLogs = BTreeMap<SourcePlace, Vec<SourceEvent>>;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Found {
     block_number: Quantity,
     transaction_hash: Bytes<32>,
+    log_index: Quantity<usize>,
+    topics: Vec<Bytes<32>>,
+    data: Data,
 }
 
 /// A contract on a source chain, as one trustee's endpoints show it.
+#[derive(Clone)]
 pub struct Source {
-    endpoints: Endpoints,
+    endpoints: Arc<Endpoints>,
+    /// The same endpoints with the limits of [`LARGE`].
+    patient: Arc<Endpoints>,
     agree: usize,
     contract: ChainAddress,
     /// The topics that an event must have. `None` accepts any.
@@ -109,8 +125,8 @@ pub struct Source {
     witnesses: Vec<usize>,
     /// The index in [`RANGES`] of the widest log query that is tried.
     range: usize,
-    /// The receipts of an unfinished step, so that a rate limit does not make it start again.
-    receipts: BTreeMap<Word, Receipt>,
+    /// Why each endpoint that did not name a final block has failed.
+    absent: Vec<String>,
 }
 
 impl Source {
@@ -124,15 +140,17 @@ impl Source {
         contract: ChainAddress,
         topics: Vec<Option<Word>>,
     ) -> Result<Self, ChainError> {
+        let open = || Endpoints::new(endpoints.clone(), ca_path).map(|it| it.of_chain(chain_id));
         Ok(Self {
-            endpoints: Endpoints::new(endpoints, ca_path)?.of_chain(chain_id),
+            endpoints: Arc::new(open()?),
+            patient: Arc::new(open()?.with_large_answers(LARGE)),
             agree: agree.max(1),
             contract,
             topics,
             last: 0,
             witnesses: Vec::new(),
             range: 0,
-            receipts: BTreeMap::new(),
+            absent: Vec::new(),
         })
     }
 
@@ -144,8 +162,10 @@ impl Source {
     pub async fn refresh(&mut self, read: Option<SourceBlock>) -> Result<u64, SourceError> {
         self.witnesses = (0..self.endpoints.count()).collect();
         let params = json!(["finalized", false]);
-        let mut finals: Vec<(usize, SourceBlock)> =
-            self.ask("eth_getBlockByNumber", params).await?;
+        let method = "eth_getBlockByNumber";
+        let (finals, absent) = self.ask_each(method, params).await;
+        let mut finals: Vec<(usize, SourceBlock)> = self.enough(method, finals, &absent)?;
+        self.absent = absent;
         finals.sort_by_key(|(_, block)| std::cmp::Reverse(block.number.0));
         self.last = finals[self.agree - 1].1.number.0;
         // An endpoint that lags would answer with empty lists, and seem to disagree.
@@ -162,157 +182,156 @@ impl Source {
         }
     }
 
-    /// Reads some of the final blocks from `from` on. Returns their events, and the last of them.
+    /// The last final block, as of the last refresh.
+    pub fn last(&self) -> u64 {
+        self.last
+    }
+
+    /// The endpoints that failed in the last refresh, each with the cause.
+    pub fn absent(&self) -> &[String] {
+        &self.absent
+    }
+
+    /// Lists the logs of the first of these final blocks, and returns the last block that it listed.
     ///
     /// # Errors
     /// [`SourceError`]. The step can be repeated.
     pub async fn step(
         &mut self,
-        from: u64,
-    ) -> Result<(Vec<SourceEvent>, SourceBlock), SourceError> {
-        let (mut found, mut next) = (BTreeSet::new(), from);
+        blocks: RangeInclusive<u64>,
+    ) -> Result<(SourceLogs, SourceBlock), SourceError> {
+        let (from, last) = (*blocks.start(), self.last.min(*blocks.end()));
+        let (mut found, mut next) = (SourceLogs::new(), from);
         self.range = self.range.saturating_sub(1);
         for _ in 0..QUERIES {
-            if next > self.last || found.len() >= TRANSACTIONS {
+            if next > last || found.values().map(Vec::len).sum::<usize>() >= TRANSACTIONS {
                 break;
             }
-            let to = self.last.min(next.saturating_add(RANGES[self.range] - 1));
+            let to = last.min(next.saturating_add(RANGES[self.range] - 1));
             let narrower = RANGES.iter().position(|range| *range <= to - next);
-            match (self.transactions(next..=to).await, narrower) {
+            match (self.logs(next..=to, &self.topics).await, narrower) {
                 (Ok(more), _) => {
                     found.extend(more);
                     next = to + 1;
                 }
                 // Providers limit the blocks and the results of a query, each in its own words.
                 (Err(SourceError::TooFew(_)), Some(narrower)) => self.range = narrower,
+                // If a query that matches nothing works, the logs of this one block are at fault.
+                (Err(SourceError::TooFew(_)), None)
+                    if self.logs(to..=to, &[Some([0xff; 32])]).await.is_ok() =>
+                {
+                    found.insert(
+                        SourcePlace {
+                            block: to,
+                            transaction: None,
+                        },
+                        Vec::new(),
+                    );
+                    next = to + 1;
+                }
                 (Err(error), _) if next == from => return Err(error),
                 (Err(_), _) => break,
             }
         }
         let to = found
-            .iter()
+            .keys()
             .nth(TRANSACTIONS)
-            .map_or(next.saturating_sub(1), |(block, _)| *block);
-        found.retain(|(block, _)| *block <= to);
-        self.fetch_receipts(found.iter().map(|(_, hash)| *hash).collect())
-            .await?;
-        let (last, mut receipts) = (self.block(to).await?, std::mem::take(&mut self.receipts));
-        let mut events = Vec::new();
-        for (block, hash) in found {
-            let receipt = receipts
-                .remove(&hash)
-                .filter(|it| it.block_number.0 == block);
-            let own = receipt.map(|it| self.events(hash, it)).unwrap_or_default();
-            if own.is_empty() {
-                let what = format!(
-                    "0x{}, whose receipt lacks the event that their logs show",
-                    hex::encode(hash)
-                );
-                return Err(SourceError::Differ(what));
-            }
-            events.extend(own);
-        }
-        Ok((events, last))
+            .map_or(next.saturating_sub(1), |it| it.block);
+        found.retain(|it, _| it.block <= to);
+        Ok((found, self.block(to).await?))
     }
 
-    /// The events of one transaction. Returns `None` if it is not in a final block.
+    /// What a log query shows of one transaction. See [`SourceLogs`].
     ///
     /// # Errors
     /// [`SourceError`].
-    pub async fn events_of(
-        &self,
-        transaction: Word,
-    ) -> Result<Option<Vec<SourceEvent>>, SourceError> {
-        let Some(receipt) = self.receipt(transaction).await? else {
-            return Ok(None);
-        };
-        // Some nodes keep the receipts of blocks that a reorganisation has dropped.
-        let is_canonical = self.block(receipt.block_number.0).await?.hash == receipt.block_hash;
-        Ok(is_canonical.then(|| self.events(transaction, receipt)))
+    pub async fn logs_at(&self, place: SourcePlace) -> Result<Vec<SourceEvent>, SourceError> {
+        let mut logs = self.logs(place.block..=place.block, &self.topics).await?;
+        Ok(logs.remove(&place).unwrap_or_default())
     }
 
-    async fn fetch_receipts(&mut self, wanted: Vec<Word>) -> Result<(), SourceError> {
-        let mut receipts = std::mem::take(&mut self.receipts);
-        let missing: Vec<_> = wanted
-            .into_iter()
-            .filter(|it| !receipts.contains_key(it))
-            .collect();
-        let (mut result, this) = (Ok(()), &*self);
-        let each =
-            stream::iter(missing).map(|hash| async move { (hash, this.receipt(hash).await) });
-        let mut each = each.buffered(AT_ONCE);
-        while result.is_ok()
-            && let Some((hash, receipt)) = each.next().await
-        {
-            result = receipt.map(|receipt| receipts.extend(receipt.map(|it| (hash, it))));
+    /// The contract's logs with the event's signature, whatever their arguments are, in as many of
+    /// the last final blocks as one query can cover.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    pub async fn sample(&self) -> Result<SourceLogs, SourceError> {
+        let signature = self.topics.get(..1).unwrap_or_default();
+        let mut logs = Ok(SourceLogs::new());
+        for range in RANGES {
+            logs = self
+                .logs(self.last.saturating_sub(range - 1)..=self.last, signature)
+                .await;
+            if !matches!(logs, Err(SourceError::TooFew(_))) {
+                break;
+            }
         }
-        drop(each);
-        self.receipts = receipts;
-        result
+        logs
     }
 
-    fn events(&self, transaction: Word, receipt: Receipt) -> Vec<SourceEvent> {
-        let is_wanted = |log: &Log| {
-            let mut wanted = self.topics.iter().enumerate();
-            receipt.status.0 == 1
-                && log.address.0 == self.contract.0
-                && wanted.all(|(at, it)| it.is_none_or(|it| log.topics.get(at) == Some(&Bytes(it))))
-        };
-        let logs = receipt
-            .logs
-            .iter()
-            .enumerate()
-            .filter(|(_, log)| is_wanted(log));
-        let events = logs.map(|(position, log)| SourceEvent {
-            transaction,
-            position,
-            block: receipt.block_number.0,
-            topics: log.topics.iter().map(|topic| topic.0).collect(),
-            data: log.data.0.clone(),
-        });
-        events.collect()
+    /// The contract's present code.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    pub async fn code(&self) -> Result<Vec<u8>, SourceError> {
+        let answers = self
+            .ask("eth_getCode", json!([self.contract.to_lower(), "latest"]))
+            .await?;
+        self.agreed("the contract's code", answers, |Data(code)| code)
     }
 
-    /// The block and the hash of each transaction that has a wanted event in these blocks.
-    async fn transactions(
+    async fn logs(
         &self,
         blocks: RangeInclusive<u64>,
-    ) -> Result<BTreeSet<(u64, Word)>, SourceError> {
+        topics: &[Option<Word>],
+    ) -> Result<SourceLogs, SourceError> {
         let (from, to) = (*blocks.start(), *blocks.end());
         let filter = json!([{
             "address": self.contract.to_lower(),
             "fromBlock": quantity(from),
             "toBlock": quantity(to),
-            "topics": self.topics.iter().map(|it| it.map(|it| data(&it))).collect::<Vec<_>>(),
+            "topics": topics.iter().map(|it| it.map(|it| data(&it))).collect::<Vec<_>>(),
         }]);
-        let places = |logs: Vec<Found>| {
-            let places = logs
-                .iter()
-                .map(|it| (it.block_number.0, it.transaction_hash.0));
-            places.filter(|(block, _)| blocks.contains(block)).collect()
-        };
-        let answers = self.ask("eth_getLogs", filter).await?;
+        let (mut places, mut logs) = (Vec::new(), SourceLogs::new());
+        for (of, mut answer) in self.ask::<Vec<Found>>("eth_getLogs", filter).await? {
+            answer.retain(|it| blocks.contains(&it.block_number.0));
+            answer.sort_by_key(|it| it.log_index.0);
+            logs.clear();
+            // Clients may number the logs of a block differently, so the numbers are not compared.
+            let mut contents = BTreeMap::<_, Vec<_>>::new();
+            for it in answer {
+                let (block, transaction) = (it.block_number.0, it.transaction_hash.0);
+                let place = SourcePlace {
+                    block,
+                    transaction: Some(transaction),
+                };
+                logs.entry(place).or_default().push(SourceEvent {
+                    transaction,
+                    position: it.log_index.0,
+                    block,
+                    topics: it.topics.iter().map(|topic| topic.0).collect(),
+                    data: it.data.0.clone(),
+                });
+                contents
+                    .entry(place)
+                    .or_default()
+                    .push((it.topics, it.data));
+            }
+            places.push((of, contents));
+        }
         self.agreed(
             &format!("the events in blocks {from} to {to}"),
-            answers,
             places,
-        )
+            |it| it,
+        )?;
+        Ok(logs)
     }
 
-    async fn receipt(&self, transaction: Word) -> Result<Option<Receipt>, SourceError> {
-        let answers = self
-            .ask("eth_getTransactionReceipt", json!([data(&transaction)]))
-            .await?;
-        let if_final =
-            |receipt: Option<Receipt>| receipt.filter(|it| it.block_number.0 <= self.last);
-        self.agreed(
-            &format!("the receipt of 0x{}", hex::encode(transaction)),
-            answers,
-            if_final,
-        )
-    }
-
-    async fn block(&self, number: u64) -> Result<SourceBlock, SourceError> {
+    /// The final block at this height.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    pub async fn block(&self, number: u64) -> Result<SourceBlock, SourceError> {
         let answers = self
             .ask("eth_getBlockByNumber", json!([quantity(number), false]))
             .await?;
@@ -333,6 +352,16 @@ impl Source {
         method: &str,
         params: Value,
     ) -> Result<Vec<(usize, T)>, SourceError> {
+        let (answers, errors) = self.ask_each(method, params).await;
+        self.enough(method, answers, &errors)
+    }
+
+    /// Asks all witnesses. Returns their answers, and why the others have failed.
+    async fn ask_each<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        params: Value,
+    ) -> (Vec<(usize, T)>, Vec<String>) {
         let asked: Vec<_> = self
             .witnesses
             .iter()
@@ -347,6 +376,15 @@ impl Source {
                 Err(refusal) => errors.push(format!("{}: {refusal}", self.endpoints.name(*of))),
             }
         }
+        (answers, errors)
+    }
+
+    fn enough<T>(
+        &self,
+        method: &str,
+        answers: Vec<T>,
+        errors: &[String],
+    ) -> Result<Vec<T>, SourceError> {
         match answers.len() >= self.agree {
             true => Ok(answers),
             false => Err(SourceError::TooFew(format!(

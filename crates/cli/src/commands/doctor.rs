@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::doctor::{Findings, machine, nodes};
+use crate::doctor::{Findings, machine, nodes, watchers};
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
 use crate::output::Out;
@@ -45,6 +45,7 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     let mut findings = Findings::default();
     if let Some(config) = &args.config {
         machine::examine(config, &mut findings).await;
+        watchers::examine(config, &mut findings).await;
     }
     let remote = &args.operator.remote;
     let named = args.operator.all || !remote.nodes.is_empty() || remote.endpoint.is_some();

@@ -2,6 +2,7 @@
 
 mod explain;
 mod replay;
+mod unpaid;
 
 use std::path::PathBuf;
 
@@ -46,6 +47,7 @@ enum Command {
     Check(FileArgs),
     Explain(explain::ExplainArgs),
     Replay(replay::ReplayArgs),
+    Unpaid(unpaid::UnpaidArgs),
 }
 
 #[derive(Debug, Args)]
@@ -129,5 +131,6 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
         }
         Command::Explain(args) => explain::run(args, out).await,
         Command::Replay(args) => replay::run(args, out).await,
+        Command::Unpaid(args) => Box::pin(unpaid::run(args, out)).await,
     }
 }

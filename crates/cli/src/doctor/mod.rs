@@ -1,10 +1,11 @@
 //! The checks behind `quorate doctor`, and the findings that they produce. `machine` checks one
 //! node's files, keys, ports and stores on its own machine. `nodes` asks running nodes about their
-//! health and compares their answers.
+//! health and compares their answers. `watchers` compares a policy with its source chains.
 
 pub(crate) mod machine;
 pub(crate) mod nodes;
 mod signers;
+pub(crate) mod watchers;
 
 use serde_json::json;
 

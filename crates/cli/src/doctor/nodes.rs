@@ -130,12 +130,14 @@ fn one(node: &Seen, findings: &mut Findings) {
             | "paused"
             | "signer_slow"
             | "webhook_failing"
+            | "watcher_doubtful"
             | "address_book_invalid" => Level::Warn,
             // The checks of the chain and of the trustees report the other warnings.
             _ => continue,
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
         let page = match warning.cause.as_str() {
+            "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => "bridge",
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
             "signer_slow" => "keys",
             "webhook_failing" => "notifications",

@@ -15,19 +15,19 @@ use crate::common::{Dev, Home, run, until, until_status};
 use crate::policy::{data_dir, until_policy};
 use crate::requests::until_requests_work;
 
-const POLICY: &str = include_str!("../../../../examples/bridge/policy.toml");
-const VAULT: &str = "0x000000000000000000000000000000000000b71d";
+pub(super) const POLICY: &str = include_str!("../../../../examples/bridge/policy.toml");
+pub(super) const VAULT: &str = "0x000000000000000000000000000000000000b71d";
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
-const AMOUNT: u128 = ETHER / 100;
+pub(super) const AMOUNT: u128 = ETHER / 100;
 
-fn payee(number: u16) -> ChainAddress {
+pub(super) fn payee(number: u16) -> ChainAddress {
     let mut address = ChainAddress([0xee; 20]);
     address.0[18..].copy_from_slice(&number.to_be_bytes());
     address
 }
 
 /// A chain with the example's contract, on which a block is final two blocks later.
-fn source(arguments: &[&str]) -> Anvil {
+pub(super) fn source(arguments: &[&str]) -> Anvil {
     let arguments = arguments.iter().map(ToString::to_string).collect();
     let source = Anvil::start(&AnvilOptions {
         blocks: Blocks::OnDemand,
@@ -48,7 +48,7 @@ fn source(arguments: &[&str]) -> Anvil {
 }
 
 /// Sends a deposit for the next block, and returns the transaction's hash.
-fn deposit(source: &Anvil, to: u16, wei: u128) -> String {
+pub(super) fn deposit(source: &Anvil, to: u16, wei: u128) -> String {
     let data = hex::encode(abi::call(
         "deposit(address)",
         &[abi::Arg::Word(abi::address(&payee(to)))],
@@ -62,7 +62,7 @@ fn deposit(source: &Anvil, to: u16, wei: u128) -> String {
         .to_owned()
 }
 
-fn id(hash: &str) -> String {
+pub(super) fn id(hash: &str) -> String {
     format!("evm:900:{hash}:0")
 }
 

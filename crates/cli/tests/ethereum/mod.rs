@@ -18,3 +18,4 @@ mod spreadsheet;
 mod stored;
 mod stored_ids;
 mod trustees;
+mod watchers;

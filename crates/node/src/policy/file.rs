@@ -54,7 +54,8 @@ pub struct Loaded {
     /// The payees that it names, and that have been deleted from the address book.
     pub(super) deleted: BTreeSet<String>,
     pub(super) text: String,
-    pub(super) watchers: Vec<Watcher>,
+    /// Its watchers, which are not running.
+    pub watchers: Vec<Watcher>,
     pub(super) callbacks: Vec<Callback>,
     /// The other files that it names.
     pub(super) files: Vec<PathBuf>,

@@ -12,6 +12,7 @@ pub(crate) mod program;
 mod watcher;
 
 pub use file::{Loaded, PolicyError, load};
+pub use watcher::{Deposit, Sight, Watcher};
 
 /// The commented starting point that `quorate policy init` writes.
 pub const TEMPLATE: &str = include_str!("../../config/policy.toml");

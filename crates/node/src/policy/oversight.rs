@@ -56,6 +56,8 @@ pub(crate) struct State {
     /// See [`Loaded::warnings`].
     advice: Vec<String>,
     programs: BTreeMap<String, ProgramState>,
+    /// Why each of these watchers may be unable to see a deposit.
+    doubts: BTreeMap<String, Vec<String>>,
     patterns: Patterns,
     warnings: Vec<(&'static str, String)>,
     raised: BTreeMap<Name, Instant>,
@@ -91,6 +93,7 @@ impl Oversight {
     pub(super) fn adopted(&self, loaded: Option<&Loaded>) {
         let mut state = self.state();
         state.programs.clear();
+        state.doubts.clear();
         let Some(Loaded {
             fingerprint,
             policy,
@@ -150,6 +153,14 @@ impl Oversight {
                 block,
             },
         );
+    }
+
+    /// Replaces the reasons why a watcher that runs may still miss deposits.
+    pub(super) fn doubt(&self, watcher: &str, doubts: impl Iterator<Item: std::fmt::Display>) {
+        let doubts = doubts.map(|why| format!("{watcher} may miss deposits, because {why}"));
+        self.state()
+            .doubts
+            .insert(watcher.to_owned(), doubts.collect());
     }
 
     /// A watcher has found an event that it cannot request a payment for.
@@ -251,14 +262,28 @@ impl Oversight {
             error: state.error.clone().unwrap_or_default(),
             programs: state.programs.values().cloned().collect(),
             signals: state.patterns.signals(),
-            warnings: state.misfit.iter().chain(&state.advice).cloned().collect(),
+            warnings: state
+                .misfit
+                .iter()
+                .chain(&state.advice)
+                .chain(state.doubts.values().flatten())
+                .cloned()
+                .collect(),
             ..GetPolicyResponse::default()
         }
     }
 
     /// The warnings for `/ready`.
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
-        self.state().warnings.clone()
+        let state = self.state();
+        let doubts = state.doubts.values().flatten().cloned();
+        let doubts = doubts.reduce(|one, other| format!("{one}. {other}"));
+        state
+            .warnings
+            .iter()
+            .cloned()
+            .chain(doubts.map(|it| ("watcher_doubtful", it)))
+            .collect()
     }
 
     /// Reports the lasting conditions for as long as the node runs.

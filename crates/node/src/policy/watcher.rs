@@ -1,110 +1,211 @@
 //! Turns each final event of a source chain into a request and an approval.
 //!
-//! The cursor moves only when the requests are in the replicated log, so a crash repeats events and
-//! loses none. A repeated event has the same id, which is paid once. Any open request that names an
-//! event and lacks this watcher's approval is checked against its receipt. That covers events which
-//! this node's endpoints have hidden, and approvals that a crash or a pause has dropped.
+//! The cursor passes a transaction only when its requests are in the replicated log, or when the
+//! cursor's file lists it as set aside. A crash therefore repeats events and loses none. A repeated
+//! event has the same id, which is paid once. A watcher does several [`Job`]s side by side, so that
+//! a slow or failing one does not delay new deposits.
 
+mod cursor;
+mod inspect;
 mod mapping;
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_chain::ethereum::encoding::{data, quantity};
-use quorate_chain::ethereum::{Source, SourceBlock, SourceEvent};
-use quorate_crypto::file;
-use quorate_engine::Engine;
-use quorate_protocol::request::{MAX_LIFETIME_MS, RequestError};
-use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::RequestAct;
-use quorate_protocol::{TxId, Value};
-use serde::Deserialize;
-use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use futures_util::future::{join, join_all};
+use quorate_chain::ethereum::{Source, SourceError, SourceLogs, SourcePlace};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
+use self::cursor::CursorFile;
+pub use self::inspect::{Deposit, Sight};
 pub(super) use self::mapping::Mapping;
-use super::program::{Desk, Later, answer};
-use crate::shared::book::does_the_same;
+use super::program::{Desk, Later};
 
-/// How many requests are passed to the engine at once, and how long they may take to reach the log.
-const AT_ONCE: usize = 200;
-const RECORDED: Duration = Duration::from_secs(60);
+/// How many receipts are asked for at once, and how many events are collected before they are paid.
+const RECEIPTS: usize = 4;
+const EVENTS: usize = 200;
 
-/// In one round, so many requests are checked against their receipts. A trustee's requests are left
-/// for the next round after so many were not confirmed, so that a liar cannot use up the quota.
-const CHECKS: usize = 200;
-const MISSES: usize = 2;
+/// With so many transactions set aside, the endpoints are at fault, and the cursor waits.
+const MOST_ASIDE: usize = 5_000;
 
-/// The longest wait before a request that was not confirmed is checked again.
-const LONGEST: Duration = Duration::from_secs(6 * 3_600);
+/// The longest wait before a transaction that was set aside is read again.
+const LONGEST: Duration = Duration::from_secs(600);
+
+/// Blocks are listed a second time, and the settings are examined again, after so many rounds.
+const ROUNDS: u32 = 10;
+
+/// For so long, a deposit serves as a test of log queries. Endpoints may prune older logs.
+const RECENT: Duration = Duration::from_secs(24 * 3_600);
 
 /// A source chain that has no new final block for so long is reported.
 const STALE: Duration = Duration::from_secs(3_600);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// What must be set aside, and why.
+type Unfinished = BTreeMap<SourcePlace, String>;
+
 /// A `[watcher.NAME]` table.
-pub(super) struct Watcher {
-    /// Its name as a client.
-    pub(super) name: String,
+pub struct Watcher {
+    /// Its name as a client, which is `watcher:NAME`.
+    pub name: String,
     pub(super) source: Source,
     pub(super) mapping: Mapping,
     pub(super) every: Duration,
 }
 
-#[derive(Deserialize)]
-struct Cursor {
-    selection: String,
-    block: SourceBlock,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    /// Compares the settings with the source chain.
+    Examine,
+    /// Checks each open request that lacks this watcher's approval against its receipt. That covers
+    /// events which the endpoints have hidden, and approvals that a crash or a pause has dropped.
+    CheckRequests,
+    /// Reads what was set aside, with more time and memory.
+    Retry,
+    /// Lists all blocks a second time, because a log query can omit events without an error.
+    Relist,
 }
 
-/// What a running watcher remembers between its rounds.
-struct Progress {
-    path: PathBuf,
-    /// The last block whose events are all in the replicated log.
-    read: Option<SourceBlock>,
-    /// The last final block, and when it was first seen.
-    last: (u64, Instant),
-    later: Later,
+struct Running {
+    name: String,
+    mapping: Mapping,
+    every: Duration,
+    desk: Desk,
+    cursor: CursorFile,
+    /// Starts a round of each job. It is `None` while the final blocks cannot be trusted.
+    source: watch::Sender<Option<Source>>,
+    /// Keeps two jobs from approving one request at the same time.
+    paying: tokio::sync::Mutex<()>,
+    memory: Mutex<Memory>,
+}
+
+/// What a restart may lose.
+#[derive(Default)]
+struct Memory {
+    /// Why each job has failed. `None` stands for the reading of new blocks.
+    troubles: BTreeMap<Option<Job>, String>,
+    absent: Vec<String>,
+    /// The last examination, its time, and what the cursor then said about payable events.
+    sight: Option<(Sight, Instant, Option<bool>)>,
+    /// For what is set aside: why, when it is due, and the pause after its next failure.
+    retries: BTreeMap<SourcePlace, (String, Instant, Duration)>,
+    /// What the first listing has found in the blocks that await the second.
+    listed: BTreeSet<SourcePlace>,
+    /// The last transaction that was listed, and when.
+    latest: Option<(SourcePlace, Instant)>,
+    /// Where the next second listing ends, and when that block had been read.
+    mark: Option<(u64, Instant)>,
 }
 
 impl Watcher {
-    pub(super) async fn run(mut self, desk: Desk) {
-        let path = desk
-            .data_dir
-            .join(format!("{}.cursor", self.name.replace(':', "-")));
-        let mut progress = Progress {
-            path,
-            read: None,
-            last: (0, Instant::now()),
-            later: Later::default(),
+    pub(super) async fn run(self, desk: Desk) {
+        let running = Running {
+            cursor: CursorFile::of(&self, &desk.data_dir),
+            name: self.name,
+            mapping: self.mapping,
+            every: self.every,
+            desk,
+            source: watch::Sender::new(None),
+            paying: tokio::sync::Mutex::default(),
+            memory: Mutex::default(),
         };
-        while desk
-            .pulse
-            .clone()
-            .wait_for(|pulse| pulse.in_service)
-            .await
-            .is_ok()
-        {
-            let result = self.round(&desk, &mut progress).await;
-            let block = progress.read.map_or(0, |it| it.number.0);
-            desk.oversight.program(
-                &self.name,
-                block,
-                result.as_ref().err().map(ToString::to_string),
-            );
-            if !matches!(result, Ok(true)) {
+        let jobs = [Job::Examine, Job::CheckRequests, Job::Retry, Job::Relist];
+        let jobs = join_all(jobs.map(|job| running.work(job)));
+        join(jobs, Box::pin(running.follow(self.source))).await;
+    }
+}
+
+impl Running {
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn follow(&self, mut source: Source) {
+        let (mut pulse, mut advanced) = (self.desk.pulse.clone(), Instant::now());
+        while pulse.wait_for(|pulse| pulse.in_service).await.is_ok() {
+            let before = source.last();
+            let refreshed = self.refresh(&mut source).await;
+            if source.last() != before {
+                advanced = Instant::now();
+            }
+            let trusted = refreshed.is_ok().then(|| source.clone());
+            let result = match refreshed {
+                Ok(from) if from <= source.last() => self.scan(&mut source, from).await,
+                Ok(_) if advanced.elapsed() < STALE => Ok(false),
+                Ok(_) => Err(format!(
+                    "the endpoints have shown no final block after {before} for an hour"
+                )
+                .into()),
+                Err(error) => Err(error),
+            };
+            let has_more = matches!(result, Ok(true));
+            self.report(None, result.map(drop)).await;
+            // While the watcher catches up, it comes to the other trustees' requests by itself.
+            if !has_more {
+                self.source.send_replace(trusted);
                 sleep(self.every).await;
             }
         }
     }
 
-    /// Reads on, and checks the requests that wait. Returns whether more blocks are to be read.
-    async fn round(&mut self, desk: &Desk, progress: &mut Progress) -> Result<bool, Failure> {
-        if desk
+    async fn work(&self, job: Job) {
+        let (mut rounds, mut later) = (self.source.subscribe(), Later::default());
+        while rounds.changed().await.is_ok() {
+            let Some(mut source) = rounds.borrow_and_update().clone() else {
+                continue;
+            };
+            let result = match job {
+                Job::Examine => self.examine(&source).await,
+                Job::CheckRequests => self.check_requests(&source, &mut later).await,
+                Job::Retry => self.retry(&source).await,
+                Job::Relist => self.relist(&mut source).await,
+            };
+            self.report(Some(job), result).await;
+        }
+    }
+
+    async fn report(&self, job: Option<Job>, result: Result<(), Failure>) {
+        let cursor = self.cursor.read().await.unwrap_or_default();
+        let mut memory = self.memory();
+        match result {
+            Ok(()) => memory.troubles.remove(&job),
+            Err(error) => memory.troubles.insert(job, error.to_string()),
+        };
+        let mut troubles = Vec::from_iter(memory.troubles.values().next().cloned());
+        let mut doubts = memory.absent.clone();
+        match &memory.sight {
+            Some((Sight::Blind(why), ..)) => troubles.push(why.clone()),
+            Some((Sight::Doubtful(why), ..)) => doubts.push(why.clone()),
+            _ => {}
+        }
+        if !cursor.aside.is_empty() {
+            let named = cursor
+                .aside
+                .iter()
+                .map(|place| match memory.retries.get(place) {
+                    Some((why, ..)) => format!("{place} ({why})"),
+                    None => place.to_string(),
+                });
+            troubles.push(format!(
+                "it has set aside {}. It keeps trying, and reads later deposits meanwhile. \
+                 `quorate policy unpaid` lists what is not paid",
+                quorate_invoice::listed(named, 3)
+            ));
+        }
+        let trouble = (!troubles.is_empty()).then(|| troubles.join("; and "));
+        let block = cursor.read.map_or(0, |it| it.number.0);
+        self.desk.oversight.doubt(&self.name, doubts.iter());
+        self.desk.oversight.program(&self.name, block, trouble);
+    }
+
+    /// Finds the last final block, and returns the first block that has not been read.
+    async fn refresh(&self, source: &mut Source) -> Result<u64, Failure> {
+        if self
+            .desk
             .rules
             .get()
             .safe()
@@ -112,181 +213,167 @@ impl Watcher {
         {
             return Err("this cluster votes on numbers, so it cannot pay an event".into());
         }
-        progress.read = self.load(&progress.path).await?;
-        let last = self.source.refresh(progress.read).await?;
-        if last != progress.last.0 {
-            progress.last = (last, Instant::now());
+        let read = self.cursor.read().await?.read;
+        if read.is_none() {
+            // Without the file, nothing remembers which of them were set aside.
+            self.memory().listed.clear();
         }
-        let scanned = self.scan(desk, progress, last).await;
-        // While the watcher catches up, it comes to the other trustees' requests by itself.
-        if !matches!(scanned, Ok(true)) {
-            let checked = self.check_requests(desk, &mut progress.later).await;
-            scanned.and(checked)?;
-            return match progress.last.1.elapsed() < STALE {
-                true => Ok(false),
-                false => Err(format!(
-                    "the endpoints have shown no final block after {last} for an hour"
-                )
-                .into()),
+        source.refresh(read).await?;
+        self.memory().absent = inspect::absent(source).collect();
+        Ok(read.map_or(self.mapping.from_block, |it| it.number.0.saturating_add(1)))
+    }
+
+    /// Reads on. Returns whether more blocks are to be read.
+    async fn scan(&self, source: &mut Source, from: u64) -> Result<bool, Failure> {
+        let (logs, block) = source.step(from..=u64::MAX).await?;
+        self.take(source, logs).await?;
+        self.cursor.update(|it| it.read = Some(block)).await?;
+        Ok(block.number.0 < source.last())
+    }
+
+    /// Pays each listed transaction that is new, or sets it aside.
+    async fn take(&self, source: &Source, mut logs: SourceLogs) -> Result<(), Failure> {
+        logs.retain(|place, _| !self.memory().listed.contains(place));
+        let places: Vec<_> = logs.keys().copied().collect();
+        let (mut events, mut unfinished, mut taken) = (Vec::new(), Unfinished::new(), Vec::new());
+        for some in places.chunks(RECEIPTS) {
+            let asked: Vec<_> = some.iter().map(|it| source.read(*it)).collect();
+            let before = unfinished.len();
+            for (place, result) in some.iter().zip(join_all(asked).await) {
+                // An event that cannot be paid is worth another attempt, so that its alert has an id.
+                let is_payable = logs[place].iter().all(|it| self.mapping.value(it).is_ok());
+                match result {
+                    Ok(more) => events.extend(more),
+                    Err(SourceError::TooFew(_))
+                        if is_payable && self.is_handled(&logs[place]).await? => {}
+                    Err(error) => {
+                        unfinished.insert(*place, error.to_string());
+                    }
+                }
+            }
+            taken.extend_from_slice(some);
+            // If the endpoints answer nothing any more, the remaining transactions are not at fault.
+            let outage = match unfinished.len() > before {
+                true => source.block(source.last()).await.err(),
+                false => None,
             };
+            if events.len() >= EVENTS || some.last() == places.last() || outage.is_some() {
+                unfinished.extend(self.pay(&std::mem::take(&mut events)).await?);
+                self.set_aside(std::mem::take(&mut unfinished)).await?;
+                let latest = taken.iter().rfind(|it| it.transaction.is_some());
+                let mut memory = self.memory();
+                memory.latest = memory.latest.max(latest.map(|it| (*it, Instant::now())));
+                memory
+                    .listed
+                    .extend(taken.drain(..).filter(|it| it.transaction.is_some()));
+            }
+            outage.map_or(Ok(()), Err)?;
         }
-        scanned
+        Ok(())
     }
 
-    async fn scan(
-        &mut self,
-        desk: &Desk,
-        progress: &mut Progress,
-        last: u64,
-    ) -> Result<bool, Failure> {
-        let from = progress
-            .read
-            .map_or(self.mapping.from_block, |it| it.number.0.saturating_add(1));
-        if from > last {
-            return Ok(false);
+    async fn set_aside(&self, unfinished: Unfinished) -> Result<(), Failure> {
+        if !unfinished.is_empty() && self.cursor.read().await?.aside.len() >= MOST_ASIDE {
+            return Err(format!("it cannot set aside more than {MOST_ASIDE} transactions").into());
         }
-        let (events, block) = self.source.step(from).await?;
-        self.pay(desk, &events).await?;
-        let text = json!({
-            "selection": self.mapping.selection(),
-            "block": { "number": quantity(block.number.0), "hash": data(&block.hash.0) },
-        });
-        let (path, text) = (progress.path.clone(), format!("{text}\n"));
-        tokio::task::spawn_blocking(move || {
-            file::write_atomic(&path, text.as_bytes(), file::PUBLIC)
-        })
-        .await??;
-        progress.read = Some(block);
-        Ok(block.number.0 < last)
+        self.cursor
+            .update(|it| it.aside.extend(unfinished.keys()))
+            .await?;
+        for (place, why) in unfinished {
+            tracing::warn!(watcher = self.name, %place, why, "watcher.set_aside");
+            self.memory()
+                .retries
+                .insert(place, (why, Instant::now(), self.every));
+        }
+        Ok(())
     }
 
-    async fn load(&self, path: &Path) -> Result<Option<SourceBlock>, String> {
-        let cursor = match tokio::fs::read(path).await {
-            Ok(bytes) => serde_json::from_slice::<Cursor>(&bytes).map_err(|it| it.to_string()),
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => Err(error.to_string()),
+    async fn retry(&self, source: &Source) -> Result<(), Failure> {
+        let (mut due, began) = (
+            Vec::from_iter(self.cursor.read().await?.aside),
+            Instant::now(),
+        );
+        let schedule = |place: &SourcePlace| {
+            self.memory()
+                .retries
+                .get(place)
+                .map_or((self.every, began), |(_, at, pause)| (*pause, *at))
         };
-        let cursor = cursor.map_err(|why| {
-            format!(
-                "{} cannot be read: {why}. If you delete it, the watcher reads all blocks again, \
-                 and skips the events that are paid",
-                path.display()
-            )
-        })?;
-        Ok((cursor.selection == self.mapping.selection()).then_some(cursor.block))
-    }
-
-    async fn check_requests(&self, desk: &Desk, later: &mut Later) -> Result<(), Failure> {
-        let waiting = desk.awaited(&self.name, self.mapping.prefix()).await?;
-        let (mut misses, mut checked) = (BTreeMap::<_, usize>::new(), BTreeMap::new());
-        let mut result = Ok(());
-        for (tx_id, request) in later.due(waiting) {
-            let misses = misses.entry(request.by.clone()).or_default();
-            let is_allowed = *misses < MISSES && checked.len() < CHECKS;
-            let Some(hash) = self.mapping.transaction(&tx_id).filter(|_| is_allowed) else {
-                continue;
-            };
-            later.defer(&request, self.every, LONGEST);
-            let events: Vec<_> = match checked.remove(&hash) {
-                Some(events) => events,
-                None => self
-                    .source
-                    .events_of(hash)
-                    .await
-                    .unwrap_or_else(|error| {
-                        result = Err(error);
-                        None
-                    })
-                    .unwrap_or_default(),
-            };
-            let event = events
-                .iter()
-                .find(|it| self.mapping.id(it).as_ref() == Some(&tx_id));
-            if event.is_none_or(|it| self.mapping.value(it).as_ref() != Ok(&request.value)) {
-                *misses += 1;
-                tracing::info!(watcher = self.name, %tx_id, requested_by = %request.by, "watcher.unconfirmed");
-            }
-            checked.insert(hash, events);
-        }
-        let events: Vec<_> = checked.into_values().flatten().collect();
-        self.pay(desk, &events).await?;
-        Ok(result?)
-    }
-
-    /// Requests and approves the payments for these events.
-    async fn pay(&self, desk: &Desk, events: &[SourceEvent]) -> Result<(), Failure> {
-        for events in events.chunks(AT_ONCE) {
-            let (mut wanted, expires_ms) = (Vec::new(), desk.clock.wall_ms() + MAX_LIFETIME_MS);
-            for event in events {
-                let Some(tx_id) = self.mapping.id(event) else {
-                    continue;
-                };
-                match self.mapping.value(event) {
-                    Err(why) => desk.oversight.unpaid(&self.name, &tx_id, &why),
-                    Ok(value) => wanted.push(RequestBody {
-                        memo: format!(
-                            "event in block {} of chain {}",
-                            event.block, self.mapping.chain_id
-                        ),
-                        ..RequestBody::new(RequestAct::Request, tx_id, value, expires_ms)
-                    }),
+        due.retain(|it| schedule(it).1 <= began && it.block <= source.last());
+        // Those that have failed least often come first.
+        due.sort_by_cached_key(schedule);
+        for place in due {
+            let why = match source.read_patiently(place).await {
+                Ok(events) => self.pay(&events).await?.into_values().next(),
+                Err(error) => {
+                    let logs = source.logs_at(place).await.unwrap_or_default();
+                    let is_moot =
+                        matches!(error, SourceError::TooFew(_)) && self.is_handled(&logs).await?;
+                    (!is_moot).then(|| error.to_string())
                 }
+            };
+            if let Some(why) = why {
+                let (pause, _) = schedule(&place);
+                self.memory()
+                    .retries
+                    .insert(place, (why, Instant::now() + pause, LONGEST.min(pause * 2)));
+            } else {
+                self.cursor
+                    .update(|it| it.aside.retain(|it| *it != place))
+                    .await?;
+                self.memory().retries.remove(&place);
             }
-            self.request(desk, &wanted).await?;
-            let wanted: BTreeSet<_> = wanted.into_iter().map(|it| (it.tx_id, it.value)).collect();
-            let mut waiting = desk.awaited(&self.name, self.mapping.prefix()).await?;
-            waiting.retain(|(tx_id, it)| wanted.contains(&(tx_id.clone(), it.value.clone())));
-            // The engine reports a refusal, and the request then stays in the inbox.
-            let approvals = waiting
-                .iter()
-                .map(|it| answer(RequestAct::Approve, it))
-                .collect();
-            desk.say(&self.name, approvals).await?;
+            if began.elapsed() >= self.every {
+                break;
+            }
         }
         Ok(())
     }
 
-    /// Returns once each request is in the replicated log, or can never be made.
-    async fn request(&self, desk: &Desk, wanted: &[RequestBody]) -> Result<(), Failure> {
-        for result in desk.say(&self.name, wanted.to_vec()).await? {
-            // The state of the log says below what a refused request means.
-            if let Err(error @ quorate_engine::Reject::Unavailable { .. }) = result {
-                return Err(error.into());
+    async fn relist(&self, source: &mut Source) -> Result<(), Failure> {
+        while self.source.borrow().is_some() {
+            let cursor = self.cursor.read().await?;
+            let Some(read) = cursor.read.map(|it| it.number.0) else {
+                break;
+            };
+            let (mark, since) = *self.memory().mark.get_or_insert((read, Instant::now()));
+            let (from, to) = (
+                cursor.relist_from.max(self.mapping.from_block),
+                mark.min(read),
+            );
+            if from > to {
+                self.memory().mark = None;
             }
-        }
-        let all: Arc<[RequestBody]> = wanted.into();
-        let settled = desk.mailbox.until(&desk.pulse, move |engine: &Engine| {
-            let mut refused = Vec::new();
-            for said in all.iter().rev() {
-                match engine.state().takes_request(engine.node_id(), said) {
-                    Ok(true) => return None,
-                    Ok(false) => {}
-                    Err(_) if was_decided(engine, &said.tx_id, &said.value) => {}
-                    Err(error) => refused.push((said.tx_id.clone(), error)),
-                }
+            if from > to.min(source.last()) || since.elapsed() < self.every * ROUNDS {
+                break;
             }
-            Some(refused)
-        });
-        let settled = timeout(RECORDED, settled).await;
-        for (tx_id, error) in
-            settled.map_err(|_| "its requests do not reach the replicated log")??
-        {
-            match error {
-                RequestError::IdUsed(_) | RequestError::Value(_) | RequestError::TooLarge => {
-                    desk.oversight
-                        .unpaid(&self.name, &tx_id, &error.to_string());
-                }
-                _ => return Err(error.into()),
+            let latest = self.memory().latest;
+            if let Some((place, at)) = latest
+                && at.elapsed() < RECENT
+                && place.block <= source.last()
+                && source.logs_at(place).await?.is_empty()
+            {
+                return Err(format!(
+                    "the endpoints' logs no longer show {place}, so they may hide new deposits too. \
+                     The watcher lists the blocks from {from} on again when the logs are back"
+                ).into());
             }
+            let (logs, block) = source.step(from..=to).await?;
+            self.take(source, logs).await?;
+            let next = block.number.0.saturating_add(1);
+            self.cursor.update(|it| it.relist_from = next).await?;
+            self.memory().listed.retain(|it| it.block >= next);
         }
         Ok(())
     }
-}
 
-/// Whether the last ballot of an id was decided for this very payment.
-fn was_decided(engine: &Engine, tx_id: &TxId, value: &Value) -> bool {
-    let last = engine.state().ballots_of(tx_id).pop();
-    let decided =
-        last.and_then(|it| Value::try_from(&engine.state().view_of_any_age(&it)?.value?).ok());
-    engine.state().is_used(tx_id) && decided.is_some_and(|it| does_the_same(tx_id, &it, value))
+    async fn examine(&self, source: &Source) -> Result<(), Failure> {
+        let payable = self.cursor.read().await?.payable;
+        let is_fresh = matches!(self.memory().sight, Some((_, at, then)) if then == payable && at.elapsed() < self.every * ROUNDS);
+        if !is_fresh {
+            let sight = inspect::sight(source, &self.mapping, payable).await?;
+            self.memory().sight = Some((sight, Instant::now(), payable));
+        }
+        Ok(())
+    }
 }

@@ -9,6 +9,7 @@ use http::StatusCode;
 use quorate_http::{Answer, Endpoint};
 use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::RpcError;
 
@@ -58,8 +59,9 @@ const VERDICT_WORDS: [&str; 10] = [
 ];
 
 /// What an endpoint answered.
-pub(super) enum Reply {
-    Result(Value),
+pub(super) enum Reply<'a> {
+    /// The result as JSON text, because a tree of values would take many times the memory.
+    Result(&'a str),
     /// It understood the request and refuses it.
     Refused(RpcError),
     /// It wants fewer requests, and perhaps none for the given time.
@@ -71,9 +73,9 @@ pub(super) enum Reply {
 }
 
 #[derive(Deserialize)]
-struct Body {
-    #[serde(default)]
-    result: Value,
+struct Body<'a> {
+    #[serde(borrow)]
+    result: Option<&'a RawValue>,
     error: Option<Failure>,
 }
 
@@ -95,12 +97,12 @@ pub(super) fn is_verdict(code: i64, message: &str) -> bool {
     code == 3 || mentions(message, &VERDICT_WORDS)
 }
 
-impl Reply {
-    pub(super) fn of(endpoint: &Endpoint, answer: &Answer) -> Self {
+impl<'a> Reply<'a> {
+    pub(super) fn of(endpoint: &Endpoint, answer: &'a Answer) -> Self {
         let status = answer.status;
         // Some providers send a JSON-RPC error with a status other than 200.
         let (result, failure) = match serde_json::from_slice(&answer.body) {
-            Ok(Body { result, error }) => (Some(result), error),
+            Ok(Body { result, error }) => (Some(result.map_or("null", RawValue::get)), error),
             Err(_) => (None, None),
         };
         let quoted = failure.as_ref().map(|failure| {

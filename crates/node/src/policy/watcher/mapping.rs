@@ -61,11 +61,16 @@ impl Mapping {
         hex::decode(digits).ok()?.try_into().ok()
     }
 
+    /// Whether an event meets the conditions of `only`.
+    pub(super) fn matches(&self, event: &SourceEvent) -> bool {
+        self.only
+            .iter()
+            .all(|(of, it)| word(event, of).is_none_or(|found| found == *it))
+    }
+
     /// The id of an event, unless the event is not one that is paid.
     pub(super) fn id(&self, event: &SourceEvent) -> Option<TxId> {
-        let mut only = self.only.iter();
-        let is_wanted = event.block >= self.from_block
-            && only.all(|(of, it)| word(event, of).is_none_or(|found| found == *it));
+        let is_wanted = event.block >= self.from_block && self.matches(event);
         let id = format!(
             "{}{}:{}",
             self.prefix(),
@@ -75,10 +80,14 @@ impl Mapping {
         TxId::new(&id).ok().filter(|_| is_wanted)
     }
 
+    /// Whether an event has as many topics and as much data as its declaration says.
+    pub(super) fn is_whole(&self, event: &SourceEvent) -> bool {
+        event.topics.len() == self.event.topics() && event.data.len() / 32 >= self.event.words()
+    }
+
     /// The value that pays an event, or why there is none.
     pub(super) fn value(&self, event: &SourceEvent) -> Result<Value, String> {
-        let is_whole = event.topics.len() == self.event.topics()
-            && event.data.len() / 32 >= self.event.words();
+        let is_whole = self.is_whole(event);
         let words = word(event, &self.payee).zip(word(event, &self.amount));
         let Some((payee, amount)) = words.filter(|(payee, _)| is_whole && payee[..12] == [0; 12])
         else {

@@ -1,0 +1,229 @@
+//! `quorate policy unpaid` reads a watcher's deposits from the source chain, and asks a node what has
+//! become of each.
+
+use std::path::Path;
+
+use clap::Args;
+use quorate_node::policy::{Deposit, Sight};
+use quorate_protocol::{TxId, Value};
+use quorate_review::is_paid;
+use quorate_wire::v1::{GetPolicyRequest, Payment};
+use serde_json::json;
+
+use super::FileArgs;
+use crate::client::Client;
+use crate::commands::requests::count;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::{Out, Tone};
+use crate::remote::RemoteArgs;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate policy unpaid /var/lib/quorate/policy.toml
+  quorate policy unpaid policy.toml --watcher deposits --from-block 1200 --to-block 1300
+
+The command asks the watcher's endpoints, so it must be able to read the files that the policy names.";
+
+/// List the deposits that a watcher's cluster has not paid, and what to do about each
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct UnpaidArgs {
+    #[command(flatten)]
+    file: FileArgs,
+
+    /// The watcher, if the policy has several
+    #[arg(long, value_name = "NAME")]
+    watcher: Option<String>,
+
+    /// The first block of the source chain [default: the watcher's first block]
+    #[arg(long, value_name = "NUMBER")]
+    from_block: Option<u64>,
+
+    /// The last block [default: the last final block]
+    #[arg(long, value_name = "NUMBER")]
+    to_block: Option<u64>,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
+    let wanted = args.from_block.unwrap_or(0)..=args.to_block.unwrap_or(u64::MAX);
+    if wanted.is_empty() {
+        return Err(Failure::usage("--from-block must not be after --to-block"));
+    }
+    let mut watchers = args.file.load()?.watchers;
+    if watchers.is_empty() {
+        return Err(
+            Failure::usage("the policy has no watcher").hint("docs/bridge.md describes watchers")
+        );
+    }
+    let short = |name: &str| name.trim_start_matches("watcher:").to_owned();
+    let names: Vec<_> = watchers.iter().map(|it| short(&it.name)).collect();
+    watchers.retain(|it| {
+        args.watcher
+            .as_ref()
+            .is_none_or(|name| short(name) == short(&it.name))
+    });
+    let [watcher] = &mut watchers[..] else {
+        return Err(Failure::usage(format!(
+            "--watcher must name one of these: {}",
+            names.join(", ")
+        )));
+    };
+    let client = Client::connect(&args.remote.target()?)?;
+    // An unreachable node is reported before the long search, and not after it.
+    client.get_policy(GetPolicyRequest {}).await?;
+    let unavailable = |error| Failure::new(Exit::Unavailable, error);
+    let mut blocks = watcher.blocks(wanted).await.map_err(unavailable)?;
+    let (from, to) = (*blocks.start(), *blocks.end());
+    if blocks.is_empty() {
+        return Err(Failure::usage(format!(
+            "the range has no final block that the watcher pays: it would begin at {from} and end at {to}"
+        )));
+    }
+    let (mut total, mut unpaid) = (0, Vec::new());
+    while !blocks.is_empty() {
+        for deposit in watcher.deposits(&mut blocks).await.map_err(unavailable)? {
+            total += 1;
+            let Some((status, advice)) = judge(&deposit, &payments(&client, &deposit).await?)
+            else {
+                continue;
+            };
+            let (place, tx_id) = (deposit.place, deposit.tx_id.as_ref().map(TxId::as_str));
+            let name = tx_id.map_or(place.to_string(), |id| {
+                format!("{id} in block {}", place.block)
+            });
+            out.line(format!(
+                "{} {name}\n  {advice}\n",
+                out.paint(Tone::Warn, status)
+            ));
+            unpaid.push(json!({
+                "tx_id": tx_id,
+                "block": place.block,
+                "transaction_hash": place.transaction.map(|it| format!("0x{}", hex::encode(it))),
+                "status": status,
+                "advice": advice,
+            }));
+        }
+    }
+    out.line(format!(
+        "Blocks {from} to {to} have {}: {} paid and {} not paid.",
+        count(total, "deposit"),
+        total - unpaid.len(),
+        unpaid.len()
+    ));
+    // An empty list must not reassure anybody whose watcher cannot see deposits.
+    let mut warnings = Vec::new();
+    if total == 0 {
+        for sight in watcher
+            .examine(args.file.file.parent().unwrap_or(Path::new("")))
+            .await
+        {
+            if let Sight::Doubtful(why) | Sight::Blind(why) = sight {
+                out.line(out.paint(Tone::Warn, format!("warning: {why}")));
+                warnings.push(why);
+            }
+        }
+    }
+    out.json_pretty(&json!({
+        "watcher": watcher.name,
+        "from_block": from,
+        "to_block": to,
+        "deposits": total,
+        "unpaid": unpaid,
+        "warnings": warnings,
+    }));
+    Ok(())
+}
+
+/// The payments under a deposit's id, and those that repeat it after a failure.
+async fn payments(client: &Client, deposit: &Deposit) -> Outcome<Vec<Payment>> {
+    let Some(tx_id) = &deposit.tx_id else {
+        return Ok(Vec::new());
+    };
+    let (mut all, mut id) = (Vec::<Payment>::new(), tx_id.to_string());
+    for next in 2.. {
+        let found = match client.get_payment(&id).await {
+            Err(failure) if failure.exit() == Exit::NotFound => break,
+            answer => answer?.payments,
+        };
+        all.extend(
+            found
+                .into_iter()
+                .filter(|it| it.tx_id == tx_id.as_str() || deposit.matches(it)),
+        );
+        if all.iter().all(|it| it.status != "FAILED") {
+            break;
+        }
+        id = format!("{tx_id}.{next}");
+    }
+    Ok(all)
+}
+
+/// The status of a deposit and what to do about it, unless it is paid.
+fn judge(deposit: &Deposit, payments: &[Payment]) -> Option<(&'static str, String)> {
+    let (id, value) = match (&deposit.tx_id, &deposit.value) {
+        (Some(id), Ok(Value::Data(data))) => (id, format!("--data 0x{}", hex::encode(data))),
+        (Some(id), Ok(Value::Number(number))) => (id, format!("--value {number}")),
+        // People have settled it under its id.
+        (Some(_), Err(_)) if payments.iter().any(|it| it.status == "CONFIRMED") => return None,
+        (Some(_), Err(why)) => {
+            return Some((
+                "UNPAYABLE",
+                format!(
+                    "No payment follows from the event, because {why}. If the depositor is owed money, \
+             request it under this id."
+                ),
+            ));
+        }
+        (None, why) => {
+            return Some((
+                "UNREADABLE",
+                format!(
+                    "Its id is unknown, and it may have been paid, so do not pay it by hand. Add an endpoint \
+             that has its receipt. The cause is that {}.",
+                    why.as_ref().err()?
+                ),
+            ));
+        }
+    };
+    let (own, others): (Vec<_>, Vec<_>) = payments.iter().partition(|it| deposit.matches(it));
+    let has = |status: &str| own.iter().any(|it| it.status == status);
+    let is_open = |it: &Payment| is_paid(it) || it.request.as_ref().is_some_and(|it| !it.closed);
+    Some(if has("CONFIRMED") {
+        return None;
+    } else if others.iter().any(|it| is_paid(it) || it.status == "FAILED") {
+        (
+            "ID_USED",
+            format!(
+                "Its id was used for another value. Run `quorate status {id}`, and settle the difference \
+             with the other trustees."
+            ),
+        )
+    } else if let Some(open) = own.iter().find(|it| is_open(it)) {
+        (
+            "WAITING",
+            format!(
+                "Its payment is {}. `quorate status {}` says what it waits for.",
+                open.status, open.tx_id
+            ),
+        )
+    } else if has("FAILED") {
+        (
+            "FAILED",
+            format!(
+                "Its payment has failed. Remove the cause that `quorate status {id}` gives, and run \
+             `quorate request --again {id}`."
+            ),
+        )
+    } else {
+        (
+            "NOT_REQUESTED",
+            format!(
+                "It has no open request. Run `quorate request {id} {value}`, and the watchers check and \
+             approve it."
+            ),
+        )
+    })
+}

@@ -1,0 +1,34 @@
+//! Asks the source chain of each watcher in a node's policy whether the watcher can see a deposit.
+
+use std::path::Path;
+
+use quorate_node::Config;
+use quorate_node::policy::{Sight, load};
+
+use super::Findings;
+
+const ADVICE: &str = "follow \"When a watcher stops\" in docs/bridge.md";
+
+pub(crate) async fn examine(config: &Path, findings: &mut Findings) {
+    // The checks of the machine report a configuration that cannot be read.
+    let Ok(Config { node, .. }) = Config::load(Some(config), &[]) else {
+        return;
+    };
+    let watchers = match load(&node.policy.path, &node.address_book) {
+        Ok(loaded) => loaded.watchers,
+        Err(_) if !node.policy.path.exists() => return,
+        Err(error) => {
+            let advice = "correct the policy, so that any watchers in it can be checked";
+            return findings.warn("watcher", ("node.policy", error), advice);
+        }
+    };
+    for mut watcher in watchers {
+        for sight in Box::pin(watcher.examine(&node.data_dir)).await {
+            match sight {
+                Sight::Clear(found) => findings.good("watcher", &watcher.name, found),
+                Sight::Doubtful(why) => findings.warn("watcher", (&watcher.name, why), ADVICE),
+                Sight::Blind(why) => findings.bad("watcher", (&watcher.name, why), ADVICE),
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Reads and writes `watcher-NAME.cursor`, which holds everything that a watcher must not forget.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use quorate_chain::ethereum::encoding::{Bytes, data, quantity};
+use quorate_chain::ethereum::{SourceBlock, SourcePlace};
+use quorate_crypto::file;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::Mutex;
+
+use super::{Failure, Watcher};
+
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Cursor {
+    /// The last block whose events are all in the replicated log or set aside.
+    pub(super) read: Option<SourceBlock>,
+    /// The first block that has not been listed twice.
+    pub(super) relist_from: u64,
+    pub(super) aside: BTreeSet<SourcePlace>,
+    /// Whether any event could be paid. It is `None` until an event is found.
+    pub(super) payable: Option<bool>,
+}
+
+/// Earlier versions wrote only the first two fields.
+#[derive(Deserialize)]
+struct Stored {
+    selection: String,
+    block: Option<SourceBlock>,
+    relist_from: Option<u64>,
+    #[serde(default)]
+    aside: Vec<(u64, Option<Bytes<32>>)>,
+    payable: Option<bool>,
+}
+
+/// The file is read for every use, so that an operator can delete it while the node runs.
+pub(super) struct CursorFile {
+    path: PathBuf,
+    selection: String,
+    writing: Mutex<()>,
+}
+
+impl CursorFile {
+    pub(super) fn of(watcher: &Watcher, data_dir: &Path) -> Self {
+        Self {
+            path: data_dir.join(format!("{}.cursor", watcher.name.replace(':', "-"))),
+            selection: watcher.mapping.selection(),
+            writing: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn read(&self) -> Result<Cursor, String> {
+        let stored = match tokio::fs::read(&self.path).await {
+            Ok(bytes) => serde_json::from_slice::<Stored>(&bytes).map_err(|it| it.to_string()),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Cursor::default()),
+            Err(error) => Err(error.to_string()),
+        };
+        let stored = stored.map_err(|why| {
+            format!(
+                "{} cannot be read: {why}. If you delete it, the watcher reads all blocks again, \
+                 and skips the events that are paid",
+                self.path.display()
+            )
+        })?;
+        if stored.selection != self.selection {
+            return Ok(Cursor::default());
+        }
+        let next = stored.block.map_or(0, |it| it.number.0.saturating_add(1));
+        let aside = stored.aside.into_iter().map(|(block, hash)| SourcePlace {
+            block,
+            transaction: hash.map(|it| it.0),
+        });
+        Ok(Cursor {
+            read: stored.block,
+            relist_from: stored.relist_from.unwrap_or(next).min(next),
+            aside: aside.collect(),
+            payable: stored.payable,
+        })
+    }
+
+    /// Makes a change durable.
+    pub(super) async fn update(&self, change: impl FnOnce(&mut Cursor)) -> Result<(), Failure> {
+        let _turn = self.writing.lock().await;
+        let before = self.read().await?;
+        let mut cursor = before.clone();
+        change(&mut cursor);
+        if cursor == before {
+            return Ok(());
+        }
+        let aside: Vec<_> = cursor
+            .aside
+            .iter()
+            .map(|it| (it.block, it.transaction.map(|it| data(&it))))
+            .collect();
+        let block = cursor
+            .read
+            .map(|it| json!({ "number": quantity(it.number.0), "hash": data(&it.hash.0) }));
+        let text = json!({
+            "selection": self.selection,
+            "block": block,
+            "relist_from": cursor.relist_from,
+            "aside": aside,
+            "payable": cursor.payable,
+        });
+        let (path, text) = (self.path.clone(), format!("{text}\n"));
+        let write = move || file::write_atomic(&path, text.as_bytes(), file::PUBLIC);
+        Ok(tokio::task::spawn_blocking(write).await??)
+    }
+}
