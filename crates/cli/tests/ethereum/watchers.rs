@@ -328,3 +328,30 @@ fn no_deposit_is_lost_or_holds_up_later_ones() {
         );
     }
 }
+
+#[test]
+fn the_list_of_unpaid_deposits_refuses_bad_input() {
+    let home = Home::new();
+    let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let urls = listeners
+        .each_ref()
+        .map(|it| format!("http://{}\n", it.local_addr().expect("an address")));
+    file::write_new(
+        &home.path().join("source-endpoints"),
+        urls.concat().as_bytes(),
+        file::SECRET,
+    )
+    .expect("a file");
+    std::fs::write(home.path().join("policy.toml"), POLICY).expect("a file");
+    for (flags, words) in [
+        (
+            &["--from-block", "2", "--to-block", "1"][..],
+            "must not be after",
+        ),
+        (&["--watcher", "other"], "one of these: deposits"),
+        (&["--address-book", "none.toml"], "does not exist"),
+    ] {
+        let refused = home.run(&[&["policy", "unpaid"], flags].concat()).expect(2);
+        assert!(refused.stderr.contains(words), "{}", refused.stderr);
+    }
+}
