@@ -2,6 +2,8 @@
 //! [`Event`]s and carries out its [`Effect`]s in order. An [`Effect::Persist`] must be durable
 //! before any later effect is carried out.
 
+use std::collections::BTreeMap;
+
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::wire::{self, BoardEntry, Frame, SignedStatement};
@@ -17,7 +19,7 @@ pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent};
-pub use policy::{Caller, Consents, Mandate, PolicyRecords, Ruled, Trust};
+pub use policy::{Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Trust};
 pub use quorate_protocol::delivery::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
@@ -74,6 +76,8 @@ pub enum Event {
     Mandate(Mandate),
     /// The CAs of the trustee's clients, or their revocation lists, have been read again.
     Trust(Trust),
+    /// The result of [`crate::Claims::allot`], by the id of each try.
+    Funding(BTreeMap<TxId, Funding>),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.

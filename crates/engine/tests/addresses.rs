@@ -246,7 +246,7 @@ fn without_a_common_version_there_is_a_reason_and_one_alert() {
         Some(PROTOCOL_VERSION + 1)
     );
     // A test's hello that names no common one gets the reason as a goodbye.
-    world.tap_speaks = (9, 9);
+    world.tap_speaks = (PROTOCOL_VERSION + 2, PROTOCOL_VERSION + 2);
     let stream = world.tap_as_member(1, 0);
     assert_eq!(world.goodbye(stream), Some(GoodbyeReason::Version));
 }

@@ -15,6 +15,7 @@ mod overdue;
 mod policy;
 mod pressure;
 mod recorded;
+mod released;
 mod settings;
 mod slow;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::wire::{Paused, PolicyRuling};
 use quorate_protocol::{TxId, Value};
 
@@ -35,6 +36,29 @@ pub struct Trust {
     pub authorities: Vec<u64>,
     /// The serial numbers that those CAs have revoked, each with the time of its revocation.
     pub revoked: BTreeMap<Vec<u8>, u64>,
+}
+
+/// Whether the account can pay a released request. Amounts are in the asset's smallest unit.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Funding {
+    /// It can.
+    Covered {
+        /// Whether this node was about to vote. Otherwise the balance is read again when it is.
+        is_due: bool,
+    },
+    /// It has too little.
+    Short {
+        /// The token, or `None` for ether.
+        token: Option<ChainAddress>,
+        /// What the request needs.
+        units: u128,
+        /// What the account has.
+        balance: u128,
+        /// What earlier payments need.
+        taken: u128,
+    },
+    /// The balance could not be read, for this reason.
+    Unknown(String),
 }
 
 /// A client that makes or answers a request.

@@ -83,7 +83,11 @@ impl Engine {
             let head = self.open_peer::<HeadBody>(&signed)?;
             let taken = head.map(|head| {
                 let author = head.node_id.clone();
-                (author, self.take_head(head))
+                let worth = self.take_head(head);
+                if worth == Worth::New {
+                    self.heard_head(now, &author);
+                }
+                (author, worth)
             });
             self.hear(&mut heard, Said::Head(signed), taken);
         }

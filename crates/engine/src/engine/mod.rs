@@ -4,7 +4,8 @@
 //! - [`writer`] reads and writes the log, and [`log`] reacts to its events.
 //! - [`clients`] accepts votes, [`operator`] handles operators' requests, and [`views`] answers
 //!   queries.
-//! - [`requests`] signs approvals, and votes for the requests that are released.
+//! - [`requests`] signs approvals, and votes for the requests that are released. [`funds`] says
+//!   whether the account can pay them, and [`presence`] whether their approvers are at work.
 //! - [`gate`], [`consent`] and [`limits`] apply the trustee's policy to votes, approvals and sums.
 //! - [`peers`] runs the peer protocol, and [`intake`] processes incoming statements.
 //! - [`addresses`] spreads addresses, [`versions`] negotiates the protocol version, and [`mesh`]
@@ -27,6 +28,7 @@ mod delivery;
 mod duplicates;
 mod epochs;
 mod evaluate;
+mod funds;
 mod gate;
 mod give_up;
 mod intake;
@@ -39,6 +41,7 @@ mod observer;
 mod operator;
 mod outcomes;
 mod peers;
+mod presence;
 mod reports;
 mod requests;
 mod revocation;
@@ -62,6 +65,7 @@ use crate::api::{
 };
 use delivery::Handed;
 use duplicates::Duplicates;
+pub use funds::Claims;
 pub use load::Load;
 use local::Local;
 use peers::Stream;
@@ -190,6 +194,7 @@ pub struct Engine {
     generations: BTreeMap<NodeId, u64>,
     /// When each peer's last frame came, on the wall clock.
     last_heard: BTreeMap<NodeId, u64>,
+    presence: BTreeMap<NodeId, presence::Heard>,
     /// Peers that this node accused: it speaks with them no more.
     refused: BTreeSet<NodeId>,
     accusations: BTreeMap<NodeId, accusations::OwnAccusation>,
@@ -239,6 +244,7 @@ impl Engine {
             peers: BTreeMap::new(),
             generations: BTreeMap::new(),
             last_heard: BTreeMap::new(),
+            presence: BTreeMap::new(),
             refused: BTreeSet::new(),
             accusations: BTreeMap::new(),
             heard_accusations: BTreeMap::new(),
@@ -308,6 +314,7 @@ impl Engine {
             }
             Event::Operate { request, act } => self.operate(now, request, act),
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
+            Event::Funding(funding) => self.set_funding(now, funding),
             Event::Trust(trust) => self.set_trust(now, trust),
             Event::StreamUp {
                 stream,

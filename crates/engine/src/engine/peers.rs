@@ -574,7 +574,7 @@ impl Engine {
             batch.accusations.extend(own.signed.clone());
         }
         batch.operator_acts.extend(self.acts_to_resend());
-        batch.heads.extend(self.own_head());
+        batch.heads.extend(self.head_of(&self.config.node_id));
         batches.push(batch);
         for batch in batches {
             if batch != wire::Batch::default() {

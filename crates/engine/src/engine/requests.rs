@@ -14,7 +14,7 @@ use quorate_protocol::{Choice, TxId};
 
 use super::local::Journal;
 use super::{Engine, LONGEST_NAP_MS, Pending, Signing, Timer};
-use crate::api::{Approval, Consents, Now, Record, Reject};
+use crate::api::{Approval, Consents, Funding, Now, Record, Reject};
 
 /// The most votes for requests that are under way at once. Thousands of requests can be released
 /// together, and their ballots would miss their deadlines if all started at the same time.
@@ -43,6 +43,9 @@ pub(super) struct Approvals {
     released: BTreeSet<(u64, TxId)>,
     /// Whether a vote waits until t members hold the log.
     pub(super) awaits_heads: bool,
+    pub(super) checks_funds: bool,
+    /// Whether the account can pay each try.
+    pub(super) funding: BTreeMap<TxId, Funding>,
 }
 
 /// Why this node does not vote for a released request yet.
@@ -56,6 +59,8 @@ pub enum Holding {
     Shut,
     /// A rolling limit has no room for the request yet.
     Limit,
+    /// The account is not known to have the money. See [`Engine::funding`].
+    Funds,
 }
 
 impl Engine {
@@ -103,7 +108,7 @@ impl Engine {
             return None;
         }
         let approvers = self.state.approvers(request);
-        let reachable = approvers.filter(|it| self.is_own(it) || self.peers.contains_key(*it));
+        let reachable = approvers.filter(|it| self.reaches(it));
         // A ballot that has started will time out whether or not this node votes.
         let holding = if self.is_shut() {
             Some(Holding::Shut)
@@ -113,6 +118,8 @@ impl Engine {
             && !ballot.is_some_and(|it| it.is_started())
         {
             Some(Holding::Unreachable)
+        } else if self.awaits_funds(release) {
+            Some(Holding::Funds)
         } else {
             (self.committed() < release.segment).then_some(Holding::Unheld)
         };
@@ -267,6 +274,7 @@ impl Engine {
             return;
         }
         self.count_history(now);
+        self.forget_absent(now);
         let due = self
             .gate
             .delays
@@ -363,6 +371,7 @@ impl Engine {
             let is_open = self.state.ballot(&ballot).is_some_and(|it| !it.is_proven());
             let is_recent = now.wall_ms.abs_diff(vote.body.time_ms) < UNDER_WAY_MS;
             *under_way += usize::from(is_open && is_recent);
+            self.approvals.funding.remove(&ballot);
             return is_open;
         }
         match self.owed_vote(tx_id) {

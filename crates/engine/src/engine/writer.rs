@@ -445,6 +445,12 @@ impl Engine {
         self.writer.backlog.pressure(&self.state, now, patience)
     }
 
+    /// How long a message has waited for the log since it became this node's turn to write it.
+    pub fn unwritten_ms(&self, now: Now) -> u64 {
+        let waited_ms = self.writer.backlog.waited_ms(&self.state, now);
+        waited_ms.saturating_sub(self.patience(now))
+    }
+
     fn rests(&self, now: Now) -> bool {
         let writer = &self.writer;
         let rests = writer.rests.as_ref().is_some_and(|rests| {

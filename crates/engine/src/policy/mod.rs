@@ -314,6 +314,11 @@ impl Policy {
         let why = "applies to this value, so it must be paid with `quorate request` and not by a \
                    direct vote";
         match (ruling.verdict, limit) {
+            (Verdict::Refuse | Verdict::Hold(_), _) if case.action.kind == Kind::Rules => {
+                let why = "does not allow a vote for a change of the rules. The first rule that \
+                           matches it needs kind = \"rules\" and result = \"allow\"";
+                Ruling::refusal("rule", ruling.rule, why)
+            }
             (Verdict::Refuse, _) => ruling,
             (Verdict::Hold(_), _) => Ruling::refusal("rule", ruling.rule, why),
             (_, Some(limit)) => Ruling::refusal("limit", &limit.name, why),
@@ -350,7 +355,8 @@ impl Policy {
             result: result.to_owned(),
             rule: ruling.rule.to_owned(),
             message: match ruling.rule {
-                "" => "no rule of the policy allows this value".to_owned(),
+                "" if does.is_empty() => "no rule of the policy allows this value".to_owned(),
+                "" => format!("the policy {does}"),
                 name => format!("the policy's {noun} \"{name}\" {does}"),
             },
             enforced: !self.only_reports,

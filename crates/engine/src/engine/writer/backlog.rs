@@ -44,6 +44,8 @@ struct Waiting {
     /// When the message arrived, on the monotonic clock. It is 0 for messages that only this node
     /// has, such as its own boot or proposal, so that they are written at once.
     since: u64,
+    /// The same for every message.
+    arrived_mono: u64,
 }
 
 /// Whether a vote is held for the log.
@@ -188,6 +190,7 @@ impl Backlog {
             reporter: None,
             dated_ms,
             since: if alone { 0 } else { now.mono_ms },
+            arrived_mono: now.mono_ms,
         };
         self.waiting.insert(self.arrived, waiting);
     }
@@ -314,6 +317,12 @@ impl Backlog {
             _ => waiting.since,
         };
         self.timely(state, now).map(since).min()
+    }
+
+    /// How long the oldest message that can go into the log has waited.
+    pub(super) fn waited_ms(&self, state: &LogState, now: Now) -> u64 {
+        let oldest = self.timely(state, now).next();
+        oldest.map_or(0, |it| now.mono_ms.saturating_sub(it.arrived_mono))
     }
 
     /// Why no further ballot should be opened, if none should. This node writes itself after

@@ -4,10 +4,10 @@
 //! A node signs a decision only once t members hold the segment that led to it. A node whose log
 //! differs from that of t others abandons it, because nothing can have been decided on that branch.
 
-use quorate_protocol::TxId;
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::{self, HeadBody, SignedHead};
 use quorate_protocol::wire::{self, SignedStatement};
+use quorate_protocol::{NodeId, TxId};
 
 use crate::api::{Alert, Effect, Now};
 use crate::engine::mesh::Worth;
@@ -195,7 +195,7 @@ impl Engine {
         // Nodes with few streams need heads too, so one head in each interval goes through the mesh.
         if now.mono_ms >= self.writer.spread_mono {
             self.writer.spread_mono = now.mono_ms + HEAD_EVERY_MS;
-            self.spread(now, batch);
+            self.spread_head(now, batch);
         } else {
             self.broadcast(now, batch);
         }
@@ -205,9 +205,11 @@ impl Engine {
         self.look_at_unheld();
     }
 
-    /// This node's latest head, for a peer that may not have it.
-    pub(in crate::engine) fn own_head(&self) -> Option<SignedStatement> {
-        let own = self.writer.heads.get(&self.config.node_id);
-        own.map(|head| head.signed.clone())
+    /// A member's latest head, for a peer that may not have it.
+    pub(in crate::engine) fn head_of(&self, member: &NodeId) -> Option<SignedStatement> {
+        self.writer
+            .heads
+            .get(member)
+            .map(|head| head.signed.clone())
     }
 }

@@ -1,0 +1,93 @@
+//! Tests what the votes for a released request wait for: its approvers, and the account's money.
+
+use quorate_engine::{Funding, Holding, OperatorAct};
+use quorate_protocol::Value;
+use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::RequestAct::{self, Approve, Request};
+use quorate_sim::plan::Act;
+use quorate_sim::world::hand::ByHand;
+use quorate_testkit::{Cluster, NOW, Options, data, number, tx};
+
+fn say(world: &mut ByHand, steps: &[(usize, RequestAct)], id: &str, value: &Value) {
+    for (i, act) in steps {
+        let said = RequestBody::new(*act, tx(id), value.clone(), NOW + 36_000_000);
+        let call = world.operate(*i, OperatorAct::Request(said, "ann".into()));
+        world.run(1_500);
+        assert_eq!(world.seen().operated[&call], Ok(()));
+    }
+}
+
+const BY_THREE: [(usize, RequestAct); 4] = [(0, Request), (0, Approve), (1, Approve), (2, Approve)];
+
+#[test]
+fn one_missing_link_between_approvers_does_not_stop_a_payment() {
+    for running in [4, 3] {
+        let mut world = ByHand::silent(Cluster::with(
+            4,
+            3,
+            Options::default().times(60_000, 100, 1_000),
+        ));
+        (0..4).for_each(|i| world.start(i));
+        world.until(|it| (0..4).all(|i| it.engine(i).is_in_service()));
+        for (i, j) in [(0, 2), (0, 3), (1, 2), (1, 3), (2, 3)] {
+            world.connect(i, j);
+        }
+        world.run(2_000);
+        (running..4).for_each(|i| world.kill(i));
+        say(&mut world, &BY_THREE, "rent", &number(7));
+        world.run(45_000);
+        assert_eq!(
+            world.state(&tx("rent")),
+            Some(BallotState::Confirmed),
+            "{running} nodes"
+        );
+    }
+}
+
+#[test]
+fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fits() {
+    let mut world = ByHand::new(Cluster::with(
+        4,
+        3,
+        Options::default().ethereum().times(60_000, 100, 1_000),
+    ));
+    let wei = |amount| {
+        let call = Call {
+            to: ChainAddress([7; 20]),
+            amount: Amount(amount),
+            data: Vec::new(),
+            again: None,
+        };
+        data(&call.to_value())
+    };
+    // The fee keeps the first payment out of the chain, and a stopped approver holds up the others.
+    world.act(Act::Fee { attempt: 1 });
+    say(&mut world, &BY_THREE, "submitted", &wei(4));
+    assert_eq!(world.engine(1).claims(0), None);
+    let all = [("large", 20), ("one", 5), ("other", 5), ("small", 1)];
+    for (id, amount) in all {
+        say(&mut world, &BY_THREE[..3], id, &wei(amount));
+    }
+    world.kill(0);
+    world.run(15_000);
+    for (id, amount) in all {
+        say(&mut world, &BY_THREE[3..], id, &wei(amount));
+    }
+    world.run(30_000);
+    let engine = world.engine(1);
+    assert_eq!(
+        engine.owed_vote(&tx("one")).unwrap().1,
+        Some(Holding::Unreachable)
+    );
+    let covered = |next_nonce, balance: Option<Result<u128, String>>| {
+        let balances = balance.map(|it| (None, it)).into_iter().collect();
+        let funding = engine.claims(next_nonce).unwrap().allot(&balances);
+        all.map(|(id, _)| matches!(funding[&tx(id)], Funding::Covered { .. }))
+    };
+    assert_eq!(covered(0, Some(Ok(10))), [false, true, false, true]);
+    assert_eq!(covered(1, Some(Ok(10))), [false, true, true, false]);
+    assert_eq!(covered(0, Some(Err("down".into()))), [false; 4]);
+    assert_eq!(covered(0, None), [true; 4]);
+}
