@@ -142,8 +142,9 @@ impl Failure {
                     quorate_protocol::words::duration(ms)
                 )
             });
-        // Waiting alone does not end a ban.
-        let retry = retry.filter(|_| failure.reason() != Some("TOO_FEW_TRUSTEES"));
+        // Waiting alone neither ends a ban nor repairs the replicated log.
+        let retry = retry
+            .filter(|_| !matches!(failure.reason(), Some("TOO_FEW_TRUSTEES" | "NOT_RECORDED")));
         failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));
         failure
     }
@@ -307,6 +308,10 @@ fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
         (_, Some("TOO_FEW_TRUSTEES")) => {
             "see who is banned with `quorate reputation`. After a ban has been lifted, repeat \
              this vote with the same tx_id"
+        }
+        (_, Some("NOT_RECORDED")) => {
+            "run `quorate doctor` and fix what it names. Then check with `quorate status`, or \
+             repeat the command"
         }
         (Code::NotFound, _) => "list the known transactions with `quorate list`",
         (_, Some("BANNED")) => {

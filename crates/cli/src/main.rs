@@ -8,6 +8,7 @@
 
 mod archive;
 mod args;
+mod attempts;
 mod calls;
 mod cli;
 mod client;

@@ -268,3 +268,26 @@ async fn a_certificate_runs_out_and_is_renewed() {
     ready(&node).await;
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_answers_reads_and_refuses_writes_makes_the_node_unready() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.etcd = None;
+    let node = cluster.start_with(0, quick).await;
+    ready(&node).await;
+    let store = rusqlite::Connection::open(cluster.shared().join("board.db")).unwrap();
+    let refuse =
+        "CREATE TRIGGER refuse BEFORE INSERT ON segments BEGIN SELECT RAISE(FAIL, 'no'); END";
+    store.execute_batch(refuse).unwrap();
+    cluster
+        .client(0)
+        .submit(crate::common::number("held", 1))
+        .await
+        .unwrap_err();
+    not_ready(&node, Cause::WritesStalled).await;
+    serving(&cluster, 0, SERVICE_NAME, false).await;
+    store.execute_batch("DROP TRIGGER refuse").unwrap();
+    ballot_in(&node, "held", &[BallotState::Confirmed]).await;
+    ready(&node).await;
+    node.shutdown().await;
+}

@@ -311,3 +311,41 @@ async fn when_all_have_lost_their_votes_people_restart_it() {
     pay(&cluster, 1..4, &nodes[3], "after").await;
     ballot_in(&nodes[3], "before", &[BallotState::Confirmed]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connected_member_that_does_not_vote_does_not_make_the_others_ready() {
+    let mut cluster = on_pbft();
+    let mut nodes = cluster.start_all().await;
+    nodes.pop().unwrap().shutdown().await;
+    pay(&cluster, 0..3, &nodes[0], "before").await;
+    let stopped = cluster.ids[3].to_string();
+    let warns = |it: &quorate_node::Readiness| {
+        let mut warnings = it.warnings.iter();
+        warnings.any(|(word, detail)| *word == "no_node_to_spare" && detail.contains(&stopped))
+    };
+    soon(
+        "the warning",
+        nodes[0].until_found(|it| it.is_ready() && warns(it)),
+    )
+    .await
+    .unwrap();
+
+    nodes.pop().unwrap().shutdown().await;
+    std::fs::remove_dir_all(cluster.home(2).join("data/pbft")).unwrap();
+    let _quiet = cluster.start(2).await;
+    for node in &nodes {
+        let found = node.until_found(|it| {
+            it.findings
+                .iter()
+                .any(|it| it.detail.contains("only 2 of the 3 needed vote"))
+        });
+        soon("the cause", found).await.unwrap();
+    }
+    let _back = cluster.start(3).await;
+    soon(
+        "the recovery",
+        nodes[0].until_found(|it| it.is_ready() && !warns(it)),
+    )
+    .await
+    .unwrap();
+}

@@ -8,12 +8,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_crypto::file;
+use quorate_engine::policy::{Action, Case, Kind, Policy, Verdict};
 use quorate_node::policy::{Loaded, TEMPLATE, load};
 use serde_json::json;
 
 use super::requests::count;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Out, Tone};
+use crate::output::{Out, Tone, clock_ms};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -91,6 +92,27 @@ impl FileArgs {
     }
 }
 
+/// Warns if no client could vote for a change of the rules now.
+fn about_rules(policy: &Policy) -> Option<String> {
+    let action = &Action {
+        kind: Kind::Rules,
+        asset: None,
+        payee: None,
+        units: 0,
+        call: None,
+    };
+    let ruling = policy.rule_direct(&Case {
+        action,
+        clients: None,
+        now_ms: clock_ms(),
+        signals: &Vec::new,
+    });
+    (*ruling.verdict == Verdict::Refuse).then(|| {
+        let why = policy.view(ruling).message;
+        format!("{why}. Until you add one, this trustee cannot vote to replace a stolen key")
+    })
+}
+
 fn warn(out: Out, loaded: &Loaded) {
     for warning in &loaded.warnings {
         out.line(out.paint(Tone::Warn, format!("warning: {warning}")));
@@ -110,7 +132,8 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
             Ok(())
         }
         Command::Check(args) => {
-            let loaded = args.load()?;
+            let mut loaded = args.load()?;
+            loaded.warnings.extend(about_rules(&loaded.policy));
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
             out.json_pretty(&json!({
                 "rules": rules,

@@ -4,6 +4,7 @@
 
 pub(crate) mod machine;
 pub(crate) mod nodes;
+mod payments;
 mod signers;
 pub(crate) mod watchers;
 

@@ -50,6 +50,13 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
         one(node, findings);
     }
     together(&seen, findings);
+    let serves = |target: &&Target| {
+        seen.iter()
+            .any(|it| it.name == target.name && it.info.in_service)
+    };
+    if let Some(target) = targets.iter().find(serves) {
+        super::payments::examine(target, findings).await;
+    }
     if let Some(why) = seen
         .iter()
         .find_map(|node| crate::output::held_back(&node.info))
@@ -127,6 +134,8 @@ fn one(node: &Seen, findings: &mut Findings) {
             }
             "transactions_unrecorded"
             | "vote_requests_unrecorded"
+            | "waits_for_money"
+            | "no_node_to_spare"
             | "paused"
             | "signer_slow"
             | "webhook_failing"
@@ -141,7 +150,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
             "signer_slow" => "keys",
             "webhook_failing" => "notifications",
-            "address_book_invalid" => "approvals",
+            "address_book_invalid" | "waits_for_money" => "approvals",
             _ => "operations",
         };
         findings.add(

@@ -5,6 +5,7 @@ mod answers;
 mod bridge;
 mod cluster;
 mod dev;
+mod funds;
 mod geth;
 mod hosts;
 mod independent;

@@ -246,7 +246,8 @@ impl Host {
             if (status.view, status.active) != (shown.status.view, shown.status.active) {
                 tracing::info!(status = status.summary, "pbft.status");
             }
-            (shown.status, shown.is_current) = (status, self.replica.is_current());
+            shown.status = status;
+            shown.is_current = self.replica.is_current() && !self.replica.lacks_voters();
             for notice in notices {
                 match notice {
                     Notice::Ordered {

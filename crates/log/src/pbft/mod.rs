@@ -191,7 +191,7 @@ impl Pbft {
         lock(&self.instance).clone().ok_or_else(why)
     }
 
-    /// The instance, while it hears a quorum and is up to date.
+    /// The instance, while a quorum votes and it is up to date.
     async fn current(&self) -> Result<Arc<Instance>, StoreError> {
         let instance = self.instance()?;
         let mut shown = instance.shown.clone();

@@ -4,6 +4,7 @@
 pub(crate) mod chains;
 pub(crate) mod driver;
 pub(crate) mod follower;
+pub(crate) mod funds;
 pub mod keys;
 pub mod lifecycle;
 pub mod parts;

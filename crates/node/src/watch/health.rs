@@ -16,7 +16,8 @@ pub struct HealthLimits {
     pub every: Duration,
     /// How long a store may take to answer.
     pub answer: Duration,
-    /// How long a loop may be silent beyond what it has announced.
+    /// How long a loop may be silent beyond what it has announced, and how long a write may take
+    /// to reach the replicated log.
     pub silence: Duration,
     /// How long before its expiry a certificate or revocation list is reported.
     pub expiry: Duration,
@@ -106,6 +107,10 @@ causes! {
          replicated log. If the detail asks for a restart, start this node again. Otherwise \
          check the log's store: etcd, the disk that holds embedded_dir, or with PBFT the other \
          nodes.";
+    WritesStalled, "writes_stalled", "The log's store answers, but does not record what this \
+         node writes. With etcd, check its alarms and this node's permission to write. With the \
+         embedded store, check the disk and whether a process has locked board.db. With PBFT, \
+         run `quorate info` for every node. The node keeps trying.";
     AuditUnavailable, "audit_unavailable", "Check PostgreSQL, or the disk that holds \
          embedded_dir. Votes are still accepted. Payments on Ethereum continue and are recorded \
          later. Submissions to the development ledger wait.";
@@ -157,6 +162,7 @@ impl Cause {
                 | Self::DriverStalled
                 | Self::FollowerStalled
                 | Self::LogUnavailable
+                | Self::WritesStalled
                 | Self::CertificateRevoked
         )
     }

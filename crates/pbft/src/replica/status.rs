@@ -8,6 +8,9 @@ use super::view_change::CHECKPOINT;
 use super::{OPEN, Replica};
 use crate::tolerated;
 
+/// How long nothing may be delivered before the members that have not voted count as missing.
+const STANDSTILL_MS: u64 = 5_000;
+
 impl Replica {
     /// The last delivered segment.
     pub fn head(&self) -> Head {
@@ -17,6 +20,17 @@ impl Replica {
     /// Whether the replica reaches a quorum and has nearly caught up with it.
     pub fn is_current(&self) -> bool {
         self.lag() <= OPEN && self.is_welcome() && self.reached() >= self.committee.quorum
+    }
+
+    /// Whether the log stands still because fewer than a quorum of members vote. A member can be
+    /// connected and cast no vote, as a quiet one does. Every member that does vote asks for a new
+    /// view when a batch is not ordered.
+    pub fn lacks_voters(&self) -> bool {
+        let oldest = self.parts.waiting.first();
+        let since_ms = oldest.map(|it| it.since_ms.max(self.timers.delivered_ms));
+        self.promises.changing
+            && self.asking() < self.committee.quorum
+            && since_ms.is_some_and(|it| it + STANDSTILL_MS <= self.now_ms)
     }
 
     /// How many votes, headers and batches are in its memory.
@@ -51,6 +65,13 @@ impl Replica {
             "quiet: this member's disk may lack votes that it has cast, so it votes again only \
              after the next view change"
                 .to_owned()
+        } else if self.lacks_voters() {
+            format!(
+                "changing to view {view}, and nothing is recorded: {reached} members are reached, \
+                 but only {} of the {quorum} needed vote. Start the stopped nodes, and look for \
+                 quiet ones",
+                self.asking()
+            )
         } else if self.promises.changing {
             format!(
                 "changing to view {view}: {} of the {quorum} members needed have asked for it",

@@ -23,6 +23,7 @@ pub(super) struct Timers {
     /// The oldest batch that waits; and since when it is that, in this view.
     oldest: Option<Digest>,
     pub(super) moved_ms: u64,
+    pub(super) delivered_ms: u64,
     give_up_ms: Option<u64>,
     turn_ms: Option<u64>,
     doublings: u32,
@@ -35,6 +36,7 @@ impl Timers {
     }
 
     pub(super) fn delivered(&mut self, now_ms: u64, number: u64) {
+        self.delivered_ms = now_ms;
         self.turn_ms.get_or_insert(now_ms + TURN_MS);
         if number.is_multiple_of(CHECKPOINT) {
             self.relax();

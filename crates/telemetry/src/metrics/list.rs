@@ -224,6 +224,8 @@ list! {
     policy_trouble: Many<Gauge, 1> = ("trouble")
         "1 while this condition lasts, otherwise 0; the conditions are `paused`, `policy_invalid` \
          and `automation_stopped`";
+    requests_unfunded: Gauge = ()
+        "Approved requests that wait for money, or for a balance that cannot be read";
     payment_signals: Many<Counter, 1> = ("signal")
         "New requests and direct ballots that showed this anomaly signal";
     trustee_signal: Many<Gauge, 2> = ("node_id", "signal")

@@ -29,6 +29,7 @@ Examples:
   quorate request --invoice INV/2026/0001 --pay acme --amount \"80 USDC\"
   quorate request release-3 --data @release.sha256
   quorate request tx_001 --value 42
+  quorate request --again inv-17
 
 A request is not an approval, so your own trustee must still run `quorate approve`. It is safe to
 repeat the command, because what is already requested or paid does not change.
@@ -44,10 +45,10 @@ doubtful number format is refused even with --yes.";
 /// Ask the trustees to approve a payment, a value, or every row of a spreadsheet
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file"]))]
+#[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file", "again"]))]
 pub(crate) struct RequestArgs {
     /// The transaction id, such as an invoice number. An id is paid at most once
-    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present_any = ["file", "invoice"], conflicts_with = "reading")]
+    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present_any = ["file", "invoice", "again"], conflicts_with = "reading")]
     id: Option<TxId>,
 
     /// Derive the id from the payee and this invoice number, as for a file's column named invoice
@@ -56,6 +57,11 @@ pub(crate) struct RequestArgs {
 
     #[command(flatten)]
     value: ValueArgs,
+
+    /// Repeat this FAILED payment on Ethereum, as ID.2 unless you give an id. Both attempts share a
+    /// payment marker, so only one can be paid
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["invoice", "amount", "reading"])]
+    again: Option<TxId>,
 
     /// Request every row of this CSV or xlsx file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount"])]
@@ -163,13 +169,20 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
         .as_ref()
         .map(|it| args.reading.read(it))
         .transpose()?;
-    let items = [args.item()?];
-    let source = sheet.as_ref().map_or(Source::Named(&items), Source::File);
+    let mut items = [args.item()?];
     let client = Client::connect(&args.remote.target()?)?;
+    if let Some(failed) = &args.again {
+        crate::attempts::repeat(&client, failed, &mut items[0]).await?;
+    }
+    let source = sheet.as_ref().map_or(Source::Named(&items), Source::File);
     let plan = review::plan(&client, RequestAct::Request, source, out).await?;
     if let Some(first) = plan.skipped.first() {
         return Err(match sheet.zip(args.file) {
             Some((sheet, path)) => file::invalid(&path, &plan.errors(&sheet)),
+            None if first.error.reason == "ID_USED" => {
+                Failure::named("ID_USED", &first.error.message)
+                    .hint("if that payment has FAILED, repeat it with `quorate request --again ID`")
+            }
             None => Failure::named(&first.error.reason, &first.error.message),
         });
     }

@@ -204,6 +204,7 @@ pub(super) async fn assemble(
     let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
     let engine = engine
         .governed(mandate, records)
+        .checking_funds()
         .trusting(trust(&common.tls));
     let driver = common.driver(engine, journal.clone(), inbox, traces, beat);
     let drained = CancellationToken::new();

@@ -34,6 +34,7 @@ use crate::record::seen::SeenAudit;
 use crate::record::{projector, shown};
 use crate::run::driver::{Driver, Ports};
 use crate::run::follower::Follower;
+use crate::run::funds::Funds;
 use crate::run::parts::StartError;
 use crate::serve::limits::Limits;
 use crate::serve::operator::Operators;
@@ -168,6 +169,7 @@ impl Common {
         let monitor = Monitor {
             keys: self.keys.clone(),
             limits,
+            streams: self.streams.clone(),
             lacks: self.lacks.subscribe(),
             notify_trouble: self.notify_trouble.subscribe(),
             book: self.book.clone(),
@@ -208,6 +210,15 @@ impl Common {
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
+        if self.rules.get().safe().is_some() {
+            let funds = Funds {
+                mailbox: self.mailbox.clone(),
+                pulse: self.pulse.clone(),
+                payments: self.payments.clone(),
+                book: self.book.clone(),
+            };
+            tokio::spawn(funds.run());
+        }
         tokio::spawn(self.oversight.clone().run(self.mailbox.clone()));
         tokio::spawn(ask_the_driver(
             self.beats.clone(),

@@ -3,4 +3,5 @@
 
 pub(crate) mod http;
 pub(crate) mod monitor;
+mod progress;
 pub(crate) mod sample;

@@ -14,7 +14,9 @@ use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::progress;
 use crate::peers::clocks::PeerClocks;
+use crate::peers::pbft::Streams;
 use crate::policy::oversight::Oversight;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
@@ -48,6 +50,7 @@ pub(crate) struct Monitor {
     pub(crate) mailbox: Mailbox,
     pub(crate) pulse: watch::Receiver<Pulse>,
     pub(crate) store: Arc<dyn LogStore>,
+    pub(crate) streams: Streams,
     pub(crate) audit: Arc<SeenAudit>,
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) payments: Arc<Payments>,
@@ -129,7 +132,7 @@ impl Monitor {
         let found = findings.filter_map(|finding| {
             Some(Found {
                 name: match finding.cause {
-                    Cause::LogUnavailable => Name::LogUnavailable,
+                    Cause::LogUnavailable | Cause::WritesStalled => Name::LogUnavailable,
                     Cause::AuditUnavailable => Name::AuditUnavailable,
                     Cause::TooFewTrustees => Name::TooFewTrustees,
                     Cause::ClockOff | Cause::LogAhead => Name::Clock,
@@ -198,6 +201,15 @@ impl Monitor {
                 )),
             }
         }
+        // These causes explain why nothing is written, and have the better advice.
+        let explains = [
+            Cause::LogUnavailable,
+            Cause::SignerUnavailable,
+            Cause::NoRoom,
+        ];
+        if findings.iter().any(|it| explains.contains(&it.cause)) {
+            findings.retain(|it| it.cause != Cause::WritesStalled);
+        }
         warnings.extend(self.requests.warning());
         let ignored = self.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
@@ -214,28 +226,37 @@ impl Monitor {
         }
     }
 
-    /// Returns why nothing is signed or decided, and whether bans have left exactly t trustees.
+    /// Returns why nothing is signed, written or decided, and whether any trustee is left to spare.
     /// An unresponsive driver is detected by its missing heartbeats instead.
     async fn engine(&self) -> (Vec<Finding>, Vec<(&'static str, String)>) {
-        let look = self.mailbox.look(|engine, now| {
+        let (pbft, silence) = (self.streams.status(), self.limits.silence);
+        let look = self.mailbox.look(move |engine, now| {
+            let mut warnings = ban_warnings(engine);
+            warnings.extend(progress::spare(engine, now, pbft.as_ref()));
             let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
             (
                 engine.signing_stopped(now),
                 ahead,
                 engine.too_few_trustees(),
-                ban_warnings(engine),
+                progress::writes(engine, now, silence),
+                warnings,
             )
         });
         let answered = tokio::time::timeout(self.limits.answer, look).await;
-        let Ok(Ok((stopped, ahead, too_few, bans))) = answered else {
+        let Ok(Ok((stopped, ahead, too_few, writes, warnings))) = answered else {
             return (Vec::new(), Vec::new());
         };
         let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
         let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));
         let too_few = too_few.map(|why| Finding::new(Cause::TooFewTrustees, why));
         (
-            stopped.into_iter().chain(ahead).chain(too_few).collect(),
-            bans,
+            stopped
+                .into_iter()
+                .chain(ahead)
+                .chain(too_few)
+                .chain(writes)
+                .collect(),
+            warnings,
         )
     }
 

@@ -127,6 +127,8 @@ names! {
     RateLimited, "rate_limited", "QuorateRateLimited", Warning;
     /// A payment makes no progress.
     SubmissionStuck, "submission_stuck", "QuorateSubmissionStuck", Critical;
+    /// An approved request waits for money.
+    WaitsForMoney, "waits_for_money", "QuorateWaitsForMoney", Warning;
     /// The gas wallet is nearly empty.
     WalletLow, "wallet_low", "QuorateWalletLow", Warning;
     /// Something else sends from that wallet.

@@ -4,6 +4,7 @@
 //! readiness causes, metrics and alerts ([`trouble`]), and into the reason why a payment
 //! waits ([`waits`]).
 
+pub(crate) mod funds;
 mod transactions;
 pub(crate) mod trouble;
 pub(crate) mod waits;
@@ -22,6 +23,9 @@ use waits::{Passed, Waits};
 /// A failed approval is forgotten after this time without another request. The engine asks
 /// every second for as long as it needs an approval.
 const WITHHELD: Duration = Duration::from_secs(60);
+
+/// How long requests wait for money before that raises an alert.
+const UNFUNDED: Duration = Duration::from_secs(60);
 
 /// Turns the chain's reports into readiness causes, metrics and alerts.
 pub(crate) struct Payments {
@@ -44,6 +48,8 @@ struct Seen {
     head: Option<(u64, Option<Found>)>,
     /// Why the audit record does not take transaction hashes.
     unrecorded: Option<String>,
+    /// Which requests wait for money.
+    unfunded: Option<String>,
 }
 
 impl Payments {
@@ -63,6 +69,7 @@ impl Payments {
             withheld: None,
             head: None,
             unrecorded: None,
+            unfunded: None,
         };
         Self {
             chain,
@@ -84,6 +91,12 @@ impl Payments {
         seen.passed.note(report.next_nonce, self.clock.wall_ms());
         let mut found = trouble::alerts(&report, &self.alerts.this_node());
         found.extend(self.clock_off(&mut seen, &report));
+        found.extend(seen.unfunded.clone().map(|detail| Found {
+            name: Name::WaitsForMoney,
+            about: self.alerts.this_node(),
+            detail,
+            after: UNFUNDED,
+        }));
         seen.lasting.now(Instant::now(), found);
         let withheld = seen.withheld.as_ref();
         let withheld = withheld.filter(|(at, _)| at.elapsed() < WITHHELD);
@@ -96,7 +109,9 @@ impl Payments {
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
         let troubles = self.chain.report().into_iter().flat_map(trouble::warnings);
         let unrecorded = self.seen().unrecorded.clone();
+        let unfunded = self.seen().unfunded.clone();
         troubles
+            .chain(unfunded.map(|why| (Name::WaitsForMoney.word(), why)))
             .chain(unrecorded.map(|why| ("transactions_unrecorded", why)))
             .collect()
     }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::{Engine, Holding};
+use quorate_engine::{Engine, Funding, Holding};
 use quorate_invoice::warning::{rank, warning};
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::request::Request;
@@ -18,6 +18,7 @@ use crate::serve::service::{Api, ballot_of, in_time, shutting_down};
 use crate::shared::book::Book;
 use crate::shared::clock::wall_ms;
 use crate::shared::status::ApiError;
+use crate::watch::payments::funds::lack;
 
 /// How many payments are looked up in one query of the engine, so that votes are not delayed.
 const LOOKED_UP: usize = 200;
@@ -29,6 +30,9 @@ pub(super) struct Facts {
     pub(super) ballot: Option<wire::Ballot>,
     /// Why this node holds its vote back.
     holding: Option<Holding>,
+    /// The approvers of a released request that this node does not reach.
+    unreachable: Vec<NodeId>,
+    funding: Option<Funding>,
     due_vote: Option<DueVote>,
     /// What the policy says about an undecided request.
     ruling: Option<PolicyRuling>,
@@ -49,7 +53,14 @@ impl Facts {
         let due = owed.filter(|(_, holding)| holding.is_none() && !engine.signs_votes());
         let limit = owed.and_then(|_| engine.limit_ruling(wall_ms(), tx_id));
         let ruling = limit.or_else(|| engine.ruling(wall_ms(), tx_id, &request.value));
+        let release = state.requested(tx_id).and_then(|it| it.release.as_ref());
+        let release = release.filter(|it| it.digest == request.digest);
+        let unreachable = state
+            .approvers(request)
+            .filter(|it| release.is_some() && !engine.reaches(it));
         Self {
+            unreachable: unreachable.cloned().collect(),
+            funding: release.and_then(|it| engine.funding(&it.ballot)).cloned(),
             ruling: ruling.filter(|_| !state.is_used(tx_id)),
             shut: engine.shut().map(|it| it.to_string()),
             request: Some(state.request_view(tx_id, request)),
@@ -233,11 +244,27 @@ impl<'a> Viewer<'a> {
                 Holding::Unreachable => {
                     "this node votes once it can reach enough of the approvers' nodes"
                 }
+                Holding::Funds => "this node votes once it has read the account's balance",
                 Holding::Shut => "this node does not vote now",
                 Holding::Limit => "this node votes once its rolling limits have room",
                 Holding::Unheld => "this node votes once enough trustees hold the replicated log",
             }
             .to_owned();
+        }
+        if let Some(lack) = facts.funding.as_ref().and_then(|it| lack(&self.book, it)) {
+            let lack = format!("it {lack}");
+            let reason = match facts.funding {
+                Some(Funding::Unknown(_)) => "BALANCE_UNKNOWN",
+                _ => "BALANCE_TOO_LOW",
+            };
+            payment.warnings.push(warning(reason, &lack));
+            if matches!(facts.holding, None | Some(Holding::Funds)) {
+                payment.waits_for = lack;
+            }
+        }
+        if !facts.unreachable.is_empty() && !facts.is_decided() {
+            let names = quorate_invoice::listed(&facts.unreachable, 10);
+            payment.waits_for += &format!(". This node cannot reach {names}");
         }
         payment.policy = facts.ruling;
         payment

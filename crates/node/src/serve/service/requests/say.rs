@@ -58,7 +58,9 @@ fn check_distinct<'a>(
 fn repeat() -> ApiError {
     ApiError::Unavailable {
         reason: "NOT_RECORDED",
-        why: "the replicated log does not show everything yet; repeating the call is safe"
+        why: "the replicated log has not recorded everything in time, but may still do so. \
+              Repeating the call is safe, and helps only once this node's writes reach the log. \
+              The node's /ready says what keeps them from it"
             .to_owned(),
         retry: Duration::from_secs(1),
     }

@@ -88,7 +88,7 @@ pub(super) async fn totals(
                     (write(*balance), write(sum.units), write(sum.committed));
                 let message = format!(
                     "the account has {has} {symbol}, but this needs {needs} in addition to the \
-                     {committed} that are already approved"
+                     {committed} that are already approved. What it cannot cover waits until it is funded"
                 );
                 warnings.push(warning("BALANCE_TOO_LOW", message));
             }

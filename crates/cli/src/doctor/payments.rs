@@ -1,0 +1,65 @@
+//! The check of `quorate doctor` that names recent payments which have failed and were not repeated.
+
+use std::collections::BTreeSet;
+
+use quorate_protocol::TxId;
+use quorate_wire::v1::{BallotState, ListRequest};
+
+use super::Findings;
+use crate::attempts::Failed;
+use crate::client::{Client, current};
+use crate::failure::Outcome;
+use crate::output::{clock, clock_ms};
+use crate::remote::Target;
+
+/// A failure is named for a week, because a payment may have been cancelled on purpose.
+const RECENT_MS: u64 = 7 * 86_400_000;
+
+/// How many of the latest failed ballots are looked at.
+const MOST: u32 = 100;
+
+pub(super) async fn examine(target: &Target, findings: &mut Findings) {
+    if let Err(failure) = failed(target, findings).await {
+        let found = format!("the failed payments could not be checked: {failure}");
+        findings.warn(
+            "payments",
+            (&target.name, found),
+            "run `quorate list --state failed`",
+        );
+    }
+}
+
+async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
+    let client = Client::connect(target)?;
+    let shares_markers = current(&client.rules().await?)?
+        .settlement()
+        .shares_markers();
+    let request = ListRequest {
+        states: vec![BallotState::Failed.into()],
+        page_size: MOST,
+        ..ListRequest::default()
+    };
+    let mut named = BTreeSet::new();
+    for ballot in client.list(request).await?.ballots {
+        let is_recent = clock_ms().saturating_sub(ballot.since_ms) < RECENT_MS;
+        let tx_id = TxId::new(&ballot.tx_id)
+            .ok()
+            .filter(|it| is_recent && !it.is_rules());
+        let Some(tx_id) = tx_id.map(|it| it.user_id()) else {
+            continue;
+        };
+        let advice = if !shares_markers {
+            "follow QuorateSubmissionFailed in docs/alerts.md, unless somebody has repeated it already".to_owned()
+        } else if let Some(failed) = Failed::find(&client, &tx_id).await?
+            && named.insert(failed.first.clone())
+            && !failed.next(&client).await?.1
+        {
+            format!("if it is still owed, fix the cause and run `quorate request --again {tx_id}`")
+        } else {
+            continue;
+        };
+        let found = format!("FAILED at {}: {}", clock(ballot.since_ms), ballot.reason);
+        findings.warn("payments", (tx_id, found), &advice);
+    }
+    Ok(())
+}

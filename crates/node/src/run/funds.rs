@@ -1,0 +1,86 @@
+//! Reads the account's balances for the engine, and reports the requests that wait for money. The
+//! chain is asked only while a released request is not known to be covered.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt as _, stream};
+use quorate_chain::ChainError;
+use quorate_engine::{Claims, Engine, Event};
+use quorate_protocol::evm::ChainAddress;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::shared::book::AddressBook;
+use crate::shared::mailbox::{Gone, Mailbox, Pulse};
+use crate::watch::payments::Payments;
+
+/// The bounds of the pause between two readings for the same claims. It grows with their age.
+const SOONEST: Duration = Duration::from_secs(1);
+const LATEST: Duration = Duration::from_secs(30);
+
+/// Requests that are released within this time share one reading.
+const TOGETHER: Duration = Duration::from_millis(100);
+
+/// How long an endpoint may take, and how many balances are read at once.
+const ANSWER: Duration = Duration::from_secs(10);
+const AT_ONCE: usize = 8;
+
+pub(crate) struct Funds {
+    pub(crate) mailbox: Mailbox,
+    pub(crate) pulse: watch::Receiver<Pulse>,
+    pub(crate) payments: Arc<Payments>,
+    pub(crate) book: Arc<AddressBook>,
+}
+
+impl Funds {
+    pub(crate) async fn run(mut self) -> Result<(), Gone> {
+        let (mut known, mut since, mut next) = (None, Instant::now(), Instant::now());
+        loop {
+            let next_nonce = self.payments.chain().report().map_or(0, |it| it.next_nonce);
+            let look = move |engine: &Engine, _| {
+                let began = Instant::now();
+                (engine.claims(next_nonce), began.elapsed())
+            };
+            let (claims, took) = self.mailbox.look(look).await?;
+            if claims != known {
+                (known, since, next) = (claims, Instant::now(), Instant::now());
+            }
+            match &known {
+                None => self.payments.funded(&Default::default(), &BTreeMap::new()),
+                Some(claims) if next <= Instant::now() => {
+                    let funding = claims.allot(&self.balances(claims).await);
+                    self.payments
+                        .funded(&self.book.current().unwrap_or_default(), &funding);
+                    self.mailbox.event(Event::Funding(funding)).await?;
+                    next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
+                }
+                Some(_) => {}
+            }
+            // Thousands of open requests must not take much of the engine's time.
+            sleep(TOGETHER.max(took * 20)).await;
+            let _ = timeout(SOONEST, self.pulse.changed()).await;
+        }
+    }
+
+    /// A contract without `balanceOf` is left out, because no wait would make it readable.
+    async fn balances(
+        &self,
+        claims: &Claims,
+    ) -> BTreeMap<Option<ChainAddress>, Result<u128, String>> {
+        let read = stream::iter(claims.tokens()).map(|token| async move {
+            let balance = match timeout(ANSWER, self.payments.chain().balance(token)).await {
+                Ok(Err(ChainError::Settings(_))) => return None,
+                Ok(balance) => balance.map_err(|error| error.to_string()),
+                Err(_) => Err(format!(
+                    "no endpoint answered within {} s",
+                    ANSWER.as_secs()
+                )),
+            };
+            Some((token, balance))
+        });
+        let all: Vec<_> = read.buffer_unordered(AT_ONCE).collect().await;
+        all.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Judges the cluster by what this node has observed: whether its statements reach the replicated
+//! log, and how many other nodes are at work.
+
+use std::time::Duration;
+
+use quorate_engine::{Engine, Now};
+use quorate_protocol::wire::PbftStatus;
+
+use crate::shared::human;
+use crate::watch::health::{Cause, Finding};
+
+/// Reports a statement that has waited for the replicated log for longer than `limit`.
+pub(super) fn writes(engine: &Engine, now: Now, limit: Duration) -> Option<Finding> {
+    let waited = Duration::from_millis(engine.unwritten_ms(now));
+    (waited > limit && !engine.is_stopped()).then(|| {
+        let waited = human::duration(waited);
+        let detail = format!(
+            "this node has tried to write to the replicated log for {waited}, without success"
+        );
+        Finding::new(Cause::WritesStalled, detail)
+    })
+}
+
+/// Warns if so many nodes are missing that the cluster cannot lose another one.
+pub(super) fn spare(
+    engine: &Engine,
+    now: Now,
+    pbft: Option<&PbftStatus>,
+) -> Option<(&'static str, String)> {
+    let (absent, rules) = (engine.absent(now), engine.state().rules());
+    let (working, threshold) = (
+        engine.able_trustees().saturating_sub(absent.len()),
+        rules.threshold(),
+    );
+    let mut detail = if !absent.is_empty() && working <= threshold {
+        format!(
+            "this node sees {working} of {} trustees at work, and a decision needs {threshold}",
+            rules.total()
+        )
+    } else {
+        let pbft = pbft?;
+        let (voting, quorum) = (pbft.reached.saturating_sub(pbft.quiet.into()), pbft.quorum);
+        if voting > quorum || voting as usize >= rules.total() {
+            return None;
+        }
+        format!(
+            "this node sees {voting} of {} nodes at work, and PBFT needs {quorum}",
+            rules.total()
+        )
+    };
+    if !absent.is_empty() {
+        detail += &format!(
+            ". These are unreachable or do not sign: {}",
+            quorate_invoice::listed(&absent, 10)
+        );
+    }
+    engine
+        .is_in_service()
+        .then(|| ("no_node_to_spare", detail + ". Stop no other node"))
+}
