@@ -118,6 +118,14 @@ groups:
         annotations:
           summary: "The 99th percentile of the time from reservation to confirmation exceeds 5 s plus twice the chain's finality time."
           runbook: docs/alerts.md#quoratesubmissionlatency
+      - alert: QuorateWaitsForMoney
+        expr: 'max by (job) (quorate_requests_unfunded) > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An approved request waits, because the account has too little money or its balance cannot be read."
+          runbook: docs/alerts.md#quoratewaitsformoney
       - alert: QuorateSubmissionFailed
         expr: 'max by (job) (increase(quorate_alerts_total{alert="submission_failed"}[10m])) > 0'
         labels:

@@ -258,6 +258,23 @@ tests:
       - eval_time: 30m
         alertname: QuorateSubmissionFailed
         exp_alerts: []
+  - interval: 5s
+    input_series:
+      - series: 'quorate_requests_unfunded{job="quorate",instance="node1"}'
+        values: '0x10 2x30'
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: QuorateWaitsForMoney
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: QuorateWaitsForMoney
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+            exp_annotations:
+              summary: "An approved request waits, because the account has too little money or its balance cannot be read."
+              runbook: docs/alerts.md#quoratewaitsformoney
   # A quarter of an hour is normal for this chain.
   - interval: 5s
     input_series:
