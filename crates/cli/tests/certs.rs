@@ -201,13 +201,12 @@ fn every_place_can_be_named() {
         numbers.sort_unstable();
         numbers
     };
-    // The revocation has also covered new.crt, which has the same key.
-    assert_eq!(numbers(&both), [(Some(1), Some(0)), (Some(1), Some(2))]);
+    assert_eq!(numbers(&both), [(Some(1), Some(0)), (Some(1), Some(1))]);
     home.run(&["certs", "crl", "--renew", "--dir", "ca", "--crl", "a.crl"])
         .expect(0);
     let both = home.run(&["certs", "crl", "--crl", "a.crl", "--json"]);
     assert_eq!(
         numbers(&both.expect(0).json()),
-        [(Some(1), Some(0)), (Some(2), Some(2))]
+        [(Some(1), Some(0)), (Some(2), Some(1))]
     );
 }

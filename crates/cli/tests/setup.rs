@@ -385,12 +385,18 @@ fn a_revocation_covers_the_whole_key_and_keeps_the_life_of_the_list() {
         end
     );
 
-    // The serial number of a node's earlier certificate leads to the later one.
+    // A later certificate keeps working, and is named.
     let first = alice.run("certs show founder/nodes/bob.crt");
     let second = alice.run("certs renew founder/nodes/bob.crt --dir founder");
     let first = first["serial"].as_str().expect("a serial");
     let revoked = alice.run(&format!("certs revoke --serial {first} --dir founder"));
-    assert_eq!(revoked["revoked"][1], second["facts"]["serial"]);
+    let second = second["facts"]["serial"].as_str().expect("a serial");
+    assert!(
+        revoked["revoked"][1].is_null()
+            && revoked["warnings"]
+                .to_string()
+                .contains(&format!("{second} for the SAME key"))
+    );
 
     // Earlier releases kept no record.
     std::fs::remove_file(bob.home.path().join("own/bob-clients-ca.issued")).expect("a record");

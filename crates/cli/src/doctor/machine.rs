@@ -197,8 +197,16 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
     let facts = match verified {
         Ok(facts) => facts,
         Err(error) => {
-            let advice = "inspect the certificate with `quorate certs show FILE`. To get a new \
-                 one for the same trustee, use `quorate certs renew`";
+            let advice = match config.mtls.node_cert_path.exists() {
+                true => {
+                    "inspect the certificate with `quorate certs show FILE`. To get a new one for \
+                     the same trustee, use `quorate certs renew`"
+                }
+                false => {
+                    "run `quorate setup accept` with the founder's latest cluster file, or ask \
+                     the cluster's CA for the certificate"
+                }
+            };
             return findings.bad("certificate", (file, error), advice);
         }
     };

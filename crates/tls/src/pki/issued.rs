@@ -65,8 +65,11 @@ impl Issued {
 /// What the revocation of some certificates covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cover {
-    /// These certificates, followed by the other unexpired certificates of their keys.
+    /// These certificates, followed by the earlier unexpired certificates of their keys.
     pub serials: Vec<Serial>,
+    /// The later certificates of their keys. They stay valid, because operators also revoke a
+    /// certificate merely because its renewal has replaced it.
+    pub renewals: Vec<Issued>,
     /// The certificates whose keys may have further certificates that the record lacks.
     pub uncertain: Vec<Serial>,
     /// The unexpired certificates that the same holders have for other keys.
@@ -176,9 +179,17 @@ impl IssuedRecord {
                 cover.uncertain.push(serial.clone());
             }
         }
-        for other in all().filter(|it| it.not_after_ms >= now_ms && !serials.contains(&it.serial)) {
-            if named.iter().any(|it| it.key == other.key) {
+        // The keys whose named certificates come later in the record.
+        let mut later = Vec::new();
+        for other in all().rev() {
+            if serials.contains(&other.serial) {
+                later.push(&other.key);
+            } else if other.not_after_ms < now_ms {
+                continue;
+            } else if later.contains(&&other.key) {
                 cover.serials.push(other.serial.clone());
+            } else if named.iter().any(|it| it.key == other.key) {
+                cover.renewals.push(other.clone());
             } else if named.iter().any(|it| it.holder == other.holder) {
                 cover.other_keys.push(other.clone());
             }

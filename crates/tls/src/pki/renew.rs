@@ -62,7 +62,15 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
         });
     }
     authority.record.learn(&params.cert)?;
-    let own = authority.record.cover(&[serial(&old.parsed)], 0)?.serials;
+    let mut own = vec![serial(&old.parsed)];
+    own.extend(
+        authority
+            .record
+            .cover(&own, 0)?
+            .renewals
+            .into_iter()
+            .map(|it| it.serial),
+    );
     if let Some(crl) = &params.crl
         && show_crls(crl)?.iter().any(|list| {
             list.revoked

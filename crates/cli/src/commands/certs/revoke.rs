@@ -21,8 +21,8 @@ use crate::output::{Out, ago, clock, clock_ms};
   quorate certs revoke certs/app.crt                   at the trustee: certs/node1-clients-ca.crl
   quorate certs revoke --serial 4f2a… --node-id node1  if you do not have the certificate file
 
-The command also revokes every other unexpired certificate of the same key, whether older or newer.
-It warns if the CA's record of issued certificates may lack one.
+The command also revokes the earlier certificates of the same key. It warns of a later one, which
+stays valid, and if the CA's record of issued certificates may lack one.
 
 Give the list to every node that trusts the CA, as [mtls] crl_path. Within a second after that
 file changes, the node closes all connections that use a revoked certificate.")]
@@ -148,12 +148,14 @@ fn warnings(cover: &pki::Cover, list: &CrlFacts) -> Vec<String> {
              the CA. See \"What a revocation covers\" in docs/operations.md"
         )
     });
-    let others = cover.other_keys.iter();
-    let others = others.filter(|it| list.revoked.iter().all(|(serial, _)| *serial != it.serial));
-    let others = others.map(|it| {
+    let renewals = cover.renewals.iter().map(|it| (it, "the SAME key"));
+    let others = renewals.chain(cover.other_keys.iter().map(|it| (it, "another key")));
+    let others =
+        others.filter(|(it, _)| list.revoked.iter().all(|(serial, _)| *serial != it.serial));
+    let others = others.map(|(it, key)| {
         format!(
-            "{} also has the certificate {} for another key, which stays valid until {}. If that \
-             key must not work either, revoke it with --serial",
+            "{} also has the certificate {} for {key}, which stays valid until {}. If that \
+             key may be stolen, revoke this certificate too, with --serial",
             it.holder,
             it.serial,
             clock(it.not_after_ms)

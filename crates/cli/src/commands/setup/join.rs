@@ -90,6 +90,7 @@ pub(super) struct JoinArgs {
     keys: KeyArgs,
 
     /// The pkcs11: URI of the gas wallet, which is generated if it does not exist, or awskms:ARN
+    /// or azurekv:URL
     #[arg(long, value_name = "URI")]
     wallet_key_uri: Option<String>,
 }
