@@ -157,11 +157,11 @@ impl PolicyService for Api {
     ) -> Result<Response<ResumeResponse>, Status> {
         let was_paused = self.paused().await?.is_some();
         if was_paused {
+            self.set_paused(None).await?;
             tracing::warn!(
                 client = name_of(request.extensions().get()),
                 "policy.resumed"
             );
-            self.set_paused(None).await?;
         }
         Ok(Response::new(ResumeResponse { was_paused }))
     }
