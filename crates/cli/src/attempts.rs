@@ -39,9 +39,9 @@ impl Failed {
         }))
     }
 
-    /// The id of the first attempt that has not failed, and whether that attempt is under way or
-    /// paid. All trustees find the same id.
-    pub(crate) async fn next(&self, client: &Client) -> Outcome<(String, bool)> {
+    /// The id of the first attempt that has not failed, and that attempt's status if it is open or
+    /// decided. All trustees find the same id.
+    pub(crate) async fn next(&self, client: &Client) -> Outcome<(String, Option<String>)> {
         let (mut id, mut number) = (self.first.to_string(), 1);
         while TxId::new(&id).is_ok() {
             let payments = match client.get_payment(&id).await {
@@ -58,8 +58,8 @@ impl Failed {
                     BallotState::Submitted | BallotState::Confirmed
                 )
             };
-            if ours.iter().any(|it| is_decided(it) || is_open(it)) {
-                return Ok((id, true));
+            if let Some(live) = ours.iter().find(|it| is_decided(it) || is_open(it)) {
+                return Ok((id, Some(live.status.clone())));
             }
             // An attempt that has expired or was aborted leaves its id free.
             if number > 1
@@ -71,7 +71,23 @@ impl Failed {
             number += 1;
             id = format!("{}.{number}", self.first);
         }
-        Ok((id, false))
+        Ok((id, None))
+    }
+
+    /// Whether another attempt has been paid, and a sentence on what has happened or what to do.
+    pub(crate) async fn sequel(&self, client: &Client, tx_id: &TxId) -> Outcome<(bool, String)> {
+        Ok(match self.next(client).await? {
+            (next, Some(status)) => (
+                status == "CONFIRMED",
+                format!("see `quorate status {next}`, which is the same payment and is {status}"),
+            ),
+            (_, None) => (
+                false,
+                format!(
+                    "if it is still owed, fix the cause and run `quorate request --again {tx_id}`"
+                ),
+            ),
+        })
     }
 }
 
@@ -92,13 +108,15 @@ pub(crate) async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem
             format!("{tx_id} is not a payment that has FAILED"),
         )
         .hint(format!(
-            "see `quorate status {tx_id}`. An open request is tried again by itself, and an \
-             expired one can be requested under the same id"
+            "see `quorate status {tx_id}`. A CONFIRMED request is already paid, an open one is \
+             tried again by itself, and an expired one can be requested under the same id"
         ))
     })?;
-    let (next, is_live) = failed.next(client).await?;
-    if is_live && (next == failed.first.as_str() || !item.tx_id.is_empty() && item.tx_id != next) {
-        let message = format!("the same payment is paid or under way as {next}");
+    let (next, status) = failed.next(client).await?;
+    if let Some(status) = status
+        && (next == failed.first.as_str() || !item.tx_id.is_empty() && item.tx_id != next)
+    {
+        let message = format!("the same payment is {status} as {next}");
         return Err(
             Failure::named("NOT_FAILED", message).hint(format!("see `quorate status {next}`"))
         );

@@ -51,6 +51,17 @@ impl Seen {
         self.note(command, &run.stdout)
     }
 
+    /// Notes `info` once the warnings of a starting cluster have ended.
+    fn info(&mut self, home: &Home) {
+        let run = until("the warnings to end", || {
+            let run = home.run(&["info", "--json"]).expect(0);
+            run.json()["nodes"][0]["answer"]["warnings"][0]
+                .is_null()
+                .then_some(run)
+        });
+        self.note("info", &run.stdout);
+    }
+
     /// Notes documents; gives the last one.
     #[track_caller]
     fn note(&mut self, command: &str, text: &str) -> Value {
@@ -285,7 +296,7 @@ fn with_operators(seen: &mut Seen) {
     until("every node to be well", || {
         (home.run(&["doctor", "--all"]).code == 0).then_some(())
     });
-    seen.run(home, "info", &[]);
+    seen.info(home);
     seen.run(home, "peers", &[]);
     seen.run(home, "reputation", &[]);
     seen.run(home, "monitor", &["--count", "1"]);
@@ -360,7 +371,7 @@ fn with_ethereum(seen: &mut Seen) {
     let pinned = ["--cluster-id", cluster_id.as_str().expect("an id")];
     let verify = [&["rent.proof", "--transaction"][..], &pinned].concat();
     seen.run(home, "verify", &verify);
-    seen.run(home, "info", &[]);
+    seen.info(home);
     let config = ["--config", "cluster/node1/config.toml"];
     seen.run(home, "chain check", &config);
     seen.run(home, "chain repair", &config);

@@ -264,7 +264,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
     for (words, why) in [
         ("sealed", "--identity"),
         ("sealed --identity wrong", "no identity matched"),
-        ("short --identity right", "age: error"),
+        ("short --identity right", "damaged or incomplete"),
         ("damaged", "policy.toml is damaged"),
         ("old", "--config"),
         ("copy --config own/config.toml", "plain file copy"),

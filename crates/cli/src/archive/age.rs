@@ -21,6 +21,10 @@ fn finish<T>(child: Child, result: Result<T>) -> Result<T> {
     let said = String::from_utf8_lossy(&ended.stderr);
     let complaint = said.lines().find(|it| it.contains("error"));
     ensure!(
+        !said.contains("payload chunk"),
+        "it is damaged or incomplete, because age failed to decrypt a part of it. Copy it again, or use another backup"
+    );
+    ensure!(
         ended.status.success(),
         "{}",
         complaint.unwrap_or("age has failed")

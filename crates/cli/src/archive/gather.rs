@@ -246,6 +246,8 @@ impl Search {
             };
             if facts.is_dir() && is_deep && !path.join("journal.db").exists() {
                 self.directory(&path, true);
+            } else if name == "audit.db" {
+                self.leave_out(path, "the node rebuilds it from the replicated log");
             } else if extension == "db" {
                 self.leave_out(path, "it is a store, which needs a backup of its own");
             } else if !facts.is_file() || facts.len() > MOST_BYTES {

@@ -42,7 +42,7 @@ pub(crate) struct BackupArgs {
 
     /// Include the secrets, and encrypt the backup to this public key from `age-keygen`. Repeat
     /// the flag for several keys. This needs the program `age`
-    #[arg(long, value_name = "RECIPIENT")]
+    #[arg(long, value_name = "RECIPIENT", value_parser = recipient)]
     encrypt_to: Vec<String>,
 
     /// Also back up this file or directory, such as the founder's. The flag can be repeated
@@ -144,4 +144,10 @@ fn write(args: &BackupArgs, explained: &Explained) -> Result<(Manifest, Backup)>
     }
     File::open(parent)?.sync_all()?;
     Ok((manifest, backup))
+}
+
+fn recipient(text: &str) -> Result<String, &'static str> {
+    (text.starts_with("age1") || text.starts_with("ssh-"))
+        .then(|| text.to_owned())
+        .ok_or("the recipient must be the public key itself (age1…), which `age-keygen -y FILE` prints")
 }

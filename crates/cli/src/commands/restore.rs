@@ -115,7 +115,8 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
             "The trustee is restored, and paused. Next, as docs/recovery.md describes:\n  \
              1. Repeat every revocation, and every change of the rules file, the policy and the \
              address book, since the backup.\n  \
-             2. Run `quorate doctor --config {0}`, and start the node.\n  \
+             2. Put back any secret that is listed as missing. Run `quorate doctor --config {0}`, \
+             and start the node.\n  \
              3. Confirm: quorate resume --config {0} --revocations-checked --policy-checked",
             manifest.config.display()
         ),

@@ -4,14 +4,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_wire::v1::{Ballot, GetPaymentResponse};
+use quorate_protocol::TxId;
+use quorate_wire::v1::{Ballot, BallotState, GetPaymentResponse};
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::certificate::save_proof;
 use super::requests::{payments_json, print_request};
 use crate::args::TxArg;
-use crate::client::Client;
+use crate::attempts::Failed;
+use crate::client::{Client, current};
 use crate::failure::Outcome;
 use crate::output::{Out, message_json, print_ballot};
 use crate::remote::RemoteArgs;
@@ -47,7 +49,8 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
     let mut found = Vec::new();
     let mut ballot_id = None;
     for target in &targets {
-        let (ballot, known) = fetch(&Client::connect(target)?, &tx_id, out).await?;
+        let client = Client::connect(target)?;
+        let (ballot, known) = fetch(&client, &tx_id, out).await?;
         if targets.len() > 1 {
             out.line(out.bold(format!("according to {}:", target.name)));
         }
@@ -56,6 +59,14 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
         }
         if let Some(ballot) = &ballot {
             print_ballot(out, ballot);
+            if ballot.state() == BallotState::Failed
+                && !known.payments.is_empty()
+                && let Err(failure) = print_sequel(&client, &tx_id, out).await
+            {
+                out.note(format!(
+                    "warning: later attempts could not be read: {failure}"
+                ));
+            }
         }
         let ballot = ballot.unwrap_or_else(|| Ballot {
             tx_id: tx_id.clone(),
@@ -82,6 +93,19 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
         let answer = Client::connect(target)?.certificate(&tx_id).await?;
         let saved = save_proof(&tx_id, &answer, file)?;
         out.line(format!("{saved} saved to {}", file.display()));
+    }
+    Ok(())
+}
+
+/// Names the attempt that repeats a failed payment, so that nobody pays it under a third id.
+async fn print_sequel(client: &Client, tx_id: &str, out: Out) -> Outcome {
+    if current(&client.rules().await?)?
+        .settlement()
+        .shares_markers()
+        && let Ok(tx_id) = TxId::new(tx_id)
+        && let Some(failed) = Failed::find(client, &tx_id).await?
+    {
+        out.line(failed.sequel(client, &tx_id.user_id()).await?.1);
     }
     Ok(())
 }

@@ -153,12 +153,13 @@ fn one(node: &Seen, findings: &mut Findings) {
             "address_book_invalid" | "waits_for_money" => "approvals",
             _ => "operations",
         };
-        findings.add(
-            level,
-            "ready",
-            (name, found),
-            &format!("docs/{page}.md has the procedure"),
-        );
+        let advice = match warning.cause.as_str() {
+            "waits_for_money" => format!(
+                "fund the account that `quorate info` shows, or withdraw the approval (see docs/{page}.md)"
+            ),
+            _ => format!("docs/{page}.md has the procedure"),
+        };
+        findings.add(level, "ready", (name, found), &advice);
     }
     match (info.in_service, info.ready) {
         (true, true) => findings.good("ready", name, "in service and ready"),
@@ -170,8 +171,8 @@ fn one(node: &Seen, findings: &mut Findings) {
         _ => {}
     }
     if let Some(pbft) = info.pbft.as_ref().filter(|it| !it.active) {
-        let advice = "do not stop any other node for now, because this node counts as down for \
-             PBFT (see docs/pbft.md)";
+        let advice = "start every node that is down, and do not stop any other node until this \
+             one takes part in PBFT again (see docs/pbft.md)";
         findings.warn("pbft", (name, &pbft.summary), advice);
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());

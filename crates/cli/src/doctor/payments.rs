@@ -1,4 +1,4 @@
-//! The check of `quorate doctor` that names recent payments which have failed and were not repeated.
+//! The check of `quorate doctor` that names recent payments which have failed and are still unpaid.
 
 use std::collections::BTreeSet;
 
@@ -52,9 +52,9 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
             "follow QuorateSubmissionFailed in docs/alerts.md, unless somebody has repeated it already".to_owned()
         } else if let Some(failed) = Failed::find(&client, &tx_id).await?
             && named.insert(failed.first.clone())
-            && !failed.next(&client).await?.1
+            && let (false, advice) = failed.sequel(&client, &tx_id).await?
         {
-            format!("if it is still owed, fix the cause and run `quorate request --again {tx_id}`")
+            advice
         } else {
             continue;
         };

@@ -18,6 +18,9 @@ const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 /// The code of a contract that reverts every call.
 const REVERTS: [u8; 5] = [0x60, 0, 0x60, 0, 0xfd];
 
+/// The code of a token that answers every call with 1, which is both a balance and `true`.
+const ANSWERS_ONE: [u8; 10] = [0x60, 1, 0x60, 0, 0x52, 0x60, 32, 0x60, 0, 0xf3];
+
 fn payee(number: u8) -> ChainAddress {
     ChainAddress([0xe0 + number; 20])
 }
@@ -85,8 +88,8 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     pay("one", 2, 3);
     pay("other", 3, 3);
     pay("reverts", 5, 1);
-    // A token without `balanceOf` is not waited for.
-    let args = [abi::address(&payee(1)), abi::number(1_u128)].map(abi::Arg::Word);
+    // Two units of a token wait while the balance is one, but not if it has no `balanceOf`.
+    let args = [abi::address(&payee(1)), abi::number(2_u128)].map(abi::Arg::Word);
     let data = abi::call("transfer(address,uint256)", &args);
     let odd = Call {
         to: payee(6),
@@ -94,12 +97,14 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
         data,
         again: None,
     };
-    chain.set_code(odd.to, &[0]);
+    chain.set_code(odd.to, &ANSWERS_ONE);
     act(&format!(
         "request odd --data {} --yes --node erin",
         hex::encode(odd.to_value())
     ));
     approve("odd", &NAMES[2..]);
+    waits("erin", "odd", "waits for money: it needs 2");
+    chain.set_code(odd.to, &[0]);
     is("erin", "odd", "CONFIRMED");
     is("alice", "one", "CONFIRMED");
     is("alice", "reverts", "FAILED");
@@ -139,16 +144,23 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     let again = "request --again reverts --yes --node alice";
     assert_eq!(run(home, again)["payments"][0]["tx_id"], "reverts.2");
     assert_eq!(run(home, again)["already_requested"], 1);
+    let repeat_is = |status: &str| format!("reverts.2`, which is the same payment and is {status}");
+    assert!(doctor().contains(&repeat_is("OPEN")));
     approve("reverts.2", &NAMES[..3]);
     until_policy(home, "alice", |it| it["limits"][0]["paid"] == "10");
     assert_eq!(run(home, again)["already_paid"], 1);
+    assert!(
+        act("status reverts --node alice")
+            .stdout
+            .contains(&repeat_is("CONFIRMED"))
+    );
     assert_eq!(
         [1, 2, 3, 5].map(|it| chain.balance(payee(it)) / ETHER),
         [6, 3, 0, 1]
     );
     until("the warnings to end", || {
         let said = doctor();
-        (!said.contains("waits_for_money") && !said.contains("--again")).then_some(())
+        (!said.contains("waits_for_money") && !said.contains("reverts")).then_some(())
     });
 
     drop(nodes.remove(2));

@@ -193,7 +193,11 @@ fn pay_a_spreadsheet(rows: u128) {
 
     // Importing the file again changes nothing, and an unclear amount is refused.
     let again = home.vote(&request).stdout;
-    assert!(again.starts_with("0 requested"), "{again}");
+    let (warnings, summary) = again.trim_end().rsplit_once('\n').expect("two parts");
+    assert!(
+        warnings.contains("bob has declined") && summary.starts_with("0 requested"),
+        "{again}"
+    );
     let single = |amount| {
         home.run(&[
             "request", "x", "--pay", "payee1", "--amount", amount, "--yes", "--node", "bob",

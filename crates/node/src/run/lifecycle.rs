@@ -110,7 +110,7 @@ impl Node {
         };
         on_them.spawn(async move {
             // Whoever started it may have gone, and these threads with it.
-            let _ = ready.send(assemble(parts, engine, (journal, kept), life).await);
+            let _ = ready.send(Box::pin(assemble(parts, engine, (journal, kept), life)).await);
         });
         let running = match started.await {
             Ok(Ok(running)) => running,

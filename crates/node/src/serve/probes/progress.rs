@@ -54,7 +54,10 @@ pub(super) fn spare(
             quorate_invoice::listed(&absent, 10)
         );
     }
-    engine
-        .is_in_service()
-        .then(|| ("no_node_to_spare", detail + ". Stop no other node"))
+    engine.is_in_service().then(|| {
+        (
+            "no_node_to_spare",
+            detail + ". Start the missing nodes, and stop no other",
+        )
+    })
 }

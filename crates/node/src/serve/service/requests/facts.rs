@@ -304,7 +304,8 @@ impl<'a> Viewer<'a> {
         match request.state() {
             _ if request.closed => String::new(),
             RequestState::Declined => "too many trustees have declined it".to_owned(),
-            RequestState::Released => "it waits for the approvers' nodes".to_owned(),
+            RequestState::Released if missing > 0 => "it has lost an approval since its release, and opens again unless enough nodes still vote".to_owned(),
+RequestState::Released => "it waits for the approvers' nodes".to_owned(),
             _ if missing == 1 => "it needs 1 more approval".to_owned(),
             _ if missing > 1 => format!("it needs {missing} more approvals"),
             _ if wait_ms > 0 => format!(
