@@ -19,7 +19,7 @@ def main() -> None:
         env = {"PATH": work, "QUORATE_TOOLS_DIR": f"{work}/tools"}
         done = subprocess.run([ROOT / "tools/setup", "test", "signers"], env=env, capture_output=True, text=True, check=False)
     (command,) = (line for line in done.stderr.splitlines() if "apt-get" in line)
-    wanted = "build-essential openssl curl procps postgresql softhsm2 npm python3-venv"
+    wanted = "build-essential age openssl curl procps postgresql softhsm2 npm python3-venv"
     assert done.returncode == 1 and command.endswith(f"--no-install-recommends {wanted}"), done.stderr
     assert "go.dev" in done.stderr and "rustup.rs" in done.stderr, done.stderr
     print("tools/setup names all missing packages in one command")
