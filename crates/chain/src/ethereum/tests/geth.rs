@@ -223,8 +223,10 @@ async fn an_old_payment_and_its_time_are_found_after_a_restart() {
     let rig = account(&geth, 100_000).await;
     let payment = rig.safe().payment(&rig.reservation(0, &pay(fresh())));
     let (to, call) = (rig.safe().account.to_lower(), rig.approve(&payment).call);
-    geth.execute(json!({"to": to, "data": data(&call), "gas": quantity(1_000_000_u64)}));
-    let block = geth.ask("eth_getBlockByNumber", json!(["latest", false]));
+    let receipt =
+        geth.execute(json!({"to": to, "data": data(&call), "gas": quantity(1_000_000_u64)}));
+    // The latest block would not do, because geth sometimes adds an empty one.
+    let block = geth.ask("eth_getBlockByHash", json!([receipt["blockHash"], false]));
     let number = |field: &str| Quantity::<u64>::deserialize(&block[field]).unwrap().0;
     // By then geth has dropped the state of the payment's block.
     geth.mine(200);
