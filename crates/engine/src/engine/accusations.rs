@@ -1,6 +1,9 @@
 //! Signs this node's accusations, and keeps those of peers until they are in the replicated log.
 
+use std::collections::BTreeMap;
+
 use quorate_protocol::NodeId;
+use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{self, Accusation, AccusationBody};
 use quorate_protocol::wire::{self, SignedStatement};
 
@@ -11,46 +14,43 @@ use crate::engine::{Engine, Pending, Timer};
 
 /// An accusation that this node makes.
 #[derive(Clone, Debug)]
-pub(super) struct OwnAccusation {
-    pub(super) body: AccusationBody,
+struct OwnAccusation {
+    body: AccusationBody,
     /// None while it is being signed.
-    pub(super) signed: Option<SignedStatement>,
+    signed: Option<SignedStatement>,
     /// When to ask for its signature, on the monotonic clock; none once asked.
-    pub(super) sign_mono: Option<u64>,
+    sign_mono: Option<u64>,
 }
 
-impl Engine {
-    /// Accuses a peer of what this node saw on its stream, once per kind.
-    pub(super) fn accuse(&mut self, now: Now, body: AccusationBody, why: &str) {
-        let accused = body.accused.clone();
-        let kind = match body.kind {
-            wire::AccusationKind::InvalidSignature => wire::ViolationType::InvalidSignature,
-            wire::AccusationKind::Operator => wire::ViolationType::Operator,
-            _ => wire::ViolationType::Malformed,
-        };
-        self.alert(Alert::Misbehaviour {
-            node_id: accused.clone(),
-            kind,
-            detail: why.to_owned(),
-        });
-        if self.accusations.contains_key(&accused) {
-            return;
+/// The accusations of the current epoch.
+#[derive(Default)]
+pub(super) struct Accusations {
+    /// This node's accusations, by the accused member.
+    own: BTreeMap<NodeId, OwnAccusation>,
+    /// The accusations of peers, by the accused member, the author and the kind.
+    heard: BTreeMap<(NodeId, NodeId, i32), SignedStatement>,
+}
+
+impl Accusations {
+    /// Returns false if this node accuses that member already.
+    fn add_own(&mut self, now: Now, body: AccusationBody) -> bool {
+        if self.own.contains_key(&body.accused) {
+            return false;
         }
         let own = OwnAccusation {
             body,
             signed: None,
             sign_mono: Some(now.mono_ms),
         };
-        self.accusations.insert(accused, own);
-        self.sign_accusations(now);
+        self.own.insert(own.body.accused.clone(), own);
+        true
     }
 
-    /// Requests the signatures that are due. Returns when the next one is due.
-    pub(super) fn sign_accusations(&mut self, now: Now) -> Option<u64> {
-        let rules = self.state.rules().clone();
+    /// Returns the accusations that must be signed now, and the time when the next one is due.
+    fn take_due(&mut self, now: Now) -> (Vec<(NodeId, AccusationBody)>, Option<u64>) {
         let mut wake = None;
         let mut due = Vec::new();
-        for (accused, own) in &mut self.accusations {
+        for (accused, own) in &mut self.own {
             match own.sign_mono {
                 Some(at) if at <= now.mono_ms => {
                     own.sign_mono = None;
@@ -59,6 +59,75 @@ impl Engine {
                 at => wake = super::evaluate::earlier(wake, at),
             }
         }
+        (due, wake)
+    }
+
+    /// As with votes, each author has an equal share, so a faulty member can fill only its own.
+    fn hear(&mut self, accusation: Accusation, share: usize) -> Worth {
+        let body = accusation.body;
+        let key = (body.accused, accusation.node_id, i32::from(body.kind));
+        let of_author = self.heard.keys().filter(|(_, by, _)| *by == key.1);
+        if !self.heard.contains_key(&key) && of_author.count() >= share {
+            return Worth::Unclear;
+        }
+        match self.heard.insert(key, accusation.signed) {
+            None => Worth::New,
+            Some(_) => Worth::Spent,
+        }
+    }
+
+    /// Returns the accusations that the replicated log lacks, and forgets the peers' other ones.
+    pub(super) fn unwritten(&mut self, state: &LogState, own_id: &NodeId) -> Vec<SignedStatement> {
+        self.heard
+            .retain(|(accused, by, _), signed| state.wants_accusation(accused, by, signed));
+        let own = self.own.iter().filter(|(accused, _)| {
+            let member = state.member(accused);
+            member.is_some_and(|it| it.ban.is_none() && !it.accusations.contains_key(own_id))
+                && !state.is_banned(own_id)
+        });
+        let own = own.filter_map(|(_, own)| own.signed.clone());
+        own.chain(self.heard.values().cloned()).collect()
+    }
+
+    pub(super) fn own_signed(&self) -> impl Iterator<Item = SignedStatement> {
+        self.own.values().filter_map(|own| own.signed.clone())
+    }
+
+    pub(super) fn withdraw(&mut self, accused: &NodeId) {
+        self.own.remove(accused);
+    }
+
+    pub(super) fn forget_heard(&mut self, accused: NodeId, by: NodeId, kind: i32) {
+        self.heard.remove(&(accused, by, kind));
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.own.len() + self.heard.len()
+    }
+}
+
+impl Engine {
+    /// Accuses a peer of what this node saw on its stream, once per kind.
+    pub(super) fn accuse(&mut self, now: Now, body: AccusationBody, why: &str) {
+        let kind = match body.kind {
+            wire::AccusationKind::InvalidSignature => wire::ViolationType::InvalidSignature,
+            wire::AccusationKind::Operator => wire::ViolationType::Operator,
+            _ => wire::ViolationType::Malformed,
+        };
+        self.alert(Alert::Misbehaviour {
+            node_id: body.accused.clone(),
+            kind,
+            detail: why.to_owned(),
+        });
+        if self.accusations.add_own(now, body) {
+            self.sign_accusations(now);
+        }
+    }
+
+    /// Requests the signatures that are due. Returns when the next one is due.
+    pub(super) fn sign_accusations(&mut self, now: Now) -> Option<u64> {
+        let rules = self.state.rules().clone();
+        let (due, wake) = self.accusations.take_due(now);
         for (accused, body) in due {
             let pending = |statement| Pending::SignAccusation(accused, statement);
             self.sign(now, pending, &rules, &body);
@@ -74,7 +143,7 @@ impl Engine {
         result: Result<SignedStatement, String>,
     ) {
         let rules = self.state.rules().clone();
-        let Some(own) = self.accusations.get_mut(accused) else {
+        let Some(own) = self.accusations.own.get_mut(accused) else {
             return;
         };
         if statement::bytes_to_sign(&rules, &self.config.node_id, &own.body) != statement {
@@ -86,7 +155,7 @@ impl Engine {
         let Some(signed) = good else {
             // The key was unavailable. The offence still happened, so try again.
             own.sign_mono = Some(now.mono_ms + RETRY_MS);
-            self.wake_by(Timer::Members, now.mono_ms + RETRY_MS);
+            self.timers.wake_by(Timer::Members, now.mono_ms + RETRY_MS);
             return;
         };
         own.signed = Some(signed.clone());
@@ -102,28 +171,16 @@ impl Engine {
 
     /// Remembers a peer's accusation until the log shows it.
     pub(super) fn take_accusation(&mut self, now: Now, accusation: Accusation) -> Worth {
-        let body = &accusation.body;
-        let (accused, by) = (body.accused.clone(), accusation.node_id.clone());
-        let wanted = self
-            .state
-            .wants_accusation(&accused, &by, &accusation.signed);
-        if !wanted || self.is_own(&by) {
+        let (accused, by) = (&accusation.body.accused, &accusation.node_id);
+        if !self.state.wants_accusation(accused, by, &accusation.signed) || self.is_own(by) {
             return Worth::Spent;
         }
-        // As with votes, each author has an equal share, so a faulty member can fill only its own.
-        let share = self.state.rules().total();
-        let key = (accused, by, i32::from(body.kind));
-        let of_author = |(_, by, _): &&(NodeId, NodeId, i32)| *by == key.1;
-        if !self.heard_accusations.contains_key(&key)
-            && self.heard_accusations.keys().filter(of_author).count() >= share
-        {
-            return Worth::Unclear;
+        let worth = self
+            .accusations
+            .hear(accusation, self.state.rules().total());
+        if !matches!(worth, Worth::Unclear) {
+            self.timers.wake_by(Timer::Members, now.mono_ms);
         }
-        let known = self.heard_accusations.insert(key, accusation.signed);
-        self.wake_by(Timer::Members, now.mono_ms);
-        match known {
-            None => Worth::New,
-            Some(_) => Worth::Spent,
-        }
+        worth
     }
 }

@@ -253,9 +253,8 @@ impl Engine {
     }
 
     fn pass_on(&mut self, signed: SignedStatement, except: Option<StreamId>) {
-        let streams: Vec<_> = self.peers.values().copied().collect();
-        for id in streams {
-            if Some(id) != except && self.has_room(id) {
+        for id in self.peers.established() {
+            if Some(id) != except && self.peers.has_room(id) {
                 let addresses = vec![signed.clone()];
                 self.send(id, frame::Body::Addresses(wire::Addresses { addresses }));
             }

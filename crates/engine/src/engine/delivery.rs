@@ -110,7 +110,7 @@ impl Engine {
     }
 
     pub(super) fn chain_answered(&mut self, now: Now, ticket: Ticket, answer: ChainAnswer) {
-        match self.answered(ticket).map(|asked| asked.what) {
+        match self.tickets.redeem(ticket).map(|asked| asked.what) {
             Some(Pending::Handover(tx_id, handed)) => {
                 self.handed_over(now, ticket, (&tx_id, handed), answer);
                 self.touched.insert(tx_id);

@@ -6,6 +6,7 @@ use quorate_protocol::statement::OperatorActBody;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{GoodbyeReason, OperatorActKind, SignedProposal, SignedStatement};
 
+use super::accusations::Accusations;
 use super::mesh::mesh_for;
 use super::{Engine, Pending, Signing};
 use crate::api::{Effect, Now, Reject};
@@ -114,20 +115,18 @@ impl Engine {
         };
         self.extend_quarantine(before);
         let detail = format!("epoch {} has begun", rules.epoch());
-        for id in self.streams.keys().copied().collect::<Vec<_>>() {
+        for id in self.peers.streams_with(|_| true) {
             self.close(id, GoodbyeReason::OtherRules, &detail);
         }
         self.mesh = mesh_for(&rules, &self.config.node_id, self.generation);
-        self.generations.clear();
         self.writer.enter_epoch();
         self.addresses.enter_epoch(&rules);
-        self.accusations.clear();
-        self.heard_accusations.clear();
+        self.accusations = Accusations::default();
         self.acts.clear();
-        self.refused.retain(|node_id| self.state.is_banned(node_id));
+        self.peers.enter_epoch(|it| self.state.is_banned(it));
         for member in before.members().chain(rules.members_not_in(before)) {
             let node_id = member.node_id.clone();
-            let welcome = rules.is_member(&node_id) && !self.refused.contains(&node_id);
+            let welcome = rules.is_member(&node_id) && !self.peers.refuses(&node_id);
             self.out.push(Effect::Admit { node_id, welcome });
         }
         // Proofs are assembled again from the statements of the remaining members.

@@ -211,25 +211,15 @@ impl Engine {
         }
         let unsigned = self.sign_accusations(now);
         let mut news: Vec<Said> = self.unbans_in_hand().into_iter().map(Said::Act).collect();
-        let own_id = &self.config.node_id;
-        for (accused, own) in &self.accusations {
-            let member = self.state.member(accused);
-            let is_known = member.is_none_or(|member| {
-                member.ban.is_some() || member.accusations.contains_key(own_id)
-            });
-            if !is_known && !self.state.is_banned(own_id) {
-                news.extend(own.signed.clone().map(Said::Accusation));
-            }
-        }
-        self.heard_accusations
-            .retain(|(accused, by, _), signed| self.state.wants_accusation(accused, by, signed));
-        let heard = self.heard_accusations.values().cloned();
-        news.extend(heard.map(Said::Accusation));
+        let unwritten = self
+            .accusations
+            .unwritten(&self.state, &self.config.node_id);
+        news.extend(unwritten.into_iter().map(Said::Accusation));
         for said in news {
             self.writer.backlog.put(now, said);
         }
         if let Some(at) = unsigned {
-            self.wake_at(Timer::Members, at);
+            self.timers.wake_at(Timer::Members, at);
         }
     }
 }

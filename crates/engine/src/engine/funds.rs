@@ -100,7 +100,7 @@ impl Engine {
 
     pub(super) fn set_funding(&mut self, now: Now, funding: BTreeMap<TxId, Funding>) {
         self.approvals.funding = funding;
-        self.wake_by(Timer::Requests, now.mono_ms);
+        self.timers.wake_by(Timer::Requests, now.mono_ms);
     }
 
     pub(super) fn awaits_funds(&self, release: &Release) -> bool {

@@ -46,9 +46,9 @@ impl Engine {
             transactions: self.locals.len(),
             own_votes: self.locals.values().filter(|l| l.is_voting()).count(),
             held_votes: self.writer.backlog.votes(),
-            questions: self.pending.len(),
+            questions: self.tickets.len(),
             requests: self.requests.len(),
-            streams: self.streams.len(),
+            streams: self.peers.stream_count(),
             timers: self.timers.len(),
             duplicates: self.duplicates.len(),
             duplicates_dropped: self.duplicates.dropped(),
@@ -56,7 +56,7 @@ impl Engine {
             mesh_kept: mesh.kept,
             mesh_wanted: mesh.wanted,
             mesh: self.mesh.as_ref().map(Mesh::counts).unwrap_or_default(),
-            accusations: self.accusations.len() + self.heard_accusations.len(),
+            accusations: self.accusations.len(),
         }
     }
 }

@@ -41,13 +41,13 @@ impl Engine {
                     }
                     self.refuse(&node_id, wire::GoodbyeReason::Banned, "banned");
                     self.touch_open_ballots();
-                    self.wake_by(Timer::Members, now.mono_ms);
+                    self.timers.wake_by(Timer::Members, now.mono_ms);
                 }
             }
             Some(Happened::Unbanned(unbanned)) => {
                 if let Ok(node_id) = NodeId::new(&unbanned.node_id) {
-                    self.refused.remove(&node_id);
-                    self.accusations.remove(&node_id);
+                    self.peers.readmit(&node_id);
+                    self.accusations.withdraw(&node_id);
                     self.forget_acts(&node_id);
                     // The member's votes count as dissent again.
                     self.touch_open_ballots();
@@ -64,11 +64,13 @@ impl Engine {
                 if let (Ok(node_id), Ok(by)) =
                     (NodeId::new(&accused.node_id), NodeId::new(&accused.by))
                 {
-                    self.heard_accusations.remove(&(node_id, by, accused.kind));
+                    self.accusations.forget_heard(node_id, by, accused.kind);
                 }
-                self.wake_by(Timer::Members, now.mono_ms);
+                self.timers.wake_by(Timer::Members, now.mono_ms);
             }
-            Some(Happened::ReputationChanged(_)) => self.wake_by(Timer::Members, now.mono_ms),
+            Some(Happened::ReputationChanged(_)) => {
+                self.timers.wake_by(Timer::Members, now.mono_ms)
+            }
             Some(Happened::VoteRecorded(recorded)) => {
                 if let Some(tx_id) = &tx_id {
                     self.vote_recorded(tx_id, recorded);

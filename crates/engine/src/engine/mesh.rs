@@ -20,13 +20,13 @@
 
 use crate::gossip::{FULL_MESH, Mesh, MessageId, Output, Params};
 use quorate_protocol::batch::Said;
-use quorate_protocol::wire::{self, AccusationKind, Frame, frame};
+use quorate_protocol::wire::{self, AccusationKind, frame};
 use quorate_protocol::{NodeId, Rules, TxId};
 
 use super::intake::Offence;
 use super::outcomes::digest_of;
 use super::{Engine, Timer};
-use crate::api::{Effect, Now};
+use crate::api::Now;
 
 /// Whether a peer's verified statement should be relayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,8 +232,8 @@ impl Engine {
         let outputs = mesh.take_outputs();
         let wake = mesh.next_wake();
         match wake {
-            Some(at) => self.wake_at(Timer::Mesh, at),
-            None => self.unset(Timer::Mesh),
+            Some(at) => self.timers.wake_at(Timer::Mesh, at),
+            None => self.timers.unset(Timer::Mesh),
         }
         for output in outputs {
             let (to, body) = match output {
@@ -262,14 +262,10 @@ impl Engine {
     /// Sends a frame to a peer, unless its queue is full: then the peer is told what
     /// there is when it has drained.
     fn send_to(&mut self, to: &NodeId, body: frame::Body) {
-        let Some(id) = self.peers.get(to).copied() else {
-            return;
-        };
-        if let Some(stream) = self.streams.get_mut(&id)
-            && !stream.misses()
+        if let Some(id) = self.peers.stream_to(to)
+            && self.peers.has_room(id)
         {
-            let frame = Frame { body: Some(body) };
-            self.out.push(Effect::Send { stream: id, frame });
+            self.send(id, body);
         }
     }
 }

@@ -37,6 +37,7 @@ mod load;
 mod local;
 mod log;
 mod mesh;
+mod messages;
 mod observer;
 mod operator;
 mod outcomes;
@@ -46,6 +47,7 @@ mod reports;
 mod requests;
 mod revocation;
 mod start;
+mod tickets;
 mod timers;
 mod versions;
 mod views;
@@ -55,15 +57,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::segment::Head;
 use quorate_protocol::state::{LogState, Snapshot};
 use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
-use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier, wire};
+use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier};
 
-use crate::api::{
-    Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, StreamId, Ticket,
-};
-use delivery::Handed;
+use crate::api::{Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, Ticket};
 use duplicates::Duplicates;
 pub use funds::Claims;
 pub use load::Load;
@@ -71,6 +69,7 @@ use local::Local;
 use peers::Stream;
 pub use requests::Holding;
 use start::Phase;
+use tickets::{Asked, Pending};
 use timers::Timer;
 pub use versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
 
@@ -96,47 +95,6 @@ pub struct Config {
     pub signs_votes: bool,
     /// The node holds the chain key and submits decided values.
     pub submits: bool,
-}
-
-/// The purpose of a pending request.
-#[derive(Clone, Debug)]
-enum Pending {
-    // The request keeps the bytes that are being signed. The transaction's statement may change
-    // before the answer arrives, and a signature attached to other bytes would get this node
-    // accused.
-    SignVote(TxId, Vec<u8>),
-    SignOutcome(TxId, Vec<u8>),
-    SignObservation(TxId, Vec<u8>),
-    SignAccusation(NodeId, Vec<u8>),
-    SignReport,
-    SignRequest(TxId),
-    SignAct,
-    SignProposal(Vec<u8>),
-    SignMove,
-    SignBoot,
-    SignHello(StreamId),
-    SignAddress,
-    SignHead,
-    /// The head that the batch must follow, its time, and its messages.
-    SignBatch(Head, u64, Vec<u8>),
-    Write,
-    /// Nobody waits for its answer.
-    Unawaited,
-    Lookup(TxId),
-    FirstHead,
-    Handover(TxId, Handed),
-    ObserverLook(TxId),
-}
-
-/// A question under way.
-#[derive(Clone, Debug)]
-struct Asked {
-    what: Pending,
-    /// When, on the monotonic clock.
-    mono_ms: u64,
-    /// How far the log had been read at that time. A store that reports an earlier head has lost
-    /// segments.
-    position: u64,
 }
 
 /// A client that waits.
@@ -171,8 +129,6 @@ pub struct Engine {
     /// The protocol versions that this engine speaks: least and greatest.
     speaks: (u32, u32),
     addresses: addresses::Addresses,
-    /// Peers of whom an operator was told that they speak no common version.
-    versionless: BTreeSet<NodeId>,
     state: LogState,
     writer: writer::Writer,
     reports: reports::Reports,
@@ -181,37 +137,24 @@ pub struct Engine {
     phase: Phase,
     signing: Signing,
     generation: u64,
-    tickets: u64,
-    pending: BTreeMap<Ticket, Asked>,
+    tickets: tickets::Tickets,
     /// The boot statements that this process signed.
     boots: Vec<Vec<u8>>,
     latency_ms: u64,
-    streams: BTreeMap<StreamId, Stream>,
-    peers: BTreeMap<NodeId, StreamId>,
+    peers: peers::Peers,
     /// To whom statements go; none in a cluster where everybody tells everybody.
     mesh: Option<mesh::Statements>,
-    /// The boot generations that peers last greeted with, where there is a mesh.
-    generations: BTreeMap<NodeId, u64>,
-    /// When each peer's last frame came, on the wall clock.
-    last_heard: BTreeMap<NodeId, u64>,
     presence: BTreeMap<NodeId, presence::Heard>,
-    /// Peers that this node accused: it speaks with them no more.
-    refused: BTreeSet<NodeId>,
-    accusations: BTreeMap<NodeId, accusations::OwnAccusation>,
-    heard_accusations: BTreeMap<(NodeId, NodeId, i32), wire::SignedStatement>,
+    accusations: accusations::Accusations,
     /// What members' operators say, by the member that it is about and by who says it.
     acts: BTreeMap<(NodeId, NodeId), Signed<OperatorActBody>>,
-    /// Direct messages that were not acknowledged yet, by their tokens.
-    messages: BTreeMap<u64, operator::Sent>,
-    messages_sent: u64,
+    messages: messages::Messages,
     locals: BTreeMap<TxId, Box<Local>>,
     afterwards: VecDeque<TxId>,
     duplicates: Duplicates,
     requests: BTreeMap<RequestId, Waiting>,
     touched: BTreeSet<TxId>,
-    timers: BTreeSet<(u64, Timer)>,
-    /// When each rings, but for those of transactions: see [`Local::alarm`].
-    timer_of: BTreeMap<Timer, u64>,
+    timers: timers::Timers,
     out: Vec<Effect>,
 }
 
@@ -228,7 +171,6 @@ impl Engine {
             verifier,
             speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
             addresses: addresses::Addresses::default(),
-            versionless: BTreeSet::new(),
             state,
             writer: writer::Writer::default(),
             reports: reports::Reports::default(),
@@ -236,28 +178,20 @@ impl Engine {
             gate: gate::Gate::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
-            tickets: 0,
-            pending: BTreeMap::new(),
+            tickets: tickets::Tickets::default(),
             boots: Vec::new(),
             latency_ms: 0,
-            streams: BTreeMap::new(),
-            peers: BTreeMap::new(),
-            generations: BTreeMap::new(),
-            last_heard: BTreeMap::new(),
+            peers: peers::Peers::default(),
             presence: BTreeMap::new(),
-            refused: BTreeSet::new(),
-            accusations: BTreeMap::new(),
-            heard_accusations: BTreeMap::new(),
+            accusations: accusations::Accusations::default(),
             acts: BTreeMap::new(),
-            messages: BTreeMap::new(),
-            messages_sent: 0,
+            messages: messages::Messages::default(),
             locals: BTreeMap::new(),
             afterwards: VecDeque::new(),
             duplicates: Duplicates::default(),
             requests: BTreeMap::new(),
             touched: BTreeSet::new(),
-            timers: BTreeSet::new(),
-            timer_of: BTreeMap::new(),
+            timers: timers::Timers::default(),
             out: Vec::new(),
             config,
         }
@@ -310,7 +244,7 @@ impl Engine {
             Event::Submit { request, submit } => self.submit(now, request, submit),
             Event::Abandon { request } => {
                 self.abandon(request);
-                self.abandon_message(request);
+                self.messages.abandon(request);
             }
             Event::Operate { request, act } => self.operate(now, request, act),
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
@@ -377,12 +311,12 @@ impl Engine {
 
     /// The peers with an established stream, ascending by id.
     pub fn connected(&self) -> impl Iterator<Item = &NodeId> + Clone {
-        self.peers.keys()
+        self.peers.connected()
     }
 
     /// When a peer's last frame came: milliseconds since the Unix epoch.
     pub fn last_heard_ms(&self, node_id: &NodeId) -> Option<u64> {
-        self.last_heard.get(node_id).copied()
+        self.peers.last_heard_ms(node_id)
     }
 
     /// The log was read up to its head and the boot generation is on it: the node
@@ -424,23 +358,13 @@ impl Engine {
     }
 
     fn ask(&mut self, now: Now, what: Pending) -> Ticket {
-        self.tickets += 1;
-        let ticket = Ticket {
-            generation: self.durable.generation.saturating_add(1),
-            number: self.tickets,
-        };
         let asked = Asked {
             what,
             mono_ms: now.mono_ms,
             position: self.position(),
         };
-        self.pending.insert(ticket, asked);
-        ticket
-    }
-
-    /// What an answered ticket stood for.
-    fn answered(&mut self, ticket: Ticket) -> Option<Asked> {
-        self.pending.remove(&ticket)
+        self.tickets
+            .issue(self.durable.generation.saturating_add(1), asked)
     }
 
     fn sign<B: Body>(
@@ -545,8 +469,8 @@ impl Engine {
 
     fn drop_local(&mut self, tx_id: &TxId) {
         if let Some(at) = self.locals.remove(tx_id).and_then(|local| local.alarm) {
-            let alarm = (at, Timer::Transaction(tx_id.clone()));
-            self.timers.remove(&alarm);
+            self.timers
+                .reschedule(Timer::Transaction(tx_id.clone()), Some(at), None);
         }
     }
 }

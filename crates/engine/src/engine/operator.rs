@@ -28,13 +28,6 @@ const RETRY_MS: u64 = 1_000;
 /// What is told of a refusal.
 const REFUSED: &str = "refused by an operator";
 
-/// A direct message that was not acknowledged yet.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Sent {
-    stream: StreamId,
-    request: RequestId,
-}
-
 fn away(why: String) -> Reject {
     Reject::Unavailable {
         reason: "PEER_AWAY",
@@ -47,7 +40,7 @@ impl Engine {
     /// Whether this node refuses connections with a peer, because the peer is banned or this node
     /// accused it.
     pub fn refuses(&self, node_id: &NodeId) -> bool {
-        self.refused.contains(node_id)
+        self.peers.refuses(node_id)
     }
 
     /// How many trustees are not banned.
@@ -281,7 +274,7 @@ impl Engine {
             return Worth::Spent;
         }
         self.acts.insert(key, act);
-        self.wake_by(Timer::Members, now.mono_ms);
+        self.timers.wake_by(Timer::Members, now.mono_ms);
         Worth::New
     }
 
@@ -319,15 +312,13 @@ impl Engine {
                 detail: format!("must have 1 to {MAX_MESSAGE} bytes, not {}", data.len()),
             });
         }
-        let Some(stream) = self.peers.get(node_id).copied() else {
+        let Some(stream) = self.peers.stream_to(node_id) else {
             return Err(away(format!("this node is not connected to {node_id}")));
         };
-        if self.streams.get(&stream).is_none_or(|stream| stream.full) {
+        if self.peers.stream(stream).is_none_or(|stream| stream.full) {
             return Err(away(format!("the send queue to {node_id} is full")));
         }
-        self.messages_sent += 1;
-        let token = self.messages_sent;
-        self.messages.insert(token, Sent { stream, request });
+        let token = self.messages.add(stream, request);
         let message = wire::DirectMessage { token, data };
         self.send(stream, frame::Body::DirectMessage(message));
         Ok(())
@@ -335,7 +326,7 @@ impl Engine {
 
     /// A direct message came on an established stream.
     pub(super) fn message(&mut self, id: StreamId, message: wire::DirectMessage) {
-        let Some(from) = self.streams.get(&id).map(|stream| stream.peer.clone()) else {
+        let Some(from) = self.peers.stream(id).map(|stream| stream.peer.clone()) else {
             return;
         };
         let wire::DirectMessage { token, data } = message;
@@ -353,29 +344,17 @@ impl Engine {
     }
 
     pub(super) fn acknowledged(&mut self, id: StreamId, token: u64) {
-        if self
-            .messages
-            .get(&token)
-            .is_some_and(|sent| sent.stream == id)
-            && let Some(sent) = self.messages.remove(&token)
-        {
-            self.operated(sent.request, Ok(()));
+        if let Some(request) = self.messages.acknowledge(id, token) {
+            self.operated(request, Ok(()));
         }
     }
 
     /// Fails the direct messages on a closed stream. They may or may not have arrived.
     pub(super) fn messages_lost(&mut self, id: StreamId) {
-        let lost = self.messages.extract_if(.., |_, sent| sent.stream == id);
-        let lost: Vec<_> = lost.map(|(_, sent)| sent.request).collect();
-        for request in lost {
+        for request in self.messages.lose(id) {
             let why = "the stream ended before the message was acknowledged";
             self.operated(request, Err(away(why.to_owned())));
         }
-    }
-
-    /// Nobody waits for this acknowledgement any more.
-    pub(super) fn abandon_message(&mut self, request: RequestId) {
-        self.messages.retain(|_, sent| sent.request != request);
     }
 }
 

@@ -458,7 +458,7 @@ impl Engine {
         ticket: Ticket,
         result: Result<SignedStatement, String>,
     ) {
-        let Some(asked) = self.answered(ticket) else {
+        let Some(asked) = self.tickets.redeem(ticket) else {
             return;
         };
         match asked.what {

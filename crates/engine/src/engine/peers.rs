@@ -20,6 +20,8 @@
 //! honest nodes verify before they relay and all use the same rules for verification. Only an
 //! unknown rules digest is excused.
 
+mod table;
+
 use quorate_protocol::NodeId;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::statement::{self, AccusationBody, HelloBody, StatementError};
@@ -28,6 +30,7 @@ use quorate_protocol::wire::{self, AccusationKind, Frame, GoodbyeReason, frame};
 use super::intake::Offence;
 use super::{Engine, Pending, Timer};
 use crate::api::{Effect, Now, StreamId};
+pub(super) use table::Peers;
 
 /// The most statements in one frame that this engine sends; the driver's limit on a
 /// frame's bytes (1 MiB) is far above.
@@ -54,7 +57,7 @@ enum Greeting {
 
 /// One stream.
 #[derive(Clone, Debug)]
-pub(super) struct Stream {
+pub(crate) struct Stream {
     pub(super) peer: NodeId,
     own_certificate: [u8; 32],
     peer_certificate: [u8; 32],
@@ -97,7 +100,7 @@ impl Stream {
 
     /// Whether a frame sent now would be lost. If so, notes that the peer needs a
     /// resynchronisation.
-    pub(super) fn misses(&mut self) -> bool {
+    fn misses(&mut self) -> bool {
         self.missed |= self.full;
         self.full
     }
@@ -114,48 +117,46 @@ impl Engine {
             );
             return;
         }
-        if self.state.is_banned(&peer) || self.refused.contains(&peer) {
+        if self.state.is_banned(&peer) || self.peers.refuses(&peer) {
             self.close(id, GoodbyeReason::Banned, "banned");
             return;
         }
         self.stir_mesh(&stream.challenge);
         let nonce = stream.challenge.to_vec();
-        self.streams.insert(id, stream);
-        self.wake_at(Timer::Greeting(id), now.mono_ms + GREETING_MS);
+        self.peers.add(id, stream);
+        self.timers
+            .wake_at(Timer::Greeting(id), now.mono_ms + GREETING_MS);
         self.send(id, frame::Body::Challenge(wire::Challenge { nonce }));
     }
 
     /// The time for a hello is over.
     pub(super) fn end_greeting(&mut self, id: StreamId) {
         let late = |stream: &Stream| stream.greeting != Greeting::Established;
-        if self.streams.get(&id).is_some_and(late) {
+        if self.peers.stream(id).is_some_and(late) {
             self.close(id, GoodbyeReason::Protocol, "no hello arrived in time");
         }
     }
 
     pub(super) fn stream_down(&mut self, id: StreamId) {
-        self.unset(Timer::Greeting(id));
-        self.unset(Timer::Resync(id));
+        self.timers.unset(Timer::Greeting(id));
+        self.timers.unset(Timer::Resync(id));
         self.messages_lost(id);
-        if let Some(stream) = self.streams.remove(&id)
-            && self.peers.get(&stream.peer) == Some(&id)
+        if let Some(peer) = self.peers.remove(id)
+            && let Some(mesh) = &mut self.mesh
         {
-            self.peers.remove(&stream.peer);
-            if let Some(mesh) = &mut self.mesh {
-                mesh.peer_down(&stream.peer);
-            }
+            mesh.peer_down(&peer);
         }
     }
 
     pub(super) fn queue_full(&mut self, id: StreamId) {
-        if let Some(stream) = self.streams.get_mut(&id) {
+        if let Some(stream) = self.peers.stream_mut(id) {
             stream.full = true;
             stream.missed = true;
         }
     }
 
     pub(super) fn drained(&mut self, id: StreamId) {
-        let Some(stream) = self.streams.get_mut(&id) else {
+        let Some(stream) = self.peers.stream_mut(id) else {
             return;
         };
         stream.full = false;
@@ -185,21 +186,20 @@ impl Engine {
     }
 
     pub(super) fn frame(&mut self, now: Now, id: StreamId, frame: Frame) {
-        let Some(stream) = self.streams.get(&id) else {
+        let Some(stream) = self.peers.stream(id) else {
             return;
         };
         let heard = stream.greeting != Greeting::Awaited;
         let established = stream.greeting == Greeting::Established;
         let peer = stream.peer.clone();
         if established {
-            self.last_heard.insert(peer.clone(), now.wall_ms);
+            self.peers.note_frame(&peer, now.wall_ms);
         }
         match frame.body {
             Some(frame::Body::Challenge(challenge)) => self.challenged(now, id, &challenge.nonce),
             Some(frame::Body::Hello(hello)) if !heard => self.greeted(now, id, &hello),
             Some(frame::Body::Goodbye(goodbye)) => {
                 if goodbye.reason() == GoodbyeReason::Version {
-                    let peer = stream.peer.clone();
                     self.without_version(
                         &peer,
                         format!("the peer reports: {:.200}", goodbye.detail),
@@ -255,7 +255,7 @@ impl Engine {
             return;
         };
         let (generation, (protocol_min, protocol_max)) = (self.generation, self.versions());
-        let Some(stream) = self.streams.get_mut(&id) else {
+        let Some(stream) = self.peers.stream_mut(id) else {
             return;
         };
         if std::mem::replace(&mut stream.answered_challenge, true) {
@@ -275,7 +275,7 @@ impl Engine {
     }
 
     pub(super) fn hello_signed(&mut self, now: Now, id: StreamId, hello: wire::SignedStatement) {
-        let Some(stream) = self.streams.get_mut(&id) else {
+        let Some(stream) = self.peers.stream_mut(id) else {
             return;
         };
         stream.said_hello = true;
@@ -288,7 +288,7 @@ impl Engine {
         let rules = self.state.rules().clone();
         let opened =
             statement::open_field::<HelloBody>(&hello.hello, &rules, self.verifier.as_ref());
-        let Some(stream) = self.streams.get(&id) else {
+        let Some(stream) = self.peers.stream(id) else {
             return;
         };
         let refusal = match &opened {
@@ -341,7 +341,7 @@ impl Engine {
         }
         let Ok(hello) = opened else { return };
         let version = self.common_version(&hello.body);
-        if let Some(stream) = self.streams.get_mut(&id) {
+        if let Some(stream) = self.peers.stream_mut(id) {
             stream.greeting = Greeting::Heard;
             stream.generation = hello.body.generation;
             stream.version = version.unwrap_or_default();
@@ -349,19 +349,10 @@ impl Engine {
         self.establish(now, id);
     }
 
-    /// Whether a frame can be sent now. If not, everything is resent once the queue has room.
-    pub(super) fn has_room(&mut self, id: StreamId) -> bool {
-        let Some(stream) = self.streams.get_mut(&id) else {
-            return false;
-        };
-        stream.missed |= stream.full;
-        !stream.full
-    }
-
     /// Establishes the stream once both hellos are exchanged. The peer's hello may arrive while
     /// ours is still being signed, and ours must be sent before any other frame.
     fn establish(&mut self, now: Now, id: StreamId) {
-        let Some(stream) = self.streams.get_mut(&id) else {
+        let Some(stream) = self.peers.stream_mut(id) else {
             return;
         };
         if stream.greeting != Greeting::Heard || !stream.said_hello {
@@ -370,15 +361,12 @@ impl Engine {
         stream.greeting = Greeting::Established;
         let peer = stream.peer.clone();
         let generation = stream.generation;
-        self.versionless.remove(&peer);
-        self.unset(Timer::Greeting(id));
+        self.timers.unset(Timer::Greeting(id));
         if let Some(mesh) = &mut self.mesh {
-            let known = self.generations.insert(peer.clone(), generation);
-            mesh.peer_up(now.mono_ms, peer.clone(), known != Some(generation));
+            let is_new = self.peers.note_generation(&peer, generation);
+            mesh.peer_up(now.mono_ms, peer.clone(), is_new);
         }
-        if let Some(old) = self.peers.insert(peer, id)
-            && old != id
-        {
+        if let Some(old) = self.peers.establish(peer, id) {
             self.close(
                 old,
                 GoodbyeReason::Replaced,
@@ -391,7 +379,7 @@ impl Engine {
     /// Handles a protocol violation by closing the stream. If the peer is authenticated, this also
     /// refuses it from now on, raises an alert and accuses it.
     fn offended(&mut self, now: Now, id: StreamId, offence: Offence) {
-        let Some(stream) = self.streams.get(&id) else {
+        let Some(stream) = self.peers.stream(id) else {
             return;
         };
         if stream.greeting == Greeting::Awaited {
@@ -428,19 +416,13 @@ impl Engine {
             }
             return;
         }
-        if self.refused.insert(peer.clone()) {
+        if self.peers.refuse(peer) {
             self.out.push(Effect::Admit {
                 node_id: peer.clone(),
                 welcome: false,
             });
         }
-        let streams: Vec<_> = self
-            .streams
-            .iter()
-            .filter(|(_, stream)| stream.peer == *peer)
-            .map(|(id, _)| *id)
-            .collect();
-        for id in streams {
+        for id in self.peers.streams_with(|it| it == peer) {
             self.close(id, reason, detail);
         }
     }
@@ -466,8 +448,7 @@ impl Engine {
     /// every node receive a statement about six times, so it is not used otherwise.
     pub(super) fn broadcast(&mut self, now: Now, batch: wire::Batch) {
         let rules = self.state.rules();
-        let wanted = rules.total().saturating_sub(1 + self.refused.len());
-        match self.peers.len() + rules.tolerated() >= wanted {
+        match self.peers.missing(rules.total()) <= rules.tolerated() {
             true => {
                 self.offer_votes(now, &batch.votes);
                 self.send_to_all(batch);
@@ -488,8 +469,8 @@ impl Engine {
     /// A peer whose queue is full gets everything again when the queue has drained.
     pub(super) fn send_to_all(&mut self, mut batch: wire::Batch) {
         batch.direct = self.mesh.is_some();
-        for id in self.peers.values().copied().collect::<Vec<_>>() {
-            if self.has_room(id) {
+        for id in self.peers.established() {
+            if self.peers.has_room(id) {
                 self.send(id, frame::Body::Batch(batch.clone()));
             }
         }
@@ -501,9 +482,9 @@ impl Engine {
         if self.writes() {
             return;
         }
-        let stream = self.writer.first.as_ref().and_then(|it| self.peers.get(it));
-        match stream.copied() {
-            Some(id) if self.has_room(id) => {
+        let writer = self.writer.first.as_ref();
+        match writer.and_then(|it| self.peers.stream_to(it)) {
+            Some(id) if self.peers.has_room(id) => {
                 batch.direct = self.mesh.is_some();
                 self.send(id, frame::Body::Batch(batch));
             }
@@ -526,11 +507,11 @@ impl Engine {
 
     /// Resends everything at the peer's request, subject to a rate limit.
     pub(super) fn resync(&mut self, now: Now, id: StreamId) {
-        let Some(stream) = self.streams.get_mut(&id) else {
+        let Some(stream) = self.peers.stream_mut(id) else {
             return;
         };
         match stream.resynced_mono.map(|last| last + RESYNC_MS) {
-            Some(next) if next > now.mono_ms => self.wake_by(Timer::Resync(id), next),
+            Some(next) if next > now.mono_ms => self.timers.wake_by(Timer::Resync(id), next),
             _ => {
                 stream.resynced_mono = Some(now.mono_ms);
                 self.resend_everything(id);
@@ -541,7 +522,7 @@ impl Engine {
     /// Everything that this node has said about unfinished ballots, votes that the log lacks,
     /// and where members are reached, to one peer.
     fn resend_everything(&mut self, id: StreamId) {
-        if let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.full) {
+        if let Some(stream) = self.peers.stream_mut(id).filter(|stream| stream.full) {
             // What is said now would be lost: all of it when there is room.
             stream.missed = true;
             return;
@@ -570,9 +551,7 @@ impl Engine {
                 batches.push(std::mem::take(&mut batch));
             }
         }
-        for own in self.accusations.values() {
-            batch.accusations.extend(own.signed.clone());
-        }
+        batch.accusations.extend(self.accusations.own_signed());
         batch.operator_acts.extend(self.acts_to_resend());
         batch.heads.extend(self.head_of(&self.config.node_id));
         batches.push(batch);

@@ -19,7 +19,7 @@ pub(super) struct Heard {
 
 impl Engine {
     pub(super) fn heard_head(&mut self, now: Now, author: &NodeId) {
-        let (mono_ms, is_relayed) = (now.mono_ms, !self.peers.contains_key(author));
+        let (mono_ms, is_relayed) = (now.mono_ms, self.peers.stream_to(author).is_none());
         self.presence.insert(
             author.clone(),
             Heard {
@@ -37,7 +37,7 @@ impl Engine {
     /// Whether this node has a stream to a member, or hears it through a peer.
     pub fn reaches(&self, member: &NodeId) -> bool {
         self.is_own(member)
-            || self.peers.contains_key(member)
+            || self.peers.stream_to(member).is_some()
             || self.presence.get(member).is_some_and(|it| it.is_relayed)
     }
 
@@ -63,11 +63,12 @@ impl Engine {
         if self.mesh.is_some() || self.state.requests().all(|(_, it)| it.release.is_none()) {
             return self.spread(now, own);
         }
-        for (peer, stream) in self.peers.clone() {
+        for stream in self.peers.established() {
+            let peer = self.peers.stream(stream).map(|it| &it.peer);
             let mut batch = own.clone();
-            let others = self.peers.keys().filter(|it| **it != peer);
+            let others = self.peers.connected().filter(|it| Some(*it) != peer);
             batch.heads.extend(others.filter_map(|it| self.head_of(it)));
-            if self.has_room(stream) {
+            if self.peers.has_room(stream) {
                 self.send(stream, frame::Body::Batch(batch));
             }
         }

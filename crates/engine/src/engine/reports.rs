@@ -43,7 +43,8 @@ impl Engine {
             self.reports.after_ms = self.reports.after_ms.max(*at_ms);
         }
         self.reports.unsigned.insert(seen.tx_id.clone(), seen);
-        self.wake_by(Timer::Report, self.reports.next_mono.max(now.mono_ms));
+        self.timers
+            .wake_by(Timer::Report, self.reports.next_mono.max(now.mono_ms));
     }
 
     pub(super) fn sign_reports(&mut self, now: Now) {

@@ -204,7 +204,7 @@ impl Engine {
             None => {
                 self.approvals.said.remove(&tx_id);
                 self.approvals.changed.insert(tx_id);
-                self.wake_by(Timer::Requests, now.mono_ms + AGAIN_MS);
+                self.timers.wake_by(Timer::Requests, now.mono_ms + AGAIN_MS);
             }
         }
     }
@@ -227,7 +227,7 @@ impl Engine {
     pub(super) fn revisit(&mut self, now: Now, tx_id: &TxId) {
         if self.is_in_service() {
             self.approvals.changed.insert(tx_id.clone());
-            self.wake_by(Timer::Requests, now.mono_ms);
+            self.timers.wake_by(Timer::Requests, now.mono_ms);
         }
     }
 
@@ -246,7 +246,7 @@ impl Engine {
             .chain(self.gate.kept.consents.keys());
         requests.changed.extend(all.cloned());
         if !requests.changed.is_empty() || !self.limits().is_empty() {
-            self.wake_by(Timer::Requests, now.mono_ms);
+            self.timers.wake_by(Timer::Requests, now.mono_ms);
         }
     }
 
@@ -286,7 +286,7 @@ impl Engine {
         }
         if let Some((at_ms, _)) = self.gate.delays.first() {
             let wait_ms = at_ms.saturating_sub(now.wall_ms).min(LONGEST_NAP_MS);
-            self.wake_by(Timer::Requests, now.mono_ms + wait_ms);
+            self.timers.wake_by(Timer::Requests, now.mono_ms + wait_ms);
         }
         let is_counting = self.settle_limits(now);
         let mut released = std::mem::take(&mut self.approvals.released);
@@ -298,7 +298,7 @@ impl Engine {
         if !released.is_empty() || is_counting {
             let is_busy = under_way >= MOST_UNDER_WAY;
             let wait_ms = if is_busy { BUSY_MS } else { AGAIN_MS };
-            self.wake_by(Timer::Requests, now.mono_ms + wait_ms);
+            self.timers.wake_by(Timer::Requests, now.mono_ms + wait_ms);
         }
         self.approvals.released = released;
     }

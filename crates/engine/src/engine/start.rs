@@ -49,7 +49,7 @@ impl Engine {
                 self.phase = Phase::AskedHead;
                 let ticket = self.ask(now, Pending::FirstHead);
                 self.out.push(Effect::ReadHead { ticket });
-                self.wake_at(Timer::Start, now.mono_ms + RETRY_MS);
+                self.timers.wake_at(Timer::Start, now.mono_ms + RETRY_MS);
             }
             Phase::Booting => self.put_boot(now),
             Phase::CatchingUp(_) | Phase::InService => {}
@@ -59,8 +59,7 @@ impl Engine {
     /// Asks for the head again, because the end of the previous store says nothing about the log.
     pub(super) fn ask_for_the_head_again(&mut self, now: Now) {
         if matches!(self.phase, Phase::AskedHead | Phase::CatchingUp(_)) {
-            self.pending
-                .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
+            self.tickets.cancel_first_head();
             self.phase = Phase::AskedHead;
             self.start(now);
         }
@@ -72,7 +71,7 @@ impl Engine {
     }
 
     pub(super) fn head(&mut self, now: Now, ticket: Ticket, result: Result<u64, String>) {
-        let Some(asked) = self.answered(ticket) else {
+        let Some(asked) = self.tickets.redeem(ticket) else {
             return;
         };
         if let Ok(head) = result {
@@ -80,10 +79,9 @@ impl Engine {
         }
         if let (Pending::FirstHead, Ok(head), Phase::AskedHead) = (asked.what, result, self.phase) {
             self.phase = Phase::CatchingUp(head.max(self.position()));
-            self.unset(Timer::Start);
+            self.timers.unset(Timer::Start);
             // Those that were asked before may never be answered.
-            self.pending
-                .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
+            self.tickets.cancel_first_head();
             self.caught_up(now);
         }
     }
@@ -118,7 +116,7 @@ impl Engine {
         self.put_boot(now);
         self.welcome_members();
         self.learn_habits();
-        self.wake_by(Timer::Members, now.mono_ms);
+        self.timers.wake_by(Timer::Members, now.mono_ms);
         self.follow_ballots(now);
     }
 
@@ -157,7 +155,7 @@ impl Engine {
         };
         let rules = self.state.rules().clone();
         self.sign(now, |_| Pending::SignBoot, &rules, &body);
-        self.wake_at(
+        self.timers.wake_at(
             Timer::Start,
             now.mono_ms + RETRY_MS.max(2 * self.stagger_ms()),
         );
@@ -186,7 +184,7 @@ impl Engine {
         self.mark_journal_as_old();
         self.forget_approvals(now);
         self.alert(Alert::Quarantine { until_ms: wall_ms });
-        self.wake_at(Timer::Quarantine, mono_ms);
+        self.timers.wake_at(Timer::Quarantine, mono_ms);
     }
 
     /// Makes a quarantine durable. After a restart the log may no longer show its reason, for
@@ -231,7 +229,7 @@ impl Engine {
         }
         if self.phase == Phase::Booting && ours {
             self.phase = Phase::InService;
-            self.unset(Timer::Start);
+            self.timers.unset(Timer::Start);
             // What could not be done before it was in service is done now.
             self.touched.extend(self.locals.keys().cloned());
             self.review_requests(now);
@@ -268,7 +266,7 @@ impl Engine {
         if left_ms > 0 {
             // The wall clock may be put right before that.
             let nap = left_ms.min(super::LONGEST_NAP_MS);
-            self.wake_at(Timer::Quarantine, now.mono_ms + nap);
+            self.timers.wake_at(Timer::Quarantine, now.mono_ms + nap);
             return;
         }
         self.signing = Signing::Open;
@@ -326,7 +324,8 @@ impl Engine {
 
     /// The journal's answer about one transaction.
     pub(super) fn found(&mut self, now: Now, ticket: Ticket, entry: JournalEntry) {
-        let Some(Pending::Lookup(tx_id)) = self.answered(ticket).map(|asked| asked.what) else {
+        let Some(Pending::Lookup(tx_id)) = self.tickets.redeem(ticket).map(|asked| asked.what)
+        else {
             return;
         };
         let Some(local) = self.locals.get_mut(&tx_id) else {

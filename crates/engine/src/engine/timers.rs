@@ -1,5 +1,7 @@
 //! The engine's timers, which tell the driver when to send the next tick.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use quorate_protocol::TxId;
 
 use super::Engine;
@@ -20,20 +22,68 @@ pub(super) enum Timer {
     Transaction(TxId),
 }
 
+/// The timers that are set. Each has one time, on the monotonic clock.
+#[derive(Default)]
+pub(super) struct Timers {
+    queue: BTreeSet<(u64, Timer)>,
+    /// When each timer rings. A transaction keeps that time itself, in [`super::Local::alarm`].
+    times: BTreeMap<Timer, u64>,
+}
+
+impl Timers {
+    /// Sets a timer, and replaces its previous time.
+    pub(super) fn wake_at(&mut self, timer: Timer, at: u64) {
+        let old = self.times.insert(timer.clone(), at);
+        if old != Some(at) {
+            self.reschedule(timer, old, Some(at));
+        }
+    }
+
+    /// Sets a timer unless it already rings earlier.
+    pub(super) fn wake_by(&mut self, timer: Timer, at: u64) {
+        if self.times.get(&timer).is_none_or(|old| *old > at) {
+            self.wake_at(timer, at);
+        }
+    }
+
+    pub(super) fn unset(&mut self, timer: Timer) {
+        let old = self.times.remove(&timer);
+        self.reschedule(timer, old, None);
+    }
+
+    /// Moves a timer whose time the caller keeps. `None` means that the timer is not set.
+    pub(super) fn reschedule(&mut self, timer: Timer, old: Option<u64>, new: Option<u64>) {
+        let entry = (old.unwrap_or_default(), timer);
+        if old.is_some() {
+            self.queue.remove(&entry);
+        }
+        self.queue.extend(new.map(|at| (at, entry.1)));
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
+    fn earliest(&self) -> Option<u64> {
+        self.queue.first().map(|(at, _)| *at)
+    }
+
+    fn pop_due(&mut self, mono_ms: u64) -> Option<Timer> {
+        self.earliest().filter(|at| *at <= mono_ms)?;
+        let (_, timer) = self.queue.pop_first()?;
+        self.times.remove(&timer);
+        Some(timer)
+    }
+}
+
 impl Engine {
     /// When to come back with [`crate::Event::Tick`], on the monotonic clock.
     pub fn next_wake(&self) -> Option<u64> {
-        self.timers.first().map(|(at, _)| *at)
+        self.timers.earliest()
     }
 
     pub(super) fn tick(&mut self, now: Now) {
-        let rings = |(at, _): &(u64, Timer)| *at <= now.mono_ms;
-        while self.timers.first().is_some_and(rings)
-            && let Some((_, timer)) = self.timers.pop_first()
-        {
-            if !matches!(timer, Timer::Transaction(_)) {
-                self.timer_of.remove(&timer);
-            }
+        while let Some(timer) = self.timers.pop_due(now.mono_ms) {
             match timer {
                 Timer::Start => self.start(now),
                 Timer::Members => self.evaluate_members(now),
@@ -55,35 +105,6 @@ impl Engine {
         }
     }
 
-    /// Sets the one alarm of a timer, to this monotonic time.
-    pub(super) fn wake_at(&mut self, timer: Timer, at: u64) {
-        match self.timer_of.get_mut(&timer) {
-            Some(old) if *old == at => {}
-            Some(old) => {
-                let alarm = (std::mem::replace(old, at), timer);
-                self.timers.remove(&alarm);
-                self.timers.insert((at, alarm.1));
-            }
-            None => {
-                self.timer_of.insert(timer.clone(), at);
-                self.timers.insert((at, timer));
-            }
-        }
-    }
-
-    /// Sets a timer unless it already rings earlier.
-    pub(super) fn wake_by(&mut self, timer: Timer, at: u64) {
-        if self.timer_of.get(&timer).is_none_or(|old| *old > at) {
-            self.wake_at(timer, at);
-        }
-    }
-
-    pub(super) fn unset(&mut self, timer: Timer) {
-        if let Some(old) = self.timer_of.remove(&timer) {
-            self.timers.remove(&(old, timer));
-        }
-    }
-
     /// Sets when a transaction is evaluated again.
     pub(super) fn nap(&mut self, now: Now, tx_id: &TxId, at: Option<u64>) {
         let longest = now.mono_ms + super::LONGEST_NAP_MS;
@@ -92,17 +113,9 @@ impl Engine {
             return;
         };
         let old = std::mem::replace(&mut local.alarm, at);
-        if old == at {
-            return;
-        }
-        let mut alarm = (0, Timer::Transaction(tx_id.clone()));
-        if let Some(old) = old {
-            alarm.0 = old;
-            self.timers.remove(&alarm);
-        }
-        if let Some(at) = at {
-            alarm.0 = at;
-            self.timers.insert(alarm);
+        if old != at {
+            self.timers
+                .reschedule(Timer::Transaction(tx_id.clone()), old, at);
         }
     }
 }

@@ -25,7 +25,7 @@ impl Engine {
 
     /// The protocol version that is spoken with a member, if there is a stream with it.
     pub fn version_with(&self, member: &NodeId) -> Option<u32> {
-        let stream = self.streams.get(self.peers.get(member)?)?;
+        let stream = self.peers.stream(self.peers.stream_to(member)?)?;
         Some(stream.version)
     }
 
@@ -57,7 +57,7 @@ impl Engine {
 
     /// Tells an operator, once until there is a stream with this peer.
     pub(super) fn without_version(&mut self, peer: &NodeId, detail: String) {
-        if self.versionless.insert(peer.clone()) {
+        if self.peers.note_versionless(peer) {
             let node_id = peer.clone();
             self.alert(Alert::NoCommonVersion { node_id, detail });
         }

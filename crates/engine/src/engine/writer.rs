@@ -463,7 +463,7 @@ impl Engine {
 
     fn wake_log(&mut self, now: Now, at: Option<u64>) {
         if let Some(at) = at {
-            self.wake_at(Timer::Log, at.max(now.mono_ms + 1));
+            self.timers.wake_at(Timer::Log, at.max(now.mono_ms + 1));
         }
     }
 
@@ -501,7 +501,7 @@ impl Engine {
 
     /// The store's answer to a batch.
     pub(super) fn written(&mut self, now: Now, ticket: Ticket, result: Result<Written, String>) {
-        let Some(asked) = self.answered(ticket) else {
+        let Some(asked) = self.tickets.redeem(ticket) else {
             return;
         };
         match result {

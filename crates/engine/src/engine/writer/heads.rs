@@ -71,7 +71,7 @@ impl Engine {
 
     pub(in crate::engine) fn look_at_unheld(&mut self) {
         if std::mem::take(&mut self.approvals.awaits_heads) {
-            self.wake_by(Timer::Requests, 0);
+            self.timers.wake_by(Timer::Requests, 0);
         }
         if self.writer.unheld.is_empty() {
             return;
