@@ -7,7 +7,10 @@
 mod assembly;
 mod common;
 mod handle;
+mod network;
 mod pbft;
+mod shutdown;
+mod storage;
 mod threads;
 
 use std::sync::Arc;

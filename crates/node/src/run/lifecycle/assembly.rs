@@ -6,18 +6,17 @@ use std::sync::atomic::AtomicU64;
 use quorate_audit::{AuditError, AuditStore};
 use quorate_engine::Engine;
 use quorate_telemetry::StageSink;
-use quorate_tls::{Listener, ListenerOptions, Registry};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::common::{Common, cannot_listen};
 use super::handle::Running;
+use super::network::Network;
 use super::pbft;
+use super::shutdown::Shutdown;
+use super::storage::Storage;
 use super::threads::Life;
 use crate::peers::certificates::trust;
-use crate::peers::clocks::{PeerClocks, Whereabouts};
-use crate::peers::exchange::{Admission, Dialler, Roster};
-use crate::peers::pbft::{Streams, Surroundings};
 use crate::policy::keeper::Keeper;
 use crate::policy::oversight::Oversight;
 use crate::record::feed::Feed;
@@ -54,7 +53,6 @@ pub(super) async fn assemble(
     let in_force = InForce::new(rules.clone());
     let clock = Clock::start(parts.faults.clock_ahead_ms);
     let (mailbox, inbox) = Mailbox::new();
-    let registry = Registry::new();
     let meter = Arc::new(Meter::new(&parts.node_id, engine.state().rules()));
     let (switch, pbft) = pbft::switch(&parts, &meter);
     parts.store = switch.clone();
@@ -67,37 +65,12 @@ pub(super) async fn assemble(
         &rules,
         parts.telemetry.alert_webhook.take(),
     ));
-    let admission = Admission::new(registry.clone()).behind(parts.faults.network.clone());
-    let admission = Arc::new(admission);
-    tokio::spawn(admission.clone().obey_network());
-    let roster = Arc::new(Roster::default());
-    let stopping = CancellationToken::new();
-    let peers = Whereabouts {
-        own: parts.node_id.clone(),
-        rules: in_force.clone(),
-        bootstrap: parts.peers.clone(),
-        roster: roster.clone(),
-    };
-    let client = parts.tls.client();
-    let clocks = PeerClocks::start(
-        clock,
-        rules.clock_skew_ms(),
-        &client,
-        peers.clone(),
-        &stopping,
-    );
-    let ending = CancellationToken::new();
-    let surroundings = Surroundings {
-        rules: in_force.watch(),
-        address: parts.advertised(),
-        tls: client.clone(),
-        registry: registry.clone(),
-        addresses: pbft::addresses(switch.clone(), peers.clone()),
-        network: parts.faults.network.clone(),
-        ending: ending.clone(),
-    };
-    let streams = Streams::start(pbft, surroundings);
-    let listener = listen(parts.listener, &parts.tls, &registry)?;
+    let shutdown = Shutdown::default();
+    let network = Network::start(&parts, &in_force, clock, &switch, pbft, &shutdown);
+    let listener = network
+        .listen(parts.listener)
+        .map_err(|e| cannot_listen("the given socket", &e))?;
+    let doors = listener.counters();
     let addr = listener
         .local_addr()
         .map_err(|e| cannot_listen("the given socket", &e))?;
@@ -136,14 +109,15 @@ pub(super) async fn assemble(
         record: Arc::default(),
         state: Default::default(),
     });
+    let feed = Arc::new(Feed::new(rules.cluster_id(), kept.clone()));
+    let storage = Storage::new(parts.store, switch, audit, feed, kept, parts.audits_first);
     let common = Common {
         node_id: parts.node_id,
         keys: parts.keys,
-        feed: Arc::new(Feed::new(rules.cluster_id(), kept.clone())),
-        kept,
+        network,
+        storage,
+        shutdown,
         data_dir: parts.data_dir,
-        peers,
-        lacks: watch::Sender::new(None),
         book: Arc::new(AddressBook::new(
             parts.address_book,
             rules.safe().map(|it| it.chain_id),
@@ -152,23 +126,14 @@ pub(super) async fn assemble(
         notify_trouble: watch::Sender::new(None),
         rules: in_force.clone(),
         clock,
-        clocks,
         mailbox,
         pulse,
         prewarmer: Prewarmer::new(in_force.clone(), parts.verifier.clone()),
         verifier: parts.verifier,
-        registry,
-        admission,
-        roster,
-        tls: parts.tls,
-        outward: parts.outward,
-        store: parts.store,
-        audit,
         payments,
         requests: oversight.record.clone(),
         oversight,
         chain: parts.chain,
-        doors: listener.counters(),
         messages: broadcast::Sender::new(MESSAGES),
         next_request: Arc::new(AtomicU64::new(1)),
         exporter,
@@ -177,14 +142,6 @@ pub(super) async fn assemble(
         beats: Arc::new(Beats::new(parts.health_limits.silence)),
         quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
         faults: parts.faults,
-        audits_first: parts.audits_first,
-        shows_values: parts.telemetry.trace_values,
-        stopping,
-        ending,
-        switch,
-        streams,
-        shares_files,
-        drain: CancellationToken::new(),
     };
     if let Some(webhook) = parts.webhook {
         let notifier = Notifier {
@@ -192,7 +149,7 @@ pub(super) async fn assemble(
             own: common.node_id.clone(),
             signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
-            feed: common.feed.clone(),
+            feed: common.storage.feed(),
             rules: in_force.clone(),
             book: common.book.clone(),
             pulse: common.pulse.clone(),
@@ -205,17 +162,24 @@ pub(super) async fn assemble(
     let engine = engine
         .governed(mandate, records)
         .checking_funds()
-        .trusting(trust(&common.tls));
-    let driver = common.driver(engine, journal.clone(), inbox, traces, beat);
+        .trusting(trust(&parts.tls));
+    let driver = common.driver(
+        engine,
+        journal.clone(),
+        inbox,
+        traces,
+        beat,
+        parts.telemetry.trace_values,
+    );
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
     let readiness = common.look_after(parts.health_limits);
     let health_addr = match parts.health {
         None => None,
-        Some(socket) => Some(common.serve_health(socket, &readiness)?),
+        Some(socket) => Some(common.serve_health(socket, &readiness, doors.clone())?),
     };
     let sessions = common.sessions(&parts.limits);
-    let operators = common.operators(&readiness, addr, health_addr, parts.log);
+    let operators = common.operators(&readiness, addr, health_addr, parts.log, shares_files);
     let certificates = common.certificates();
     let served = common.serve(
         listener,
@@ -225,14 +189,8 @@ pub(super) async fn assemble(
         &readiness,
         certificates.clone(),
     );
-    common.follow(journal, rows);
-    let dialler = Dialler {
-        rules: in_force.clone(),
-        sessions,
-        tls: client,
-        registry: common.registry.clone(),
-    };
-    dialler.start(parts.peers);
+    common.storage.follow(&common, journal, rows);
+    common.network.dial(sessions);
     tokio::spawn(in_force.copy_to(common.data_dir.clone()));
 
     Ok(Running {
@@ -244,13 +202,11 @@ pub(super) async fn assemble(
         readiness,
         health_addr,
         certificates,
-        doors: common.doors,
-        registry: common.registry,
-        feed: common.feed,
-        kept: common.kept,
-        stopping: common.stopping,
-        ending: common.ending,
-        drain: common.drain,
+        doors,
+        registry: common.network.registry(),
+        feed: common.storage.feed(),
+        kept: common.storage.replica(),
+        shutdown: common.shutdown,
         draining: tokio::sync::Mutex::new(false),
         drained,
         served,
@@ -275,24 +231,6 @@ async fn look_at(
         Err(error) => return Err(error.into()),
     }
     Ok(Arc::new(audit))
-}
-
-fn listen(
-    socket: std::net::TcpListener,
-    tls: &Arc<quorate_tls::TlsMaterial>,
-    registry: &Registry,
-) -> Result<Listener, StartError> {
-    let listener = socket
-        .set_nonblocking(true)
-        .and_then(|()| tokio::net::TcpListener::from_std(socket));
-    let listener = listener.map_err(|e| cannot_listen("the given socket", &e))?;
-    let options = ListenerOptions::default();
-    Ok(Listener::over(
-        listener,
-        tls.clone(),
-        registry.clone(),
-        options,
-    ))
 }
 
 /// Wraps the stores so that their latency is measured, and sets the node's info metric.

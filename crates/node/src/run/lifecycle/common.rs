@@ -8,32 +8,24 @@ use std::sync::atomic::AtomicU64;
 use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
 use quorate_engine::Engine;
-use quorate_log::LogStore;
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::MessageReceived;
 use quorate_telemetry::{Exporter, LogHandle};
-use quorate_tls::{Listener, OutwardTls, Registry, TlsMaterial};
+use quorate_tls::Listener;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::network::Network;
+use super::shutdown::Shutdown;
+use super::storage::Storage;
 use crate::peers::certificates::{self, Certificates};
-use crate::peers::clocks::{PeerClocks, Whereabouts};
-use crate::peers::exchange::{Admission, Roster, Sessions};
-use crate::peers::pbft::Streams;
+use crate::peers::exchange::Sessions;
 use crate::policy::oversight::Oversight;
 use crate::policy::program::Desk;
-use crate::record::collector::Collector;
-use crate::record::compaction::compact;
 use crate::record::compaction::serve::History;
-use crate::record::custody::Switch;
-use crate::record::feed::Feed;
 use crate::record::journal::{SegmentReader, SharedJournal};
-use crate::record::replica::{Replica, keep};
 use crate::record::requests::VoteRequests;
-use crate::record::seen::SeenAudit;
-use crate::record::{projector, shown};
 use crate::run::driver::{Driver, Ports};
-use crate::run::follower::Follower;
 use crate::run::funds::Funds;
 use crate::run::parts::StartError;
 use crate::serve::limits::Limits;
@@ -55,7 +47,7 @@ use crate::watch::alerts::Alerts;
 use crate::watch::health::{HealthLimits, Readiness};
 use crate::watch::metrics::Meter;
 use crate::watch::payments::Payments;
-use crate::watch::traces::{Rows, Traces};
+use crate::watch::traces::Traces;
 use crate::watch::unexpected;
 use crate::watch::wanted::Wanted;
 
@@ -63,35 +55,22 @@ use crate::watch::wanted::Wanted;
 pub(super) struct Common {
     pub(super) node_id: NodeId,
     pub(super) keys: Keys,
+    pub(super) network: Network,
+    pub(super) storage: Storage,
+    pub(super) shutdown: Shutdown,
     pub(super) data_dir: PathBuf,
-    pub(super) peers: Whereabouts,
-    pub(super) lacks: watch::Sender<Option<String>>,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
     pub(super) book: Arc<AddressBook>,
     pub(super) oversight: Arc<Oversight>,
     pub(super) rules: InForce,
     pub(super) clock: Clock,
-    pub(super) clocks: Arc<PeerClocks>,
     pub(super) mailbox: Mailbox,
     pub(super) pulse: watch::Receiver<Pulse>,
     pub(super) prewarmer: Prewarmer,
     pub(super) verifier: Arc<CachedVerifier>,
-    pub(super) registry: Registry,
-    pub(super) admission: Arc<Admission>,
-    pub(super) roster: Arc<Roster>,
-    pub(super) tls: Arc<TlsMaterial>,
-    pub(super) outward: Option<Arc<OutwardTls>>,
-    pub(super) store: Arc<dyn LogStore>,
-    pub(super) switch: Arc<Switch>,
-    pub(super) streams: Streams,
-    pub(super) shares_files: bool,
-    pub(super) audit: Arc<SeenAudit>,
     pub(super) chain: Arc<dyn Chain>,
     pub(super) payments: Arc<Payments>,
     pub(super) requests: Arc<VoteRequests>,
-    pub(super) feed: Arc<Feed>,
-    pub(super) kept: Arc<Replica>,
-    pub(super) doors: Arc<quorate_tls::Counters>,
     pub(super) messages: broadcast::Sender<MessageReceived>,
     pub(super) next_request: Arc<AtomicU64>,
     pub(super) exporter: Option<Exporter>,
@@ -100,11 +79,6 @@ pub(super) struct Common {
     pub(super) beats: Arc<Beats>,
     pub(super) quota: Arc<Quota>,
     pub(super) faults: Faults,
-    pub(super) shows_values: bool,
-    pub(super) audits_first: bool,
-    pub(super) stopping: CancellationToken,
-    pub(super) ending: CancellationToken,
-    pub(super) drain: CancellationToken,
 }
 
 impl Common {
@@ -116,30 +90,31 @@ impl Common {
         inbox: mpsc::Receiver<Message>,
         traces: Traces,
         beat: watch::Sender<Pulse>,
+        shows_values: bool,
     ) -> Driver {
         let ports = Ports {
             data_dir: self.data_dir.clone(),
-            switch: self.switch.clone(),
+            switch: self.storage.switch(),
             prewarmer: self.prewarmer.clone(),
             rules: self.rules.clone(),
-            store: self.store.clone(),
-            audit: self.audit.clone(),
-            audits_first: self.audits_first,
+            store: self.storage.store(),
+            audit: self.storage.audit(),
+            audits_first: self.storage.audits_first(),
             chain: self.chain.clone(),
             payments: self.payments.clone(),
             keys: self.keys.clone(),
-            kept: self.kept.clone(),
+            kept: self.storage.replica(),
             verifier: self.verifier.clone(),
-            feed: self.feed.clone(),
-            admission: self.admission.clone(),
+            feed: self.storage.feed(),
+            admission: self.network.admission(),
             messages: self.messages.clone(),
-            roster: self.roster.clone(),
+            roster: self.network.roster(),
             exporter: self.exporter.clone(),
             meter: self.meter.clone(),
             alerts: self.alerts.clone(),
             quota: self.quota.clone(),
             faults: self.faults.clone(),
-            shows_values: self.shows_values,
+            shows_values,
             oversight: self.oversight.clone(),
         };
         let channel = (self.mailbox.clone(), inbox);
@@ -169,39 +144,39 @@ impl Common {
         let monitor = Monitor {
             keys: self.keys.clone(),
             limits,
-            streams: self.streams.clone(),
-            lacks: self.lacks.subscribe(),
+            streams: self.network.streams(),
+            lacks: self.storage.lacks(),
             notify_trouble: self.notify_trouble.subscribe(),
             book: self.book.clone(),
             oversight: self.oversight.clone(),
             beats: self.beats.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
-            store: self.store.clone(),
-            audit: self.audit.clone(),
+            store: self.storage.store(),
+            audit: self.storage.audit(),
             chain: self.chain.clone(),
             payments: self.payments.clone(),
             requests: self.requests.clone(),
-            tls: self.tls.clone(),
-            outward: self.outward.clone(),
+            tls: self.network.tls(),
+            outward: self.network.outward(),
             meter: self.meter.clone(),
             alerts: self.alerts.clone(),
-            clocks: self.clocks.clone(),
-            stopping: self.stopping.clone(),
+            clocks: self.network.clocks(),
+            stopping: self.shutdown.stopping(),
         };
         tokio::spawn(monitor.run(look));
         let unexpected = unexpected::Watch {
             rules: self.rules.get(),
             chain: self.chain.clone(),
-            store: self.store.clone(),
+            store: self.storage.store(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
             alerts: self.alerts.clone(),
         };
         tokio::spawn(unexpected.run());
-        let (payments, audit) = (self.payments.clone(), self.audit.clone());
+        let (payments, audit) = (self.payments.clone(), self.storage.audit());
         tokio::spawn(async move { payments.record_transactions(audit.store()).await });
-        let (requests, audit) = (self.requests.clone(), self.audit.clone());
+        let (requests, audit) = (self.requests.clone(), self.storage.audit());
         tokio::spawn(async move { requests.record(audit.store()).await });
         let wanted = Wanted::new(
             self.meter.clone(),
@@ -233,16 +208,17 @@ impl Common {
         &self,
         socket: std::net::TcpListener,
         readiness: &watch::Receiver<Readiness>,
+        doors: Arc<quorate_tls::Counters>,
     ) -> Result<SocketAddr, StartError> {
         let sampler = Sampler {
             meter: self.meter.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
-            feed: self.feed.clone(),
-            audit: self.audit.clone(),
-            doors: self.doors.clone(),
-            tls: self.tls.clone(),
-            outward: self.outward.clone(),
+            feed: self.storage.feed(),
+            audit: self.storage.audit(),
+            doors,
+            tls: self.network.tls(),
+            outward: self.network.outward(),
             alerts: self.alerts.clone(),
             spans: self.exporter.clone(),
             turn: tokio::sync::Mutex::default(),
@@ -261,12 +237,12 @@ impl Common {
             self.node_id.clone(),
             self.mailbox.clone(),
             self.prewarmer.clone(),
-            self.admission.clone(),
+            self.network.admission(),
             self.meter.clone(),
             limits.frames_per_sec,
-            self.stopping.clone(),
+            self.shutdown.stopping(),
         );
-        Arc::new(sessions.with_roster(self.roster.clone()))
+        Arc::new(sessions.with_roster(self.network.roster()))
     }
 
     /// Builds the operator service.
@@ -276,6 +252,7 @@ impl Common {
         addr: SocketAddr,
         health_addr: Option<SocketAddr>,
         log: Option<LogHandle>,
+        shares_files: bool,
     ) -> Operators {
         Operators {
             own: self.node_id.clone(),
@@ -284,21 +261,21 @@ impl Common {
             next_request: self.next_request.clone(),
             pulse: self.pulse.clone(),
             readiness: readiness.clone(),
-            audit: self.audit.clone(),
-            tls: self.tls.clone(),
-            registry: self.registry.clone(),
+            audit: self.storage.audit(),
+            tls: self.network.tls(),
+            registry: self.network.registry(),
             addr,
             health_addr,
             started_ms: wall_ms(),
-            peers: self.peers.clone(),
+            peers: self.network.peers(),
             alerts: self.alerts.clone(),
-            clocks: self.clocks.clone(),
-            switch: self.switch.clone(),
-            streams: self.streams.clone(),
-            shares_files: self.shares_files,
+            clocks: self.network.clocks(),
+            switch: self.storage.switch(),
+            streams: self.network.streams(),
+            shares_files,
             chain: self.chain.clone(),
             log,
-            drain: self.drain.clone(),
+            drain: self.shutdown.request(),
         }
     }
 
@@ -316,21 +293,21 @@ impl Common {
             certificates,
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
-            kept: self.kept.clone(),
+            kept: self.storage.replica(),
             book: self.book.clone(),
             oversight: self.oversight.clone(),
             rules: self.rules.clone(),
             own: self.node_id.clone(),
             mailbox: self.mailbox.clone(),
-            feed: self.feed.clone(),
-            audit: self.audit.clone(),
+            feed: self.storage.feed(),
+            audit: self.storage.audit(),
             meter: self.meter.clone(),
             clock: self.clock,
-            clocks: self.clocks.clone(),
+            clocks: self.network.clocks(),
             pulse: self.pulse.clone(),
             quota: self.quota.clone(),
-            stopping: self.stopping.clone(),
-            ending: self.ending.clone(),
+            stopping: self.shutdown.stopping(),
+            ending: self.shutdown.ending(),
             next_request: self.next_request.clone(),
             messages: self.messages.clone(),
             payments: self.payments.clone(),
@@ -339,7 +316,7 @@ impl Common {
         let gate = Arc::new(GateRules::new(
             self.node_id.clone(),
             self.rules.get().cluster_name().to_owned(),
-            self.admission.clone(),
+            self.network.admission(),
             limits,
             self.meter.clone(),
             self.clock,
@@ -351,7 +328,7 @@ impl Common {
             sessions,
             gate,
             readiness.clone(),
-            self.stopping.clone(),
+            self.shutdown.stopping(),
         );
         let served = CancellationToken::new();
         let last = served.clone();
@@ -362,64 +339,12 @@ impl Common {
         served
     }
 
-    /// Starts the tasks that follow the log: the follower, compaction, the writer of `log.db`,
-    /// the writer of the store's human-readable keys, and the audit projector.
-    pub(super) fn follow(&self, journal: SharedJournal, rows: Rows) {
-        let (beats, faults) = self.watched();
-        let follower = Follower {
-            switch: self.switch.clone(),
-            streams: self.streams.clone(),
-            store: self.store.clone(),
-            audit: self.audit.clone(),
-            prewarmer: self.prewarmer.clone(),
-            verifier: self.verifier.clone(),
-            mailbox: self.mailbox.clone(),
-            journal: journal.clone(),
-            peers: self.peers.clone(),
-            tls: self.tls.client(),
-            data_dir: self.data_dir.clone(),
-            lacks: self.lacks.clone(),
-            alerts: self.alerts.clone(),
-            kept: self.kept.clone(),
-            beats,
-            faults,
-        };
-        tokio::spawn(follower.run());
-        tokio::spawn(compact(self.store.clone(), journal, self.mailbox.clone()));
-        tokio::spawn(keep(self.feed.clone(), self.kept.clone()));
-        tokio::spawn(shown::show(
-            self.store.clone(),
-            self.mailbox.clone(),
-            self.feed.clone(),
-        ));
-        let collector = Collector {
-            clock: self.clock,
-            meter: self.meter.clone(),
-            alerts: self.alerts.clone(),
-        };
-        let own = projector::Own {
-            is_awaited: self.audits_first,
-            node_id: self.node_id.clone(),
-            store: self.store.clone(),
-            pulse: self.pulse.clone(),
-            mailbox: self.mailbox.clone(),
-        };
-        tokio::spawn(projector::project(
-            self.feed.clone(),
-            self.audit.clone(),
-            own,
-            rows,
-            collector,
-            self.watched(),
-        ));
-    }
-
     /// Begins to watch the files of certificates and revocation lists.
     pub(super) fn certificates(&self) -> Arc<Certificates> {
         let certificates = Arc::new(Certificates {
-            tls: self.tls.clone(),
-            outward: self.outward.clone(),
-            registry: self.registry.clone(),
+            tls: self.network.tls(),
+            outward: self.network.outward(),
+            registry: self.network.registry(),
             meter: self.meter.clone(),
             engine: self.mailbox.clone().into(),
             alerts: self.alerts.clone(),
@@ -429,7 +354,7 @@ impl Common {
     }
 
     /// What a loop needs to send heartbeats and to be frozen by tests.
-    fn watched(&self) -> (Arc<Beats>, Faults) {
+    pub(super) fn watched(&self) -> (Arc<Beats>, Faults) {
         (self.beats.clone(), self.faults.clone())
     }
 }

@@ -13,6 +13,7 @@ use quorate_tls::{OwnCertificate, PeerInfo, Registry};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::shutdown::Shutdown;
 use super::threads::Threads;
 use crate::peers::certificates::Certificates;
 use crate::record::feed::Feed;
@@ -45,10 +46,7 @@ pub(super) struct Running {
     pub(super) registry: Registry,
     pub(super) feed: Arc<Feed>,
     pub(super) kept: Arc<Replica>,
-    pub(super) stopping: CancellationToken,
-    pub(super) ending: CancellationToken,
-    /// Cancelled when an operator wants the node to drain.
-    pub(super) drain: CancellationToken,
+    pub(super) shutdown: Shutdown,
     /// Held while it drains; true once it has.
     pub(super) draining: tokio::sync::Mutex<bool>,
     /// The driver has ended as it was asked to.
@@ -223,7 +221,7 @@ async fn drain_when_asked(
     gone: CancellationToken,
 ) {
     // Hold only a weak reference, because dropping the handle must release the data directory.
-    let Some(asked) = running.upgrade().map(|running| running.drain.clone()) else {
+    let Some(asked) = running.upgrade().map(|running| running.shutdown.request()) else {
         return;
     };
     tokio::select! {
@@ -242,14 +240,12 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
         return;
     }
     tracing::info!(%node_id, "node.draining");
-    running.stopping.cancel();
     let clients = async {
         while let Ok(1..) = running.mailbox.ask(Message::Waiting).await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let _ = tokio::time::timeout(CLIENTS_TIME, clients).await;
-    running.ending.cancel();
+    running.shutdown.run(CLIENTS_TIME, clients).await;
     let farewell = async {
         let _ = running.mailbox.ask(Message::Goodbye).await;
         // Clients that still wait are told that the node is stopping.

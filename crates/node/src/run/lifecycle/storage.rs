@@ -1,0 +1,131 @@
+//! Holds a node's stores, and starts the tasks that copy the replicated log between them.
+
+use std::sync::Arc;
+
+use quorate_log::LogStore;
+use tokio::sync::watch;
+
+use super::common::Common;
+use crate::record::collector::Collector;
+use crate::record::compaction::compact;
+use crate::record::custody::Switch;
+use crate::record::feed::Feed;
+use crate::record::journal::SharedJournal;
+use crate::record::replica::{Replica, keep};
+use crate::record::seen::SeenAudit;
+use crate::record::{projector, shown};
+use crate::run::follower::Follower;
+use crate::watch::traces::Rows;
+
+/// The store of the replicated log, the local replica and the audit store.
+pub(super) struct Storage {
+    store: Arc<dyn LogStore>,
+    switch: Arc<Switch>,
+    audit: Arc<SeenAudit>,
+    feed: Arc<Feed>,
+    replica: Arc<Replica>,
+    audits_first: bool,
+    lacks: watch::Sender<Option<String>>,
+}
+
+impl Storage {
+    pub(super) fn new(
+        store: Arc<dyn LogStore>,
+        switch: Arc<Switch>,
+        audit: Arc<SeenAudit>,
+        feed: Arc<Feed>,
+        replica: Arc<Replica>,
+        audits_first: bool,
+    ) -> Self {
+        Self {
+            store,
+            switch,
+            audit,
+            feed,
+            replica,
+            audits_first,
+            lacks: watch::Sender::new(None),
+        }
+    }
+
+    /// Starts the tasks that follow the log: the follower, compaction, the writer of `log.db`,
+    /// the writer of the store's human-readable keys, and the audit projector.
+    pub(super) fn follow(&self, node: &Common, journal: SharedJournal, rows: Rows) {
+        let (beats, faults) = node.watched();
+        let follower = Follower {
+            switch: self.switch.clone(),
+            streams: node.network.streams(),
+            store: self.store.clone(),
+            audit: self.audit.clone(),
+            prewarmer: node.prewarmer.clone(),
+            verifier: node.verifier.clone(),
+            mailbox: node.mailbox.clone(),
+            journal: journal.clone(),
+            peers: node.network.peers(),
+            tls: node.network.tls().client(),
+            data_dir: node.data_dir.clone(),
+            lacks: self.lacks.clone(),
+            alerts: node.alerts.clone(),
+            kept: self.replica.clone(),
+            beats,
+            faults,
+        };
+        tokio::spawn(follower.run());
+        tokio::spawn(compact(self.store.clone(), journal, node.mailbox.clone()));
+        tokio::spawn(keep(self.feed.clone(), self.replica.clone()));
+        tokio::spawn(shown::show(
+            self.store.clone(),
+            node.mailbox.clone(),
+            self.feed.clone(),
+        ));
+        let collector = Collector {
+            clock: node.clock,
+            meter: node.meter.clone(),
+            alerts: node.alerts.clone(),
+        };
+        let own = projector::Own {
+            is_awaited: self.audits_first,
+            node_id: node.node_id.clone(),
+            store: self.store.clone(),
+            pulse: node.pulse.clone(),
+            mailbox: node.mailbox.clone(),
+        };
+        tokio::spawn(projector::project(
+            self.feed.clone(),
+            self.audit.clone(),
+            own,
+            rows,
+            collector,
+            node.watched(),
+        ));
+    }
+
+    /// The follower's reports about segments that it cannot get.
+    pub(super) fn lacks(&self) -> watch::Receiver<Option<String>> {
+        self.lacks.subscribe()
+    }
+
+    pub(super) fn audits_first(&self) -> bool {
+        self.audits_first
+    }
+
+    pub(super) fn store(&self) -> Arc<dyn LogStore> {
+        self.store.clone()
+    }
+
+    pub(super) fn switch(&self) -> Arc<Switch> {
+        self.switch.clone()
+    }
+
+    pub(super) fn audit(&self) -> Arc<SeenAudit> {
+        self.audit.clone()
+    }
+
+    pub(super) fn feed(&self) -> Arc<Feed> {
+        self.feed.clone()
+    }
+
+    pub(super) fn replica(&self) -> Arc<Replica> {
+        self.replica.clone()
+    }
+}
