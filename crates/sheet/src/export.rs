@@ -71,9 +71,5 @@ fn cell(text: &str) -> String {
 }
 
 fn utc(ms: u64) -> Option<String> {
-    let seconds = i64::try_from(ms / 1000).ok().filter(|it| *it > 0)?;
-    let moment = time::OffsetDateTime::from_unix_timestamp(seconds).ok()?;
-    let (hour, minute, second) = moment.to_hms();
-    let date = moment.date();
-    Some(format!("{date}T{hour:02}:{minute:02}:{second:02}Z"))
+    quorate_date::Style::Iso.format(ms).filter(|_| ms >= 1_000)
 }

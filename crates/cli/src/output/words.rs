@@ -86,20 +86,8 @@ pub(crate) fn clock(ms: u64) -> String {
     if ms == 0 {
         return "-".into();
     }
-    let seconds = i64::try_from(ms / 1000).unwrap_or(i64::MAX);
-    match time::OffsetDateTime::from_unix_timestamp(seconds) {
-        Err(_) => format!("{ms} ms"),
-        Ok(moment) => format!(
-            "{}-{:02}-{:02} {:02}:{:02}:{:02}.{:03}Z",
-            moment.year(),
-            u8::from(moment.month()),
-            moment.day(),
-            moment.hour(),
-            moment.minute(),
-            moment.second(),
-            ms % 1000
-        ),
-    }
+    let text = quorate_date::Style::PlainMillis.format(ms);
+    text.unwrap_or_else(|| format!("{ms} ms"))
 }
 
 /// How long ago (or ahead) a moment is, in the unit that suits it.

@@ -8,7 +8,6 @@ use quorate_protocol::wire::{
 };
 use quorate_review::is_open;
 use serde::{Deserialize, Serialize};
-use time::{Date, Month};
 
 use super::review::pick;
 use super::words::{amount, badge, ballot_url, copy, memo, moment, payment_url, short, status};
@@ -97,14 +96,7 @@ impl Filter {
 
 /// The start of a day in UTC, in milliseconds since the Unix epoch.
 fn midnight(text: &str) -> Result<Option<u64>, Problem> {
-    let read = || {
-        let (year, rest) = text.trim().split_once('-')?;
-        let (month, day) = rest.split_once('-')?;
-        let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-        let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-        u64::try_from(date.midnight().assume_utc().unix_timestamp() * 1000).ok()
-    };
-    match read() {
+    match quorate_date::read_day(text.trim()) {
         None if !text.is_empty() => Err(Problem::invalid(format!(
             "{text:?} is not a valid date from 1970 on. Write it as 2026-03-31"
         ))),

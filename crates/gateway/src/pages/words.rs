@@ -7,7 +7,6 @@ use quorate_protocol::evm::Call;
 use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
 pub(super) use quorate_protocol::words::span;
 use quorate_protocol::{Choice, Value};
-use time::OffsetDateTime;
 
 /// Where a ballot's page is. A tx_id that a node has taken needs no escaping in a query.
 pub(super) fn ballot_url(tx_id: &str) -> String {
@@ -16,17 +15,9 @@ pub(super) fn ballot_url(tx_id: &str) -> String {
 
 /// Milliseconds since the Unix epoch; a dash for 0.
 pub(super) fn moment(ms: u64) -> Markup {
-    let at = OffsetDateTime::from_unix_timestamp((ms / 1000).cast_signed())
-        .ok()
-        .filter(|_| ms > 0);
-    let Some(at) = at else { return html! { "–" } };
-    let text = format!(
-        "{} {:02}:{:02}:{:02}",
-        at.date(),
-        at.hour(),
-        at.minute(),
-        at.second()
-    );
+    let Some(text) = quorate_date::Style::Plain.format(ms).filter(|_| ms > 0) else {
+        return html! { "–" };
+    };
     html! { time datetime={ (text) "Z" } { (text) " UTC" } }
 }
 

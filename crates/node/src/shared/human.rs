@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use time::OffsetDateTime;
-
 /// Formats a duration in the unit that suits its length, such as `24 h`. It rounds down.
 pub(crate) fn duration(duration: Duration) -> String {
     quorate_protocol::words::span(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
@@ -11,12 +9,10 @@ pub(crate) fn duration(duration: Duration) -> String {
 
 /// Formats milliseconds since the Unix epoch as a date, such as `2026-12-27 10:01:05 UTC`.
 pub(crate) fn utc(time_ms: u64) -> String {
-    let seconds = (time_ms / 1_000).cast_signed();
-    let Ok(at) = OffsetDateTime::from_unix_timestamp(seconds) else {
-        return "a date after the year 9999".to_owned();
-    };
-    let (hour, minute, second) = (at.hour(), at.minute(), at.second());
-    format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
+    match quorate_date::Style::Plain.format(time_ms) {
+        Some(text) => text + " UTC",
+        None => "a date after the year 9999".to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use quorate_wire::v1::{ListPaymentsRequest, Payment, PaymentScope};
 use serde_json::json;
-use time::{Date, Month};
 
 use super::count;
 use crate::client::Client;
@@ -76,14 +75,8 @@ enum Format {
 
 /// The start of a day in UTC, in milliseconds since the Unix epoch.
 fn day_ms(text: &str) -> Result<u64, String> {
-    let parse = || {
-        let (year, rest) = text.split_once('-')?;
-        let (month, day) = rest.split_once('-')?;
-        let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
-        let date = Date::from_calendar_date(year.parse().ok()?, month, day.parse().ok()?).ok()?;
-        u64::try_from(date.midnight().assume_utc().unix_timestamp() * 1000).ok()
-    };
-    parse().ok_or_else(|| "give a date that exists, from 1970 on, such as 2026-03-31".into())
+    quorate_date::read_day(text)
+        .ok_or_else(|| "give a date that exists, from 1970 on, such as 2026-03-31".into())
 }
 
 pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {

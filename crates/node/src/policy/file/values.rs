@@ -48,15 +48,13 @@ pub(super) fn duration_ms(text: &Text, most_ms: u64) -> Read<u64> {
 /// The end of a day in UTC.
 pub(super) fn end_of_day_ms(value: &Any) -> Read<u64> {
     let written = plain(value)?.parse::<toml::value::Datetime>().ok();
-    let end = written.filter(|it| it.time.is_none()).and_then(|it| {
-        let day = it.date?;
-        let day =
-            time::Date::from_calendar_date(day.year.into(), day.month.try_into().ok()?, day.day);
-        u64::try_from(day.ok()?.midnight().assume_utc().unix_timestamp() + 86_400).ok()
-    });
-    end.map_or_else(
+    let day = written
+        .filter(|it| it.time.is_none())
+        .and_then(|it| it.date);
+    let start = day.and_then(|it| quorate_date::read_day(&it.to_string()));
+    start.map_or_else(
         || wrong(value, "give a date such as 2027-06-30"),
-        |it| Ok(it * 1_000),
+        |it| Ok(it + 86_400_000),
     )
 }
 

@@ -18,8 +18,6 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use rand::Rng as _;
 use serde_json::{Map, Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::mpsc;
 
 use super::Raised;
@@ -220,9 +218,8 @@ fn body(identity: &Identity, alert: &Raised) -> Value {
     }
     // A time after 1970 can be written.
     let time = |at: SystemTime| {
-        OffsetDateTime::from(at)
-            .format(&Rfc3339)
-            .unwrap_or_default()
+        let since_epoch = at.duration_since(SystemTime::UNIX_EPOCH);
+        quorate_date::rfc3339(since_epoch.unwrap_or_default()).unwrap_or_default()
     };
     // Alertmanager sets the start time itself. It refuses alerts from the future, which this
     // node would send if its clock were ahead.

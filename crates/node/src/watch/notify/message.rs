@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use quorate_protocol::wire::{Payment, Request, RequestState};
 use quorate_protocol::words::request_word;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::Format;
 
@@ -231,8 +229,7 @@ fn escaped(text: &str) -> String {
 }
 
 fn rfc3339(time_ms: u64) -> Option<String> {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(time_ms) * 1_000_000);
-    time.ok()?.format(&Rfc3339).ok()
+    quorate_date::rfc3339(std::time::Duration::from_millis(time_ms))
 }
 
 #[cfg(test)]

@@ -2,14 +2,12 @@
 //! what the chain shows.
 
 use std::collections::VecDeque;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use quorate_chain::{Report, TroubleKind};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// How many nonce changes are remembered. Payments in older blocks are final.
 const REMEMBERED: usize = 512;
@@ -119,8 +117,7 @@ impl Waits {
         let takes = takes.ok().filter(|takes| !takes.is_zero());
         let since = self.passed.used_since(nonce).map(Duration::from_millis);
         let until = since.zip(takes).and_then(|(since, takes)| {
-            let until = OffsetDateTime::from(UNIX_EPOCH.checked_add(since + takes)?);
-            until.replace_nanosecond(0).ok()?.format(&Rfc3339).ok()
+            quorate_date::Style::Iso.format((since + takes).as_millis().try_into().ok()?)
         });
         match until {
             Some(until) => format!(", and final at about {until}"),
