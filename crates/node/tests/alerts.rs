@@ -90,7 +90,7 @@ async fn first_alerting(cluster: &mut Cluster, addr: SocketAddr) -> Vec<NodeHand
 }
 
 /// Trustee 4 dissents, and the ballot is aborted.
-async fn abort(cluster: &Cluster, tx_id: &str) {
+pub(crate) async fn abort(cluster: &Cluster, tx_id: &str) {
     vote_at(cluster, 0..2, tx_id, 7).await;
     vote_at(cluster, [3], tx_id, 9).await;
     vote_at(cluster, [2], tx_id, 7).await;

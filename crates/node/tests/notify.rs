@@ -87,20 +87,32 @@ impl Receiver {
         node
     }
 
-    /// Waits for a message, and verifies its signature.
-    async fn next(&self) -> Post {
+    /// Waits for a message to this path, and also returns the bytes of its body.
+    async fn next_at(&self, path: &str) -> (Post, Vec<u8>) {
         let (stream, _) = soon("a message", self.listener.accept()).await.unwrap();
         let mut stream = BufReader::new(self.acceptor.accept(stream).await.unwrap());
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert_ne!(stream.read_line(&mut head).await.unwrap(), 0);
         }
-        assert!(head.starts_with("POST /hook/S3CRET "), "{head}");
+        assert!(head.starts_with(&format!("POST {path} ")), "{head}");
         let headers = head.lines().filter_map(|line| line.split_once(": "));
         let headers: BTreeMap<String, String> =
             headers.map(|(k, v)| (k.into(), v.into())).collect();
         let mut body = vec![0; headers["content-length"].parse().unwrap()];
         stream.read_exact(&mut body).await.unwrap();
+        let post = Post {
+            stream,
+            headers,
+            body: serde_json::from_slice(&body).unwrap(),
+        };
+        (post, body)
+    }
+
+    /// Waits for a notification, and verifies its signature.
+    async fn next(&self) -> Post {
+        let (post, body) = self.next_at("/hook/S3CRET").await;
+        let headers = &post.headers;
         let (id, seconds) = (&headers["webhook-id"], &headers["webhook-timestamp"]);
         assert!((now_ms() / 1_000).abs_diff(seconds.parse().unwrap()) < 300);
         let signed = [format!("{id}.{seconds}.").as_bytes(), &body].concat();
@@ -109,12 +121,7 @@ impl Receiver {
             headers["webhook-signature"],
             format!("v1,{}", STANDARD.encode(tag))
         );
-        let body = serde_json::from_slice(&body).unwrap();
-        Post {
-            stream,
-            headers,
-            body,
-        }
+        post
     }
 }
 
@@ -396,4 +403,33 @@ async fn readers_requesters_and_approvers_may_do_only_what_their_role_says() {
     let name = create(at("requester"), &["inv"], "").await.unwrap();
     denied(approve(at("requester"), &name).await);
     approve(at("approver"), &name).await.unwrap();
+}
+
+/// The CA is named by an environment variable, so the test runs itself again in a child process.
+#[tokio::test(flavor = "multi_thread")]
+async fn alerts_are_delivered_over_https() {
+    let Some(ca) = std::env::var_os("QUORATE_TEST_ALERT_CA") else {
+        let ca = tempfile::NamedTempFile::new().unwrap();
+        let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
+        child
+            .arg("alerts_are_delivered_over_https")
+            .envs(["QUORATE_TEST_ALERT_CA", "SSL_CERT_FILE"].map(|name| (name, ca.path())));
+        let said = String::from_utf8(child.output().await.unwrap().stdout).unwrap();
+        assert!(said.contains(" 1 passed"), "{said}");
+        return;
+    };
+    let (mut cluster, receiver) = (Cluster::new(4, 3), Receiver::start().await);
+    std::fs::copy(receiver.dir.path().join("ca.crt"), ca).unwrap();
+    let url = format!("https://{}", receiver.listener.local_addr().unwrap());
+    let first = tokio::spawn(async move { receiver.next_at("/api/v2/alerts").await.0.body });
+    let alerting = |parts: &mut Parts| parts.telemetry.alert_webhook = Some(url.parse().unwrap());
+    let mut nodes = vec![cluster.start_with(0, alerting).await];
+    for i in 1..4 {
+        nodes.push(cluster.start(i).await);
+    }
+    for node in &nodes {
+        connected(node, 3).await;
+    }
+    crate::alerts::abort(&cluster, "tx").await;
+    assert_eq!(first.await.unwrap()[0]["labels"]["cluster"], "test");
 }

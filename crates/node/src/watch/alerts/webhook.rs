@@ -11,11 +11,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{Method, Request, StatusCode, Uri};
-use http_body_util::Full;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http::{Request, StatusCode, Uri};
+use quorate_http::Http;
 use rand::Rng as _;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
@@ -46,36 +43,25 @@ const TOO_OLD: Duration = Duration::from_secs(15 * 60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Webhook(Uri);
 
-/// Why a URL cannot be used as the webhook.
+/// The webhook is not an HTTP or HTTPS URL with a host.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadWebhook {
-    /// It is not a URL, or it has no host.
-    #[error("must be the address of an Alertmanager, such as http://localhost:9093")]
-    NoAddress,
-    /// TLS is asked for.
-    #[error(
-        "must begin with http://, because this version sends alerts without TLS: use an \
-         Alertmanager on this machine, or a local proxy that adds TLS"
-    )]
-    Scheme,
-}
+#[error("must be the address of an Alertmanager, such as http://localhost:9093")]
+pub struct BadWebhook;
 
 impl FromStr for Webhook {
     type Err = BadWebhook;
 
     /// An address, with or without the path `/api/v2/alerts`.
     fn from_str(text: &str) -> Result<Self, BadWebhook> {
-        let uri: Uri = text.parse().map_err(|_| BadWebhook::NoAddress)?;
-        match uri.scheme_str() {
-            Some("http") => {}
-            Some("https") => return Err(BadWebhook::Scheme),
-            _ => return Err(BadWebhook::NoAddress),
-        }
-        let authority = uri.authority().ok_or(BadWebhook::NoAddress)?;
+        let uri: Uri = text.parse().map_err(|_| BadWebhook)?;
+        let Some(scheme @ ("http" | "https")) = uri.scheme_str() else {
+            return Err(BadWebhook);
+        };
+        let authority = uri.authority().ok_or(BadWebhook)?;
         let base = uri.path().trim_end_matches('/');
         let base = base.strip_suffix(PATH).unwrap_or(base);
-        let whole = format!("http://{authority}{base}{PATH}");
-        whole.parse().map(Self).map_err(|_| BadWebhook::NoAddress)
+        let whole = format!("{scheme}://{authority}{base}{PATH}");
+        whole.parse().map(Self).map_err(|_| BadWebhook)
     }
 }
 
@@ -98,11 +84,8 @@ pub(super) async fn send(
     mut waiting: mpsc::Receiver<Raised>,
     meter: Arc<Meter>,
 ) {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(ANSWER));
     let sender = Sender {
-        client: Client::builder(TokioExecutor::new()).build(connector),
+        client: Http::trusting(None, "SSL_CERT_FILE", ANSWER),
         webhook,
         identity,
         meter,
@@ -136,7 +119,8 @@ enum Failed {
 }
 
 struct Sender {
-    client: Client<HttpConnector, Full<Bytes>>,
+    /// If the client could not be built, every delivery fails with the reason.
+    client: Result<Http, String>,
     webhook: Webhook,
     identity: Identity,
     meter: Arc<Meter>,
@@ -183,20 +167,16 @@ impl Sender {
 
     async fn deliver(&self, alerts: &[Raised]) -> Result<(), Failed> {
         let alerts = alerts.iter().map(|alert| body(&self.identity, alert));
-        let request = Request::builder()
-            .method(Method::POST)
-            .uri(self.webhook.0.clone())
+        let request = Request::post(self.webhook.0.clone())
             .header(CONTENT_TYPE, "application/json")
-            .body(Full::from(alerts.collect::<Value>().to_string()))
+            .body(Bytes::from(alerts.collect::<Value>().to_string()))
             .map_err(|error| Failed::Refused(error.to_string()))?;
-        let answer = tokio::time::timeout(ANSWER, self.client.request(request)).await;
-        let response = answer
-            .map_err(|_| Failed::Away(format!("no answer within {ANSWER:?}")))?
-            .map_err(|error| Failed::Away(error.to_string()))?;
-        let (status, said) = (
-            response.status(),
-            format!("the webhook answered {}", response.status()),
-        );
+        let client = self
+            .client
+            .as_ref()
+            .map_err(|why| Failed::Away(why.clone()))?;
+        let status = client.send(request).await.map_err(Failed::Away)?.status;
+        let said = format!("the webhook answered {status}");
         match status {
             _ if status.is_success() => Ok(()),
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Err(Failed::Away(said)),
@@ -253,6 +233,7 @@ mod tests {
                 "http://localhost:9093",
                 "http://localhost:9093/api/v2/alerts",
             ),
+            ("https://a:1", "https://a:1/api/v2/alerts"),
             ("http://a:1/", "http://a:1/api/v2/alerts"),
             ("http://a:1/am/", "http://a:1/am/api/v2/alerts"),
             ("http://a/api/v2/alerts", "http://a/api/v2/alerts"),
@@ -262,10 +243,8 @@ mod tests {
         }
         for bad in ["", "localhost:9093", "ftp://a", "/api", "http://"] {
             let refused = bad.parse::<Webhook>().unwrap_err();
-            assert_eq!(refused, BadWebhook::NoAddress, "{bad}");
+            assert_eq!(refused, BadWebhook, "{bad}");
         }
-        let refused = "https://a:1".parse::<Webhook>().unwrap_err();
-        assert!(refused.to_string().contains("without TLS"));
     }
 
     #[test]
