@@ -123,6 +123,30 @@ pub fn policy_mode(mode: crate::wire::PolicyMode) -> &'static str {
     }
 }
 
+/// A warning if a threshold of `t` among `n` members is too low to be safe.
+pub fn weak_threshold(t: usize, n: usize) -> Option<String> {
+    let risk = if 3 * t >= 2 * n {
+        return None;
+    } else if t == 1 {
+        "t = 1: each trustee alone can decide anything, and remove the others".to_owned()
+    } else if 2 * t <= n {
+        format!(
+            "t = {t} is not a majority of {n}: two halves of the cluster can each decide a \
+             different value"
+        )
+    } else {
+        format!(
+            "t = {t} is less than two thirds of {n}: if the store and {} of the trustees are \
+             dishonest, two different values can be decided",
+            2 * t - n
+        )
+    };
+    let advised = (2 * n).div_ceil(3);
+    Some(format!(
+        "{risk}. A threshold of {advised} or more is recommended"
+    ))
+}
+
 /// Reads a duration such as `30s`, `15m`, `24h` or `7d`, and returns it in milliseconds.
 pub fn read_duration(text: &str) -> Option<u64> {
     let units = [
@@ -162,6 +186,14 @@ mod tests {
         ] {
             assert_eq!(super::duration(ms), text);
         }
+    }
+
+    #[test]
+    fn low_thresholds_are_warned_of() {
+        assert!(weak_threshold(2, 4).is_some_and(|text| text.contains("halves")));
+        assert!(weak_threshold(3, 5).is_some_and(|text| text.contains("4 or more")));
+        assert_eq!(weak_threshold(4, 5), None);
+        assert_eq!(weak_threshold(1, 1), None);
     }
 
     #[test]

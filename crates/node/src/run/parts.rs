@@ -289,20 +289,12 @@ impl Parts {
         let (rules, own) = (&self.rules, &self.node_id);
         compare(&self.keys, rules, own)?;
         check_identity(rules, own, &self.tls)?;
-        let (n, t) = (rules.total(), rules.threshold());
-        if 2 * t <= n {
-            tracing::warn!(
-                total = n,
-                threshold = t,
-                "rules.two_halves: the threshold is at most half of the members, so two halves \
-                 can both reach it"
-            );
-        } else if 3 * t < 2 * n {
-            tracing::warn!(
-                total = n,
-                threshold = t,
-                "rules.low_threshold: the threshold is below two thirds of the members"
-            );
+        let (total, threshold) = (rules.total(), rules.threshold());
+        if let Some(warning) = quorate_protocol::words::weak_threshold(threshold, total) {
+            match 2 * threshold <= total {
+                true => tracing::warn!(total, threshold, "rules.two_halves: {warning}"),
+                false => tracing::warn!(total, threshold, "rules.low_threshold: {warning}"),
+            }
         }
         Ok(())
     }

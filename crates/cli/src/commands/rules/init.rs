@@ -13,6 +13,7 @@ use quorate_protocol::rules::CALL_GAS;
 use quorate_protocol::wire::{
     ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SilencePolicy,
 };
+use quorate_protocol::words::weak_threshold;
 
 use super::print_rules;
 use crate::calls::payee;
@@ -386,34 +387,4 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
 
 fn is_owner(record: &Path) -> bool {
     read_member(record).is_ok_and(|(_, member)| member.chain_address.is_some())
-}
-
-/// A warning if the threshold is too low to be safe.
-pub(crate) fn weak_threshold(t: usize, n: usize) -> Option<String> {
-    if 2 * t <= n {
-        return Some(format!(
-            "with t = {t} of N = {n}, two halves of the cluster can each reach the threshold, so \
-             no decision of this cluster is safe against a dishonest participant"
-        ));
-    }
-    let advised = (2 * n).div_ceil(3);
-    (t < advised).then(|| {
-        format!(
-            "t = {t} is below two thirds of N = {n}. A threshold of {advised} or more is \
-             recommended"
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn low_thresholds_are_warned_of() {
-        assert!(weak_threshold(2, 4).is_some_and(|text| text.contains("halves")));
-        assert!(weak_threshold(3, 5).is_some_and(|text| text.contains("4 or more")));
-        assert_eq!(weak_threshold(4, 5), None);
-        assert_eq!(weak_threshold(1, 1), None);
-    }
 }

@@ -7,6 +7,7 @@ use quorate_crypto::Ed25519Verifier;
 use quorate_pbft::quorum;
 use quorate_protocol::Rules;
 use quorate_protocol::ballot::state_name;
+use quorate_protocol::words::weak_threshold;
 use quorate_wire::v1::{BallotCount, InfoResponse};
 use quorate_wire::v1::{BallotState, RulesProposal, SilencePolicy};
 use serde_json::{Value, json};
@@ -73,25 +74,6 @@ pub(super) fn warnings(next: &Rules) -> Vec<String> {
             ),
         ),
         (
-            t == 1 && n > 1,
-            "t = 1: each trustee alone can decide anything, and remove the others".to_owned(),
-        ),
-        (
-            t > 1 && 2 * t <= n,
-            format!(
-                "t = {t} is not a majority of {n}: two halves of the cluster can each decide a \
-                 different value"
-            ),
-        ),
-        (
-            2 * t > n && 3 * t < 2 * n,
-            format!(
-                "t = {t} is less than two thirds of {n}: if the store and {} of the trustees are \
-                 dishonest, two different values can be decided",
-                (2 * t).saturating_sub(n)
-            ),
-        ),
-        (
             n - new < t,
             format!(
                 "only {} of the trustees keep their keys, but t = {t}: nothing can be decided \
@@ -100,8 +82,12 @@ pub(super) fn warnings(next: &Rules) -> Vec<String> {
             ),
         ),
     ];
-    all.into_iter()
-        .filter_map(|(is_so, text)| is_so.then_some(text))
+    let others = all
+        .into_iter()
+        .filter_map(|(is_so, text)| is_so.then_some(text));
+    weak_threshold(t, n)
+        .into_iter()
+        .chain(others)
         .chain(settings_warnings(next))
         .collect()
 }

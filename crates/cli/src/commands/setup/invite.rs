@@ -8,12 +8,13 @@ use clap::Args;
 use quorate_crypto::{EthereumKey, GenesisParams, SigningKey, make_genesis, make_member_record};
 use quorate_pbft::{MAX_MEMBERS, quorum};
 use quorate_protocol::NodeId;
+use quorate_protocol::words::weak_threshold;
 use quorate_tls::pki::{self, InitCa, Validity};
 use serde_json::json;
 
 use super::home::Founder;
 use crate::commands::rules;
-use crate::commands::rules::init::{Dissent, PolicyArgs, Silence, check_payments, weak_threshold};
+use crate::commands::rules::init::{Dissent, PolicyArgs, Silence, check_payments};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
