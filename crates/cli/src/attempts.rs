@@ -102,7 +102,12 @@ pub(crate) async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem
         return Err(Failure::named("NO_SHARED_MARKER", message)
             .hint("make the checks under QuorateSubmissionFailed in docs/alerts.md before you use a new id"));
     }
-    let failed = Failed::find(client, tx_id).await?.ok_or_else(|| {
+    let found = Failed::find(client, tx_id).await;
+    let found = found.map_err(|failure| match failure.exit() {
+        Exit::NotFound => failure.reworded(format!("there is no request with the id {tx_id}")),
+        _ => failure,
+    });
+    let failed = found?.ok_or_else(|| {
         Failure::named(
             "NOT_FAILED",
             format!("{tx_id} is not a payment that has FAILED"),

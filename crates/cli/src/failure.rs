@@ -89,6 +89,12 @@ impl Failure {
         self
     }
 
+    /// Replaces the message, and keeps the reason and the exit code.
+    pub(crate) fn reworded(mut self, message: String) -> Self {
+        self.0.message = message;
+        self
+    }
+
     /// Adds what to try next.
     pub(crate) fn hint(mut self, hint: impl fmt::Display) -> Self {
         self.0.hint = Some(hint.to_string());

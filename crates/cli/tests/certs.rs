@@ -144,6 +144,13 @@ fn what_is_revoked_is_on_its_ca_s_list_and_not_renewed() {
     let own = home.run(&["certs", "crl", "--node-id", "alone"]).expect(0);
     assert!(own.stdout.contains("since"), "{}", own.stdout);
 
+    for (file, advice) in [
+        ("certs/app.crt", "to the node of alone,"),
+        ("certs/alone.crt", "to every node,"),
+    ] {
+        let said = home.run(&["certs", "revoke", file]).expect(0).stdout;
+        assert!(said.contains(advice), "{said}");
+    }
     let both = home.run(&["certs", "revoke", "certs/alone.crt", "certs/app.crt"]);
     assert!(both.expect(2).stderr.contains("several CAs"));
     home.run(&["certs", "revoke"]).expect(2);

@@ -271,8 +271,9 @@ fn a_broken_or_missing_file_and_a_pause_survive_kill_9() {
     home.vote(&["vote", "a", "--value", "10"]);
     assert_eq!(refusal("b", "11"), "POLICY_REFUSED");
 
-    home.run(&["pause", "--reason", "a stolen laptop"])
-        .expect(0);
+    let paused = home.run(&["pause", "--reason", "a stolen laptop"]);
+    let said = paused.expect(0).stdout;
+    assert!(said.contains("until 1 of its 1 trustees"), "{said}");
     std::fs::remove_file(&path).expect("a file");
     signal(dev.pid(1), "KILL");
     let state = until_policy(home, "node1", |it| it["mode"] == "UNUSABLE");

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use clap::Args;
 use quorate_node::Config;
@@ -9,7 +10,7 @@ use quorate_node::offline::backup::UNCONFIRMED;
 use quorate_wire::v1::{PauseRequest, ResumeRequest};
 use serde_json::json;
 
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
 use crate::output::Out;
@@ -72,11 +73,21 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
     let request = PauseRequest {
         reason: args.reason.unwrap_or_default(),
     };
-    let act = async |target: &Target| Client::connect(target)?.pause(request.clone()).await;
+    let needed = OnceLock::new();
+    let act = async |target: &Target| {
+        let client = Client::connect(target)?;
+        let answer = client.pause(request.clone()).await?;
+        // The pause has succeeded even if the rules cannot be read.
+        if let Ok(rules) = client.rules().await.and_then(|it| current(&it)) {
+            needed.get_or_init(|| format!("{} of its {}", rules.starters(), rules.total()));
+        }
+        Ok(answer)
+    };
     let round = each(args.remote.targets()?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
     round.shown(out, |_| {
-        "is paused. The cluster can still pay until N - t + 1 trustees have paused".to_owned()
+        let needed = needed.get().map_or("enough", String::as_str);
+        format!("is paused. The cluster can still pay until {needed} trustees have paused")
     })
 }
 

@@ -130,6 +130,11 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
         said.contains("waits_for_money") && said.contains("request --again reverts"),
         "{said}"
     );
+    let said = home.run(&["status", "large", "--node", "alice"]).stdout;
+    assert_eq!(said.matches("waits for money").count(), 1, "{said}");
+    let unknown = home.run(&["request", "--again", "nope", "--node", "alice"]);
+    let said = unknown.expect(4).stderr;
+    assert!(said.contains("no request with the id nope"), "{said}");
     for id in ["large", "one"] {
         let refused = home.run(&["request", "--again", id, "--node", "alice", "--json"]);
         assert_eq!(refused.expect(2).error()["reason"], "NOT_FAILED");

@@ -24,8 +24,9 @@ use crate::output::{Out, ago, clock, clock_ms};
 The command also revokes the earlier certificates of the same key. It warns of a later one, which
 stays valid, and if the CA's record of issued certificates may lack one.
 
-Give the list to every node that trusts the CA, as [mtls] crl_path. Within a second after that
-file changes, the node closes all connections that use a revoked certificate.")]
+Give the cluster CA's list to every node, and a trustee's own list to that trustee's node, as
+[mtls] crl_path. Within a second after that file changes, the node closes all connections that use
+a revoked certificate.")]
 pub(super) struct RevokeArgs {
     /// The certificates to revoke, of nodes, clients or operators. All must be from the same CA
     #[arg(value_name = "FILE", required_unless_present = "serial")]
@@ -91,6 +92,7 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         Some(node_id) => Issuer::of(Role::Client, node_id, &args.dir),
         None => Issuer::cluster(&args.dir),
     };
+    let mut trustee = args.node_id;
     let mut serials = args.serial;
     for (i, file) in args.files.iter().enumerate() {
         let (role, node_id) = whose(file)?;
@@ -100,6 +102,7 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
             return Err(Failure::usage(text).hint("run one command for each CA"));
         }
         issuer = this;
+        trustee = (role != Role::Node).then_some(node_id);
         serials.push(pki::serial_issued_by(file, &issuer.cert).map_err(failed)?);
         IssuedRecord::beside(&issuer.key)
             .learn(file)
@@ -125,8 +128,9 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         out.line(format!("revoked   {serial}"));
     }
     print_list(out, &facts);
+    let nodes = trustee.map_or("every node".to_owned(), |it| format!("the node of {it}"));
     out.line(format!(
-        "Next: give {} to every node that trusts this CA, as its [mtls] crl_path. If a node \
+        "Next: give {} to {nodes}, as its [mtls] crl_path. If a node \
          needs the lists of several CAs, concatenate them into one file.\n\
          A node that had no crl_path must be restarted. Until then it still accepts the revoked \
          certificate, and `quorate doctor` says so.",

@@ -97,6 +97,9 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     if !payment.waits_for.is_empty() {
         out.line(format!("  {}", payment.waits_for));
     }
-    print_around(out, &notices(std::slice::from_ref(payment)), || ());
+    let mut notices = notices(std::slice::from_ref(payment));
+    // The node reports a lack of money in both places.
+    notices.retain(|it| !payment.waits_for.starts_with(&it.message));
+    print_around(out, &notices, || ());
     out.line("");
 }
