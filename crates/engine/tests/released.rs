@@ -1,22 +1,42 @@
 //! Tests what the votes for a released request wait for: its approvers, and the account's money.
 
-use quorate_engine::{Funding, Holding, OperatorAct};
+use quorate_engine::{Event, Funding, Holding, OperatorAct};
 use quorate_protocol::Value;
 use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::RequestAct::{self, Approve, Request};
+use quorate_protocol::wire::{BallotState, RequestState, board_event};
 use quorate_sim::plan::Act;
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, data, number, tx};
 
 fn say(world: &mut ByHand, steps: &[(usize, RequestAct)], id: &str, value: &Value) {
+    say_until(world, steps, id, value, NOW + 36_000_000);
+}
+
+fn say_until(
+    world: &mut ByHand,
+    steps: &[(usize, RequestAct)],
+    id: &str,
+    value: &Value,
+    expires_ms: u64,
+) {
     for (i, act) in steps {
-        let said = RequestBody::new(*act, tx(id), value.clone(), NOW + 36_000_000);
+        let said = RequestBody::new(*act, tx(id), value.clone(), expires_ms);
         let call = world.operate(*i, OperatorAct::Request(said, "ann".into()));
         world.run(1_500);
         assert_eq!(world.seen().operated[&call], Ok(()));
     }
+}
+
+fn wei(amount: u128) -> Value {
+    let call = Call {
+        to: ChainAddress([7; 20]),
+        amount: Amount(amount),
+        data: Vec::new(),
+        again: None,
+    };
+    data(&call.to_value())
 }
 
 const BY_THREE: [(usize, RequestAct); 4] = [(0, Request), (0, Approve), (1, Approve), (2, Approve)];
@@ -53,15 +73,6 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
         3,
         Options::default().ethereum().times(60_000, 100, 1_000),
     ));
-    let wei = |amount| {
-        let call = Call {
-            to: ChainAddress([7; 20]),
-            amount: Amount(amount),
-            data: Vec::new(),
-            again: None,
-        };
-        data(&call.to_value())
-    };
     // The fee keeps the first payment out of the chain, and a stopped approver holds up the others.
     world.act(Act::Fee { attempt: 1 });
     say(&mut world, &BY_THREE, "submitted", &wei(4));
@@ -90,4 +101,33 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
     assert_eq!(covered(1, Some(Ok(10))), [false, true, true, false]);
     assert_eq!(covered(0, Some(Err("down".into()))), [false; 4]);
     assert_eq!(covered(0, None), [true; 4]);
+}
+
+#[test]
+fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
+    let options = Options::default().ethereum().times(60_000, 100, 1_000);
+    let mut world = ByHand::new(Cluster::with(4, 3, options));
+    (0..4).for_each(|i| world.check_funds(i));
+    let (rent, expires_ms) = (tx("rent"), world.wall() + 120_000);
+    say_until(&mut world, &BY_THREE, "rent", &wei(5), expires_ms);
+    let claims = world.engine(0).claims(0).unwrap();
+    let report_balance = |world: &mut ByHand, balance| {
+        let funding = claims.allot(&[(None, Ok(balance))].into());
+        (0..4).for_each(|i| world.feed(i, Event::Funding(funding.clone())));
+        world.run(90_000);
+    };
+    report_balance(&mut world, 4);
+    let (_, holding) = world.engine(0).owed_vote(&rent).unwrap();
+    assert_eq!(holding, Some(Holding::Funds));
+
+    world.until(|it| (0..4).all(|i| it.engine(i).state().requested(&rent).is_none()));
+    report_balance(&mut world, 5);
+    let events = world.entries().iter().flat_map(|it| &it.events);
+    let last = events.rev().find_map(|it| match &it.event {
+        Some(board_event::Event::RequestChanged(it)) => it.request.as_ref(),
+        _ => None,
+    });
+    assert_eq!(last.unwrap().state(), RequestState::Expired);
+    assert!(world.log().ballots().all(|it| it.votes.is_empty()));
+    assert_eq!(world.engine(0).claims(0), None);
 }

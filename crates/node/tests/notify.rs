@@ -433,3 +433,35 @@ async fn alerts_are_delivered_over_https() {
     crate::alerts::abort(&cluster, "tx").await;
     assert_eq!(first.await.unwrap()[0]["labels"]["cluster"], "test");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_events_wait_while_500_are_set_aside() {
+    let (mut cluster, receiver) = (Cluster::new(1, 1).without_pbft(), Receiver::start().await);
+    let node = cluster.start(0).await;
+    takes_requests(&[&node]).await;
+    create(requests(&cluster, 0, "client"), &["later"], "")
+        .await
+        .unwrap();
+    node.shutdown().await;
+    let mut cursor = String::from("0\n");
+    for n in 0..500 {
+        let message = serde_json::json!({ "id": "old", "body": n.to_string() });
+        cursor += &serde_json::json!({ "name": "old", "why": "", "message": message }).to_string();
+        cursor += "\n";
+    }
+    std::fs::write(cluster.home(0).join("data/notify.cursor"), cursor).unwrap();
+    let _node = receiver.node(&mut cluster, "json", |_| {}).await;
+    // Without the limit, the new event would come before the second round of retries.
+    for n in (0..500).chain(0..2) {
+        let mut post = receiver.next().await;
+        assert_eq!(post.body, n);
+        post.answer("422 Unprocessable").await;
+    }
+    for _ in (2..500).chain(0..2) {
+        receiver.next().await.answer("200 OK").await;
+    }
+    assert_eq!(
+        receiver.next().await.events(),
+        ["request.created later OPEN"]
+    );
+}

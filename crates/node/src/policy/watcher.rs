@@ -28,9 +28,6 @@ use super::program::{Desk, Later};
 const RECEIPTS: usize = 4;
 const EVENTS: usize = 200;
 
-/// With so many transactions set aside, the endpoints are at fault, and the cursor waits.
-const MOST_ASIDE: usize = 5_000;
-
 /// The longest wait before a transaction that was set aside is read again.
 const LONGEST: Duration = Duration::from_secs(600);
 
@@ -273,12 +270,7 @@ impl Running {
     }
 
     async fn set_aside(&self, unfinished: Unfinished) -> Result<(), Failure> {
-        if !unfinished.is_empty() && self.cursor.read().await?.aside.len() >= MOST_ASIDE {
-            return Err(format!("it cannot set aside more than {MOST_ASIDE} transactions").into());
-        }
-        self.cursor
-            .update(|it| it.aside.extend(unfinished.keys()))
-            .await?;
+        self.cursor.set_aside(&unfinished).await?;
         for (place, why) in unfinished {
             tracing::warn!(watcher = self.name, %place, why, "watcher.set_aside");
             self.memory()

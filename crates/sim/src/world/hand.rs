@@ -119,6 +119,12 @@ impl ByHand {
         self.world.places[i].speaks = Some(versions);
     }
 
+    /// Until its next start, a node's votes for requests wait for [`Event::Funding`].
+    pub fn check_funds(&mut self, i: usize) {
+        let engine = &mut self.world.places[i].engine;
+        *engine = engine.take().map(|it| Box::new(it.checking_funds()));
+    }
+
     /// A process starts, without streams.
     pub fn start(&mut self, i: usize) {
         self.hand().down.remove(&i);

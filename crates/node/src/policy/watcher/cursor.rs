@@ -11,7 +11,10 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use super::{Failure, Watcher};
+use super::{Failure, Unfinished, Watcher};
+
+/// With so many transactions set aside, the endpoints are at fault, and the cursor waits.
+const MOST_ASIDE: usize = 5_000;
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Cursor {
@@ -80,6 +83,13 @@ impl CursorFile {
         })
     }
 
+    pub(super) async fn set_aside(&self, unfinished: &Unfinished) -> Result<(), Failure> {
+        if !unfinished.is_empty() && self.read().await?.aside.len() >= MOST_ASIDE {
+            return Err(format!("it cannot set aside more than {MOST_ASIDE} transactions").into());
+        }
+        self.update(|it| it.aside.extend(unfinished.keys())).await
+    }
+
     /// Makes a change durable.
     pub(super) async fn update(&self, change: impl FnOnce(&mut Cursor)) -> Result<(), Failure> {
         let _turn = self.writing.lock().await;
@@ -107,5 +117,36 @@ impl CursorFile {
         let (path, text) = (self.path.clone(), format!("{text}\n"));
         let write = move || file::write_atomic(&path, text.as_bytes(), file::PUBLIC);
         Ok(tokio::task::spawn_blocking(write).await??)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_more_is_set_aside_after_5000_transactions() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = CursorFile {
+            path: dir.path().join("cursor"),
+            selection: String::new(),
+            writing: Mutex::default(),
+        };
+        let add = async |blocks: std::ops::Range<u64>| {
+            let transaction = None;
+            let places = blocks.map(|block| (SourcePlace { block, transaction }, String::new()));
+            file.set_aside(&places.collect()).await
+        };
+        add(0..4_999).await.unwrap();
+        add(4_999..5_000).await.unwrap();
+        let refused = add(5_000..5_001).await.unwrap_err().to_string();
+        assert!(refused.contains("more than 5000"), "{refused}");
+        assert_eq!(file.read().await.unwrap().aside.len(), 5_000);
+        // Blocks without a failure still pass, and a successful retry makes room.
+        file.set_aside(&Unfinished::new()).await.unwrap();
+        file.update(|it| it.aside.retain(|it| it.block > 0))
+            .await
+            .unwrap();
+        add(5_000..5_001).await.unwrap();
     }
 }
