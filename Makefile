@@ -174,7 +174,8 @@ release: ## Build quorate, quorate-node and the Debian package reproducibly, int
 interop: build-tested ## Test a dev cluster with grpcurl
 	@tools/setup interop
 	python3 tools/interop/run.py $(QUORATE) $(TOOLS)
-	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/setup.md docs/clients.md
+	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/start/setup.md docs/clients.md
+	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) tools/interop/dev.md README.md
 
 # SDKS selects languages, and SDK_SEED selects the mutated proofs and random calls.
 SDKS ?= java typescript python go
@@ -227,7 +228,7 @@ browser: build-tested ## Test the web pages and the HTTP API in Chromium, and sa
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test
-deploy-test: build-tested ## Follow docs/deploy.md with the Debian package and docs/withdraw.md, and check the Helm chart
+deploy-test: build-tested ## Follow docs/deploy.md with the Debian package and docs/guides/withdraw.md, and check the Helm chart
 	@tools/setup deploy
 	$(MAKE) --jobs 2 --output-sync deploy-test-package deploy-test-withdrawal
 

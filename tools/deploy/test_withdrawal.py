@@ -1,4 +1,4 @@
-"""Follows docs/withdraw.md on the account of a stopped cluster, and then starts that cluster again.
+"""Follows docs/guides/withdraw.md on the account of a stopped cluster, and then starts that cluster again.
 
     test_withdrawal.py QUORATE TOOLS
 """
@@ -149,14 +149,14 @@ def check() -> None:
     node = f"{QUORATE} run --config etc/config.toml --set node.health_addr=none --log-level warn > node.log 2>&1"
     with serving(NAMES, node):
         pay("before")
-    follow((ROOT / "docs/withdraw.md").read_text())
+    follow((ROOT / "docs/guides/withdraw.md").read_text())
     assert int(rpc("eth_getBalance", RECIPIENT, "latest"), 16) == 4 * ETHER
     assert int(rpc("eth_call", {"to": TOKEN, "data": f"0x70a08231{RECIPIENT[2:]:0>64}"}, "latest"), 16) == 25_000_000
     with serving(NAMES, node):
         pay("after")
         until("the alert", lambda: re.search("orphan_submission|nonce_taken", Path("alice/node.log").read_text()))
     assert int(rpc("eth_getBalance", PAYEE, "latest"), 16) == 2 * ETHER
-    print("docs/withdraw.md moves ether and tokens without a node, and the cluster pays again afterwards")
+    print("docs/guides/withdraw.md moves ether and tokens without a node, and the cluster pays again afterwards")
 
 
 if __name__ == "__main__":

@@ -503,7 +503,7 @@ fn one_node_from_its_configuration_and_nothing_else() {
 fn the_manual_has_the_exit_codes_of_the_help() {
     let home = Home::new();
     let help = home.run(&["--help"]).expect(0).stdout;
-    let page = include_str!("../../../docs/commands.md");
+    let page = include_str!("../../../docs/reference/commands.md");
     let (_, codes) = help.split_once("Exit codes:\n").expect("exit codes");
     for line in codes.lines().filter(|line| !line.trim().is_empty()) {
         let (code, meaning) = line.trim().split_once("  ").expect("a code");

@@ -21,7 +21,7 @@ fn the_playground() {
 
 #[test]
 fn five_changes_of_the_rules() {
-    is_true(&["docs/setup.md", "docs/rules.md"]);
+    is_true(&["docs/start/setup.md", "docs/operate/rules.md"]);
 }
 
 #[test]
@@ -31,7 +31,12 @@ fn a_gateway_with_curl_and_behind_nginx() {
     let own = std::path::Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("");
     let others = std::env::var("PATH").expect("a PATH");
     let path = format!("PATH={}:{tools}/bin:{others}", own.display());
-    is_true(&[&path, "docs/setup.md", "docs/http.md", "docs/proxy.md"]);
+    is_true(&[
+        &path,
+        "docs/start/setup.md",
+        "docs/http.md",
+        "docs/proxy.md",
+    ]);
 }
 
 #[test]
@@ -42,7 +47,7 @@ fn the_simulator() {
 #[test]
 fn pbft_by_itself_and_under_a_cluster() {
     is_true(&[
-        "docs/setup.md",
+        "docs/start/setup.md",
         "docs/pbft.md",
         "crates/cli/tests/hybrid.md",
     ]);
@@ -52,8 +57,8 @@ fn pbft_by_itself_and_under_a_cluster() {
 fn five_changes_of_the_rules_with_pbft() {
     is_true(&[
         "QUORATE_STORAGE_COORDINATOR=pbft",
-        "docs/setup.md",
-        "docs/rules.md",
+        "docs/start/setup.md",
+        "docs/operate/rules.md",
     ]);
 }
 
@@ -61,7 +66,7 @@ fn five_changes_of_the_rules_with_pbft() {
 fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
     is_true(&[
         "QUORATE_STORAGE_COORDINATOR=pbft",
-        "docs/setup.md",
+        "docs/start/setup.md",
         "crates/cli/tests/late_members.md",
     ]);
 }
@@ -69,7 +74,7 @@ fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
 #[test]
 fn audit_backup_and_certificates() {
     is_true(&[
-        "docs/setup.md",
+        "docs/start/setup.md",
         "docs/audit.md",
         "docs/recovery.md",
         "docs/operations.md",
@@ -78,5 +83,5 @@ fn audit_backup_and_certificates() {
 
 #[test]
 fn a_payment_on_ethereum() {
-    is_true(&["docs/ethereum.md"]);
+    is_true(&["docs/chains/ethereum.md"]);
 }

@@ -71,9 +71,9 @@ fn shell(trustee: &Trustee, line: &str) {
     });
 }
 
-/// The commands in one section of the page.
-fn commands(heading: &str, safe: &Home) -> Vec<String> {
-    let page = fs::read_to_string("../../docs/recovery.md").unwrap();
+/// The commands in one section of a page of the manual.
+fn commands(page: &str, heading: &str, safe: &Home) -> Vec<String> {
+    let page = fs::read_to_string(format!("../../{page}")).unwrap();
     let (_, rest) = page.split_once(&format!("\n## {heading}\n")).unwrap();
     let section = rest.split("\n#").next().unwrap();
     let section = section
@@ -124,7 +124,7 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
     let mut before = tree(dave.home.path());
     let mut nodes: Vec<Running> = all.iter().map(Trustee::start).collect();
     decide(&all, "first");
-    for line in commands("Back up", &safe) {
+    for line in commands("docs/operations.md", "Back up", &safe) {
         shell(dave, &line);
     }
     let key = dave.read("backup.key");
@@ -134,7 +134,11 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
     fs::remove_dir_all(dave.home.path()).unwrap();
     fs::create_dir(dave.home.path()).unwrap();
     dave.write("backup.key", &key);
-    for line in commands("Restore a node that lost its disk", &safe) {
+    for line in commands(
+        "docs/recovery.md",
+        "Restore a node that lost its disk",
+        &safe,
+    ) {
         if line == "systemctl enable --now quorate" {
             nodes.push(dave.start());
             dave.until("info", "signing_stopped");

@@ -1,5 +1,5 @@
 //! Tests unusual rules and changes of the rules. The usual ones are tested by running
-//! docs/rules.md.
+//! docs/operate/rules.md.
 
 use crate::common::chain::Chain;
 use crate::common::{Dev, Home, change_rules, metrics, until, until_status};

@@ -1,5 +1,5 @@
-//! Checks that `docs/metrics.md`, the list of metrics and the exported text all name exactly
-//! the same metrics.
+//! Checks that `docs/reference/metrics.md`, the list of metrics and the exported text all name
+//! exactly the same metrics.
 //!
 //! `QUORATE_REWRITE=1 cargo test -p quorate-telemetry --test documented` regenerates the table
 //! on that page.
@@ -10,7 +10,10 @@ use std::fmt::Write as _;
 use quorate_telemetry::Metrics;
 use quorate_telemetry::metrics::{Kind, LIST};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/metrics.md"
+);
 
 const BEGIN: &str = "<!-- list: begin -->\n";
 const END: &str = "<!-- list: end -->\n";
@@ -137,7 +140,7 @@ fn the_page_shows_the_list() {
     assert_eq!(
         found,
         table(),
-        "docs/metrics.md differs from the list; QUORATE_REWRITE=1 regenerates it"
+        "docs/reference/metrics.md differs from the list; QUORATE_REWRITE=1 regenerates it"
     );
     // Every metric that the hand-written text names must exist too.
     let names: BTreeSet<_> = LIST.iter().map(|metric| metric.name()).collect();

@@ -1,5 +1,5 @@
-//! Checks that every log event in the source has a stable name, and that `docs/logs.md` lists
-//! exactly those events with their levels.
+//! Checks that every log event in the source has a stable name, and that `docs/reference/logs.md`
+//! lists exactly those events with their levels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -82,7 +82,7 @@ fn in_source() -> Events {
 }
 
 fn in_docs() -> Events {
-    let page = std::fs::read_to_string(root().join("docs/logs.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("docs/reference/logs.md")).unwrap();
     let mut events = Events::new();
     for line in page.lines().filter(|line| line.starts_with("| `")) {
         let mut cells = line.split('|').map(str::trim).skip(1);
@@ -99,12 +99,16 @@ fn the_page_lists_what_the_source_logs() {
     let (source, docs) = (in_source(), in_docs());
     assert!(source.len() > 50, "the source was not found");
     for (event, levels) in &source {
-        assert_eq!(docs.get(event), Some(levels), "{event} in docs/logs.md");
+        assert_eq!(
+            docs.get(event),
+            Some(levels),
+            "{event} in docs/reference/logs.md"
+        );
     }
     for event in docs.keys() {
         assert!(
             source.contains_key(event),
-            "nobody logs {event} of docs/logs.md"
+            "nobody logs {event} of docs/reference/logs.md"
         );
     }
 }

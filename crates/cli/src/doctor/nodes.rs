@@ -242,7 +242,8 @@ fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
             _ => Level::Warn,
         };
         let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice = "see docs/ethereum.md, which lists what a payment can wait for and what to do";
+        let advice =
+            "see docs/chains/ethereum.md, which lists what a payment can wait for and what to do";
         findings.add(level, "chain", (name, found), advice);
     }
     if chain.troubles.is_empty() {

@@ -68,7 +68,7 @@ fn every_flag_key_and_metric_of_8165bff_still_exists() {
         .map(|it| format!("`{}.{}`", it.section, it.key))
         .collect();
     // Another test keeps this page equal to the list of metrics.
-    let metrics = include_str!("../../../../docs/metrics.md");
+    let metrics = include_str!("../../../../docs/reference/metrics.md");
     for line in include_str!("stores/8165bff-surface.txt").lines() {
         let exists = match line.split_once(' ').expect("a kind") {
             ("key", key) => keys.iter().any(|it| it == key),

@@ -1,4 +1,4 @@
-//! Sets up test trustees with the commands from docs/ethereum.md. Each trustee has its own keys,
+//! Sets up test trustees as docs/start/setup.md describes. Each trustee has its own keys,
 //! data directory and gas wallet. They share only their stores and an Ethereum endpoint, or
 //! the embedded ledger.
 

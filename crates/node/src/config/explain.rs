@@ -213,7 +213,7 @@ mod tests {
 
     /// What the manual says about each key.
     fn told() -> BTreeMap<String, String> {
-        let page = include_str!("../../../../docs/configuration.md");
+        let page = include_str!("../../../../docs/reference/configuration.md");
         let rows = page.lines().filter(|line| line.starts_with("| `"));
         let cells = rows.filter_map(|row| {
             let mut cells = row.split(" | ");
@@ -243,7 +243,7 @@ mod tests {
             let name = format!("{}.{}", key.0, key.1);
             let default = told
                 .get(&name)
-                .unwrap_or_else(|| panic!("{name} is not in docs/configuration.md"));
+                .unwrap_or_else(|| panic!("{name} is not in docs/reference/configuration.md"));
             // A default in words is explained there, and not compared.
             let plain = default.trim_matches('`');
             let is_value = default.starts_with('`') || default.parse::<f64>().is_ok();

@@ -1,5 +1,5 @@
 //! Defines every metric of a node, with its name, type, unit, labels and help text. The table
-//! in `docs/metrics.md` is generated from this list, and a test compares the two.
+//! in `docs/reference/metrics.md` is generated from this list, and a test compares the two.
 //!
 //! An exported name begins with `quorate_`, and ends with the unit and, for a counter,
 //! `_total`. Each label has a small set of values: members of the rules (`node_id`), configured
