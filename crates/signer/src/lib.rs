@@ -14,6 +14,7 @@ mod ecdsa;
 mod key;
 mod kms;
 mod pkcs11;
+mod settings;
 mod source;
 mod web3signer;
 

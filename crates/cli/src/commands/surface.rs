@@ -22,8 +22,8 @@ pub(crate) fn run(_: SurfaceArgs, mut root: clap::Command, out: Out) -> Outcome 
     let keys: Vec<_> = quorate_node::config::keys()
         .map(|key| {
             json!({
-                "key": format!("{}.{}", key.section, key.key),
-                "variable": key.variable,
+                "key": key.name,
+                "variable": key.variable(),
                 "short_variable": key.short_variable,
             })
         })

@@ -155,7 +155,7 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     }
     let others = [
         Some(&config.mtls.node_key_path),
-        config.chain.key_path.as_ref(),
+        config.ledger.key_path.as_ref(),
     ];
     for path in others.into_iter().flatten() {
         secret(path, findings);

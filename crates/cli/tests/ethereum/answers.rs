@@ -65,7 +65,7 @@ fn every_flag_key_and_metric_of_8165bff_still_exists() {
         flags.extend(own.map(|flag| format!("{name} {}", flag.trim_start_matches('-'))));
     }
     let keys: Vec<_> = quorate_node::config::keys()
-        .map(|it| format!("`{}.{}`", it.section, it.key))
+        .map(|it| format!("`{}`", it.name))
         .collect();
     // Another test keeps this page equal to the list of metrics.
     let metrics = include_str!("../../../../docs/reference/metrics.md");

@@ -1,77 +1,69 @@
-//! Reads the `[chain]` section.
-//!
-//! The rules document names the chain, so it decides which of these keys apply. A key that
-//! belongs to the other kind of chain is an error.
+//! Reads the keys of `[chain]` that apply on every chain, and refuses keys that only belong to
+//! another chain than the one that the rules name.
 
-use std::path::{Path, PathBuf};
+use std::cmp::Reverse;
 
-use quorate_chain::ethereum::{Endpoint, Requests};
-use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::{Rules, Settlement};
-use quorate_signer::KeySource;
+use quorate_settings::{ConfigError, Key, Settings};
+use serde::Deserialize;
 
-use super::reader::{Reader, text_of};
-use super::source::Raw;
-use super::{ConfigError, KeysSection, SettingLocation};
+use super::keys::KEYS;
+use super::{EthereumSettings, LedgerSettings};
 
-/// The default of `chain.max_fee_gwei`.
-const MAX_FEE_GWEI: u64 = 100;
+/// What the node knows about the settings of one chain.
+pub(super) struct ChainKeys {
+    pub(super) keys: &'static [Key],
+    payer_keys: &'static [&'static str],
+    purpose: &'static str,
+    advice: Option<&'static str>,
+}
 
-/// The keys that apply only to payments on Ethereum.
-const ETHEREUM: [(&str, &str); 19] = [
-    ("keys", "chain_key_path"),
-    ("keys", "chain_password_path"),
-    ("keys", "chain_signer_url"),
-    ("keys", "chain_key_uri"),
-    ("keys", "signer_ca_path"),
-    ("keys", "signer_cert_path"),
-    ("keys", "signer_key_path"),
-    ("chain", "endpoints"),
-    ("chain", "endpoints_path"),
-    ("chain", "ca_path"),
-    ("chain", "wallet_key_path"),
-    ("chain", "wallet_password_path"),
-    ("chain", "wallet_signer_url"),
-    ("chain", "wallet_key_uri"),
-    ("chain", "wallet"),
-    ("chain", "max_fee_gwei"),
-    ("chain", "max_requests_per_day"),
-    ("chain", "idle_requests_per_day"),
-    ("chain", "explorer_url"),
-];
+const LEDGER: ChainKeys = ChainKeys {
+    keys: LedgerSettings::KEYS,
+    payer_keys: &LedgerSettings::PAYER_KEYS,
+    purpose: LedgerSettings::PURPOSE,
+    advice: None,
+};
 
-/// `[chain]`: where decided values are submitted, and which key pays for that.
-#[derive(Clone, Debug)]
+const ETHEREUM: ChainKeys = ChainKeys {
+    keys: EthereumSettings::KEYS,
+    payer_keys: &EthereumSettings::PAYER_KEYS,
+    purpose: EthereumSettings::PURPOSE,
+    advice: Some(EthereumSettings::ADVICE),
+};
+
+pub(super) fn chains() -> impl Iterator<Item = ChainKeys> {
+    [LEDGER, ETHEREUM].into_iter()
+}
+
+/// `[chain]`: whether and when this node submits decided values.
+#[derive(Clone, Debug, Deserialize)]
 pub struct ChainSection {
     /// Whether this node submits decided values. Submitting needs a key.
     pub submit: bool,
     /// See [`ChainSection::audits_first`]. The default depends on the chain.
     audit_first: Option<bool>,
-    /// The key of the paying account on the embedded ledger. Without it, this node only
-    /// observes.
-    pub key_path: Option<PathBuf>,
-    /// The Ethereum endpoints, in order of preference. Messages show only their hosts.
-    pub endpoints: Vec<Endpoint>,
-    /// The CA certificates of endpoints and signers. The default is the system's.
-    pub ca_path: Option<PathBuf>,
-    /// The key of the wallet that pays for gas. Without a wallet, this node delivers no
-    /// payments.
-    pub wallet: Option<KeySource>,
-    /// The address of a wallet that is not in a file.
-    pub wallet_address: Option<ChainAddress>,
-    /// The most that a unit of gas may cost, in gwei.
-    pub max_fee_gwei: u64,
-    /// How many requests the endpoints may be sent.
-    pub requests: Requests,
-    /// The block explorer that responses link to, without a trailing slash.
-    pub explorer_url: Option<String>,
-    /// The first Ethereum-only key and the first ledger-only key that are set, for error
-    /// messages.
-    of_ethereum: Option<(String, SettingLocation)>,
-    of_ledger: Option<(String, SettingLocation)>,
+    /// All settings, from which the chain that the rules name reads its own keys.
+    #[serde(skip)]
+    pub settings: Settings,
 }
 
 impl ChainSection {
+    pub(super) fn read(mut settings: Settings) -> Result<Self, ConfigError> {
+        let can_pay = chains().any(|it| it.payer_keys.iter().any(|key| settings.is_set(key)));
+        settings.set_default("chain.submit", can_pay);
+        let read: Self = settings.section(KEYS, "chain")?;
+        if read.submit && !can_pay {
+            // The rules are not known yet, so the error is for the chain with the most keys set.
+            let set = |keys: &[Key]| keys.iter().filter(|key| settings.is_set(key.name)).count();
+            let meant = chains().min_by_key(|chain| Reverse(set(chain.keys)));
+            if let Some(key) = meant.and_then(|chain| chain.payer_keys.first()) {
+                return Err(ConfigError::missing(key));
+            }
+        }
+        Ok(Self { settings, ..read })
+    }
+
     /// Whether a payment waits until the audit store has its row.
     pub(crate) fn audits_first(&self, rules: &Rules) -> bool {
         self.audit_first.unwrap_or(match rules.settlement() {
@@ -80,182 +72,23 @@ impl ChainSection {
         })
     }
 
-    /// Whether this section and `keys` fit the chain that the rules name.
-    pub(super) fn check(&self, keys: &KeysSection, rules: &Rules) -> Result<(), ConfigError> {
-        let settlement = rules.settlement();
-        let (of_ledger, of_ethereum) = match settlement {
-            Settlement::Ledger => (None, self.of_ethereum.as_ref()),
-            Settlement::Ethereum(_) => (self.of_ledger.as_ref(), None),
-            Settlement::Certificate => (self.of_ledger.as_ref(), self.of_ethereum.as_ref()),
+    /// Fails if a chain's key is set that the chain of the rules does not own too.
+    pub(super) fn check(&self, rules: &Rules) -> Result<(), ConfigError> {
+        let ruled = match rules.settlement() {
+            Settlement::Ledger => Some(LEDGER),
+            Settlement::Ethereum(_) => Some(ETHEREUM),
+            Settlement::Certificate => None,
         };
-        let of_ledger = of_ledger.map(|key| (key, "applies only to the embedded ledger"));
-        let of_ethereum = of_ethereum.map(|key| (key, "is for payments on Ethereum"));
-        let advice = match settlement.has_owners() {
-            true => {
-                ". On Ethereum, keys.chain_key_path approves payments and chain.wallet_key_path pays for gas"
+        let (own, advice) = ruled.map(|it| (it.keys, it.advice)).unwrap_or_default();
+        let is_foreign = |name| self.settings.is_set(name) && own.iter().all(|it| it.name != name);
+        for chain in chains() {
+            if let Some(key) = chain.keys.iter().find(|key| is_foreign(key.name)) {
+                let (purpose, place) = (chain.purpose, rules.settlement().place());
+                let advice = advice.map(|it| format!(". {it}")).unwrap_or_default();
+                let reason = format!("{purpose}, but the rules pay {place}: remove it{advice}");
+                return Err(self.settings.invalid(key.name, reason));
             }
-            false => "",
-        };
-        if let Some(((key, place), why)) = of_ledger.or(of_ethereum) {
-            return Err(ConfigError::Value {
-                place: place.clone(),
-                key: key.clone(),
-                reason: format!(
-                    "{why}, but the rules pay {}: remove it{advice}",
-                    settlement.place()
-                ),
-            });
-        }
-        if !settlement.has_owners() {
-            return Ok(());
-        }
-        let approves = keys.chain.is_some();
-        for (is_there, section, key) in [
-            (!self.endpoints.is_empty(), "chain", "endpoints"),
-            (approves, "keys", "chain_key_path"),
-        ] {
-            Reader::need(section, key, is_there.then_some(()))?;
         }
         Ok(())
-    }
-}
-
-/// Whether `/tx/0x…` can be appended to a URL to give a link that is safe to follow.
-fn is_site(url: &str) -> bool {
-    let is_web = |uri: http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
-    url.parse().is_ok_and(is_web) && !url.contains(['?', '#', '@'])
-}
-
-impl Reader {
-    pub(super) fn chain(&self) -> Result<ChainSection, ConfigError> {
-        let key_path: Option<PathBuf> = self.text("chain", "key_path")?;
-        let names = [
-            "wallet_key_path",
-            "wallet_key_uri",
-            "wallet_password_path",
-            "wallet_signer_url",
-        ];
-        let (wallet, wallet_address) = (
-            self.ethereum_key("chain", names)?,
-            self.text("chain", "wallet")?,
-        );
-        match (
-            wallet.as_ref().is_some_and(|it| it.path().is_none()),
-            wallet_address,
-        ) {
-            (true, None) => Self::need("chain", "wallet", None)?,
-            (false, Some(_)) => Self::need("chain", "wallet_signer_url", None)?,
-            _ => {}
-        }
-        let flag = |key| {
-            let read = self.take("chain", key, |raw| match raw {
-                Raw::Flag(flag) => Ok(*flag),
-                _ => Err("must be true or false".to_owned()),
-            });
-            read.map(|read| read.map(|(flag, _)| flag))
-        };
-        let submit = flag("submit")?;
-        let of_ethereum = ETHEREUM.iter().find_map(|key| self.written(key));
-        let pays = wallet.is_some();
-        if submit == Some(true) && !pays {
-            match of_ethereum {
-                Some(_) => Self::need("chain", "wallet_key_path", None)?,
-                None => Self::need("chain", "key_path", key_path.as_ref().map(|_| ()))?,
-            }
-        }
-        let max_fee = self.take("chain", "max_fee_gwei", |raw| match raw {
-            Raw::Number(gwei @ 1..=1_000_000) => Ok(*gwei),
-            _ => Err("must be 1 to 1000000".to_owned()),
-        })?;
-        let per_day = |key| {
-            let read = self.take("chain", key, |raw| match raw {
-                Raw::Number(requests @ 1_000..) => Ok(*requests),
-                _ => Err("must be 1000 or more".to_owned()),
-            });
-            read.map(|read| read.map(|(requests, _)| requests))
-        };
-        let explorer_url = self.take("chain", "explorer_url", |raw| match raw {
-            Raw::Text(url) if is_site(url) => Ok(url.trim_end_matches('/').to_owned()),
-            _ => Err(
-                "must be the address of a block explorer, such as https://sepolia.etherscan.io"
-                    .to_owned(),
-            ),
-        })?;
-        Ok(ChainSection {
-            requests: Requests {
-                max_per_day: per_day("max_requests_per_day")?,
-                idle_per_day: per_day("idle_requests_per_day")?
-                    .unwrap_or(Requests::default().idle_per_day),
-            },
-            explorer_url: explorer_url.map(|(url, _)| url),
-            submit: submit.unwrap_or(key_path.is_some() || pays),
-            audit_first: flag("audit_first")?,
-            of_ledger: self.written(&("chain", "key_path")),
-            key_path,
-            endpoints: self.endpoints()?,
-            ca_path: self.text("chain", "ca_path")?,
-            wallet,
-            wallet_address,
-            max_fee_gwei: max_fee.map_or(MAX_FEE_GWEI, |(gwei, _)| gwei),
-            of_ethereum,
-        })
-    }
-
-    /// Reads the endpoints from a list, or from a file with one URL per line. Errors never
-    /// repeat a URL, because URLs contain API keys.
-    fn endpoints(&self) -> Result<Vec<Endpoint>, ConfigError> {
-        self.alone("chain", ["endpoints", "endpoints_path"])?;
-        let read = |number: usize, url: &str| {
-            let endpoint = url.parse::<Endpoint>();
-            endpoint.map_err(|why| format!("has an invalid URL as entry number {number}: {why}"))
-        };
-        let listed = self.take("chain", "endpoints", |raw| match raw {
-            Raw::List(urls) => (1..).zip(urls).map(|(n, url)| read(n, url)).collect(),
-            _ => Err("must be a list".to_owned()),
-        })?;
-        let in_file = self.take("chain", "endpoints_path", |raw| match raw {
-            Raw::Text(path) => {
-                let text = text_of(Path::new(path))?;
-                let urls = super::lists::endpoints(&text);
-                let urls: Vec<_> = (1..).zip(urls).map(|(n, url)| read(n, url)).collect();
-                match urls.is_empty() {
-                    true => Err(format!(
-                        "names {path}, which holds no URL: write one URL on each line"
-                    )),
-                    false => urls.into_iter().collect(),
-                }
-            }
-            _ => Err("must be a string".to_owned()),
-        })?;
-        let found = listed.or(in_file);
-        Ok(found.map(|(endpoints, _)| endpoints).unwrap_or_default())
-    }
-
-    /// Fails if both of two alternative keys are set.
-    pub(super) fn alone(
-        &self,
-        section: &'static str,
-        keys: [&'static str; 2],
-    ) -> Result<(), ConfigError> {
-        let [one, other] = keys.map(|key| self.written(&(section, key)));
-        match one.zip(other) {
-            None => Ok(()),
-            Some(((one, _), (key, place))) => Err(ConfigError::Value {
-                place,
-                key,
-                reason: format!("cannot be set together with {one}: keep one of the two"),
-            }),
-        }
-    }
-
-    /// Returns the full name and the location of a key, if it is set and not empty.
-    fn written(&self, key: &(&'static str, &'static str)) -> Option<(String, SettingLocation)> {
-        let (raw, place) = self.0.get(key)?;
-        let empty = match raw {
-            Raw::Text(text) => text.is_empty(),
-            Raw::List(items) => items.is_empty(),
-            _ => false,
-        };
-        (!empty).then(|| (format!("{}.{}", key.0, key.1), place.clone()))
     }
 }

@@ -2,88 +2,62 @@
 
 use std::path::PathBuf;
 
-use super::reader::Reader;
-use super::source::Raw;
-use super::{ConfigError, Secret};
+use quorate_settings::{ConfigError, Settings};
+use serde::Deserialize;
+
+use super::Secret;
+use super::keys::KEYS;
 
 /// The endpoints of etcd, and the credentials that this node uses there.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct EtcdSection {
     /// Its members: `host:port`, `http://host:port` or `https://host:port`.
+    #[serde(rename = "etcd_endpoints")]
     pub endpoints: Vec<String>,
     /// The prefix of all keys. The default is `/quorate/<cluster name>/`.
+    #[serde(rename = "etcd_prefix")]
     pub prefix: Option<String>,
     /// Name and password, if etcd asks for them.
+    #[serde(skip)]
     pub user: Option<(String, Secret)>,
     /// The CA of the members' certificates, for `https`.
+    #[serde(rename = "etcd_ca_path")]
     pub ca_path: Option<PathBuf>,
     /// Our certificate for etcd and its key, if it asks for one.
+    #[serde(skip)]
     pub own: Option<(PathBuf, PathBuf)>,
 }
 
-impl Reader {
+impl EtcdSection {
     /// Reads the etcd keys. They are required only while etcd stores the replicated log.
-    pub(super) fn etcd(&self) -> Result<EtcdSection, ConfigError> {
-        let read = |raw: &Raw| match raw {
-            Raw::List(items) if !items.is_empty() => {
-                let trimmed = items.iter().map(|item| item.trim().to_owned());
-                Ok(trimmed.collect::<Vec<_>>())
-            }
-            _ => Err("must be a list of at least one host:port".to_owned()),
+    pub(super) fn read(settings: &Settings) -> Result<Self, ConfigError> {
+        let password = settings.secret("storage.etcd_password")?.map(Secret);
+        let etcd = Self {
+            user: match (settings.parse("storage.etcd_user")?, password) {
+                (None, Some(_)) => return Err(ConfigError::missing("storage.etcd_user")),
+                (Some(_), None) => return Err(ConfigError::missing("storage.etcd_password")),
+                (name, password) => name.zip(password),
+            },
+            own: settings.pair("storage.etcd_cert_path", "storage.etcd_key_path")?,
+            ..settings.section(KEYS, "storage")?
         };
-        let endpoints = self.take("storage", "etcd_endpoints", read)?;
-        let endpoints = endpoints.map(|(endpoints, _)| endpoints);
-        let name: Option<String> = self.text("storage", "etcd_user")?;
-        let password: Option<Secret> =
-            self.secret("storage", "etcd_password", "etcd_password_path")?;
-        let user = match (name, password) {
-            (None, None) => None,
-            (name, password) => Some((
-                Self::need("storage", "etcd_user", name)?,
-                Self::need("storage", "etcd_password", password)?,
-            )),
-        };
-        let certificate: Option<PathBuf> = self.text("storage", "etcd_cert_path")?;
-        let key: Option<PathBuf> = self.text("storage", "etcd_key_path")?;
-        let ca_path: Option<PathBuf> = self.text("storage", "etcd_ca_path")?;
-        let own = match (certificate, key) {
-            (None, None) => None,
-            (certificate, key) => Some((
-                Self::need("storage", "etcd_cert_path", certificate)?,
-                Self::need("storage", "etcd_key_path", key)?,
-            )),
-        };
-        let endpoints = Self::need("storage", "etcd_endpoints", endpoints)?;
+        let wrong = |reason: &str| Err(settings.invalid("storage.etcd_endpoints", reason));
         let is_secured = |at: &String| at.starts_with("https://");
-        // TLS settings must never be ignored silently.
-        if (ca_path.is_some() || own.is_some()) && !endpoints.iter().all(is_secured) {
-            return Err(self.wrong_endpoints(
-                "must all begin with https://, because etcd_ca_path or etcd_cert_path is set",
-            ));
-        }
-        if endpoints.iter().any(is_secured) {
-            Self::need("storage", "etcd_ca_path", ca_path.as_ref())?;
-        }
-        if let Some(other) = endpoints.iter().find(|at| !is_known(at)) {
-            return Err(self.wrong_endpoints(format!(
+        let has_tls = etcd.ca_path.is_some() || etcd.own.is_some();
+        if etcd.endpoints.is_empty() {
+            wrong("must be a list of at least one host:port")
+        } else if has_tls && !etcd.endpoints.iter().all(is_secured) {
+            // TLS settings must never be ignored silently.
+            wrong("must all begin with https://, because etcd_ca_path or etcd_cert_path is set")
+        } else if etcd.ca_path.is_none() && etcd.endpoints.iter().any(is_secured) {
+            Err(ConfigError::missing("storage.etcd_ca_path"))
+        } else if let Some(other) = etcd.endpoints.iter().find(|at| !is_known(at)) {
+            wrong(&format!(
                 "has the invalid entry {other:?}: write host:port, http://host:port or \
                  https://host:port"
-            )));
-        }
-        Ok(EtcdSection {
-            endpoints,
-            prefix: self.text("storage", "etcd_prefix")?,
-            user,
-            ca_path,
-            own,
-        })
-    }
-
-    fn wrong_endpoints(&self, reason: impl Into<String>) -> ConfigError {
-        ConfigError::Value {
-            place: self.place("storage", "etcd_endpoints"),
-            key: "storage.etcd_endpoints".to_owned(),
-            reason: reason.into(),
+            ))
+        } else {
+            Ok(etcd)
         }
     }
 }

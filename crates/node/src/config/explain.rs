@@ -3,11 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_chain::ethereum::Endpoint;
+use quorate_http::Endpoint;
+use quorate_settings::{Key, Kind, Settings};
+use quorate_signer::KeySource;
+use serde_json::Value;
 
-use super::reader::{Reader, settings, surroundings};
-use super::source::{KEYS, Key, Raw, Settings, is_secret, long_name};
-use super::{Config, ConfigError, SettingLocation};
+use super::{Config, ConfigError, SettingLocation, keys};
 use crate::config::peer_address::default_address;
 
 /// Where a value comes from.
@@ -55,15 +56,20 @@ impl Explained {
     /// # Errors
     /// As [`Config::load`].
     pub fn load(path: Option<&Path>, flags: &[(String, String)]) -> Result<Self, ConfigError> {
-        let (file, environment) = surroundings(path)?;
-        let file = file.as_ref().map(|(p, t)| (p.as_str(), t.as_str()));
-        let written = settings(file, &environment, flags)?;
-        let config = Reader(written.clone()).config()?;
-        let settings = KEYS.iter().map(|key| explain(key, &written, &config));
-        Ok(Self {
-            settings: settings.collect(),
-            config,
-        })
+        Config::load(path, flags).map(Self::of)
+    }
+
+    fn of(config: Config) -> Self {
+        // The node chooses these two defaults only when it starts.
+        let mut settings = config.chain.settings.clone();
+        if let Some(address) = default_address(config.node.listen_addr) {
+            settings.set_default("node.advertise_addr", address.to_string());
+        }
+        if config.storage.etcd.is_ok() {
+            settings.set_default("storage.etcd_prefix", "/quorate/<cluster name>/");
+        }
+        let settings = keys().map(|key| explain(&key, &settings)).collect();
+        Self { config, settings }
     }
 
     /// Returns the files that the configuration names, each with its key. Files that the node
@@ -76,66 +82,45 @@ impl Explained {
             let path = setting.value.as_ref()?;
             Some((format!("{}.{}", setting.section, setting.key), path.into()))
         };
-        let (keys, wallet) = (&self.config.keys, &self.config.chain.wallet);
-        let sources = keys
-            .vote
-            .iter()
-            .chain([&keys.node])
-            .chain(&keys.chain)
-            .chain(wallet);
-        let pins: std::collections::BTreeSet<_> = sources.filter_map(|it| it.pin_file()).collect();
-        let pins = pins
-            .into_iter()
-            .map(|it| ("pin-source".into(), it.to_owned()));
+        let pin_file = |key: Key| {
+            let uri = self.config.chain.settings.parse(key.name).ok()??;
+            KeySource::Uri(uri).pin_file().map(Path::to_owned)
+        };
+        let uris = keys().filter(|key| key.name.ends_with("_key_uri"));
+        let pins: std::collections::BTreeSet<_> = uris.filter_map(pin_file).collect();
+        let pins = pins.into_iter().map(|it| ("pin-source".into(), it));
         written.filter_map(file).chain(pins).collect()
     }
 }
 
-fn explain(key: &Key, written: &Settings, config: &Config) -> Setting {
-    let (section, name, _, short) = *key;
-    let found = written.get(&(section, name));
-    // An empty text is how a file or an environment says "not set".
-    let found = found.filter(|(raw, _)| !matches!(raw, Raw::Text(text) if text.is_empty()));
-    let secret = is_secret(section, name);
-    let is_endpoint = matches!(name, "endpoints" | "url") || name.ends_with("signer_url");
-    let (value, origin) = match found {
-        Some((raw, place)) => {
-            let value = match raw {
-                Raw::List(urls) if is_endpoint => Raw::List(urls.iter().map(host_of).collect()),
-                Raw::Text(url) if is_endpoint => Raw::Text(host_of(url)),
-                raw => raw.clone(),
-            };
-            (Some(text_of(&value)), Origin::Written(place.clone()))
-        }
-        None => match default_of(section, name, config) {
-            Some(value) => (Some(value), Origin::Default),
-            None => (None, Origin::Unset),
-        },
-    };
+fn explain(key: &Key, settings: &Settings) -> Setting {
+    let value = settings.value(key).map(|value| shown(key, &value));
     Setting {
-        section,
-        key: name,
-        value: value.map(|value| match secret {
-            _ if is_endpoint => value,
-            true => masked(&value),
-            // An address of the web may have a password in it, too.
-            false if value.contains("://") => without_password(&value),
-            false => value,
-        }),
-        origin,
-        secret,
-        variable: long_name(section, name),
-        short_variable: short,
+        section: key.section(),
+        key: key.field(),
+        origin: match settings.location(key.name) {
+            SettingLocation::Missing(_) if value.is_some() => Origin::Default,
+            SettingLocation::Missing(_) => Origin::Unset,
+            place => Origin::Written(place),
+        },
+        value,
+        secret: key.is_secret,
+        variable: key.variable(),
+        short_variable: key.short_variable,
     }
 }
 
-fn text_of(raw: &Raw) -> String {
-    match raw {
-        Raw::Text(text) => text.clone(),
-        Raw::Number(number) => number.to_string(),
-        Raw::Flag(flag) => flag.to_string(),
-        Raw::Ratio(ratio) => ratio.to_string(),
-        Raw::List(items) => items.join(", "),
+fn shown(key: &Key, value: &Value) -> String {
+    match value {
+        Value::Array(items) => {
+            let items: Vec<_> = items.iter().map(|item| shown(key, item)).collect();
+            items.join(", ")
+        }
+        Value::String(url) if matches!(key.kind, Kind::Url | Kind::Urls) => host_of(url),
+        Value::String(text) if key.is_secret => masked(text),
+        // Any other URL may have a password in it, too.
+        Value::String(text) => without_password(text),
+        other => other.to_string().trim_end_matches(".0").to_owned(),
     }
 }
 
@@ -172,39 +157,6 @@ fn without_password(url: &str) -> String {
     }
 }
 
-/// The value that applies when the key is not set.
-fn default_of(section: &str, key: &str, config: &Config) -> Option<String> {
-    let network = &config.network;
-    Some(match (section, key) {
-        ("node", "listen_addr") => config.node.listen_addr.to_string(),
-        ("node", "advertise_addr") => default_address(config.node.listen_addr)?.to_string(),
-        ("node", "health_addr") => config.node.health_addr?.to_string(),
-        ("node", "data_dir") => config.node.data_dir.display().to_string(),
-        ("node", "address_book") => config.node.address_book.display().to_string(),
-        ("node", "policy") => config.node.policy.path.display().to_string(),
-        ("notify", "format") => "json".to_owned(),
-        ("mtls", "tls_version") => "1.3".to_owned(),
-        ("network", "rate_limit_votes_per_sec") => network.rate_limit_votes_per_sec.to_string(),
-        ("network", "rate_limit_burst") => network.rate_limit_burst.to_string(),
-        ("network", "rate_limit_frames_per_sec") => network.rate_limit_frames_per_sec.to_string(),
-        ("network", "max_unstarted_per_client") => network.max_unstarted_per_client.to_string(),
-        ("storage", "coordinator") => config.storage.coordinator.to_string(),
-        ("storage", "etcd_prefix") if config.storage.etcd.is_ok() => {
-            "/quorate/<cluster name>/".to_owned()
-        }
-        ("pbft", "view_timeout_ms") => config.storage.pbft.view_timeout_ms.to_string(),
-        ("storage", "embedded_dir") => config.storage.embedded_dir.display().to_string(),
-        ("chain", "max_fee_gwei") => config.chain.max_fee_gwei.to_string(),
-        ("chain", "idle_requests_per_day") => config.chain.requests.idle_per_day.to_string(),
-        ("chain", "submit") => config.chain.submit.to_string(),
-        ("logging", "level") => config.logging.level.clone(),
-        ("logging", "format") => "human".to_owned(),
-        ("telemetry", "sample_ratio") => config.telemetry.sample_ratio.to_string(),
-        ("telemetry", "trace_values") => config.telemetry.trace_values.to_string(),
-        _ => return None,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -232,25 +184,19 @@ mod tests {
     #[test]
     fn the_manual_lists_every_key_and_its_default() {
         let told = told();
-        let written = settings(
-            Some(("n", super::super::DEFAULT_TOML)),
-            &BTreeMap::new(),
-            &[],
-        );
-        let written = written.unwrap();
-        let config = Reader(written.clone()).config().unwrap();
-        for key in KEYS {
-            let name = format!("{}.{}", key.0, key.1);
+        let file = Some(("n", super::super::DEFAULT_TOML));
+        let config = Config::from_parts(file, &BTreeMap::new(), &[]).unwrap();
+        for (key, setting) in keys().zip(Explained::of(config).settings) {
+            let name = key.name.to_owned();
             let default = told
                 .get(&name)
                 .unwrap_or_else(|| panic!("{name} is not in docs/reference/configuration.md"));
             // A default in words is explained there, and not compared.
             let plain = default.trim_matches('`');
             let is_value = default.starts_with('`') || default.parse::<f64>().is_ok();
-            if !is_value || key.1 == "etcd_prefix" || default.contains("data_dir") {
+            if !is_value || key.field() == "etcd_prefix" || default.contains("data_dir") {
                 continue;
             }
-            let setting = explain(key, &Settings::new(), &config);
             let shown = setting.value.unwrap_or_default();
             let number = |text: &str| text.parse::<f64>().ok();
             let equal = number(&shown).is_some_and(|shown| number(plain) == Some(shown));
@@ -275,9 +221,8 @@ mod tests {
             variable("QUORATE_NOTIFY_FORMAT", "slack"),
         ]);
         let file = Some(("n", super::super::DEFAULT_TOML));
-        let written = settings(file, &environment, &[]).unwrap();
-        let config = Reader(written.clone()).config().unwrap();
-        let all = KEYS.iter().map(|key| explain(key, &written, &config));
+        let config = Config::from_parts(file, &environment, &[]).unwrap();
+        let all = Explained::of(config).settings.into_iter();
         let shown: Vec<_> = all.filter_map(|setting| setting.value).collect();
         assert!(
             !shown.iter().any(|value| value.contains("KEY")),

@@ -1,108 +1,84 @@
-//! Reads the settings that say where this trustee's keys are: `[keys]`, and the gas wallet in
-//! `[chain]`.
+//! Declares the configuration keys of a node. Each chain declares its own keys.
 
-use quorate_http::ClientCertificate;
-use quorate_signer::{KeySource, KeyUri, Web3SignerAt};
+use quorate_settings::{Key, Kind};
 
-use super::ConfigError;
-use super::reader::Reader;
-use super::source::Raw;
+use super::chain::chains;
 
-/// `[keys]`: where the signing keys are.
-#[derive(Clone, Debug)]
-pub struct KeysSection {
-    /// The key that signs votes. `None` if clients sign the votes.
-    pub vote: Option<KeySource>,
-    /// The key that signs all other statements of the node.
-    pub node: KeySource,
-    /// The key that approves payments on Ethereum.
-    pub chain: Option<KeySource>,
-}
+const NUMBER: Kind = Kind::Number(0, u64::MAX);
+const LIMIT: Kind = Kind::Number(1, u32::MAX as u64);
 
-impl Reader {
-    pub(super) fn keys(&self) -> Result<KeysSection, ConfigError> {
-        let node = self.file_or_uri("keys", ["node_key_path", "node_key_uri"])?;
-        if let Some(Err(why)) = node.as_ref().map(KeySource::check_for_node_key) {
-            self.take::<()>("keys", "node_key_uri", |_| Err(why.to_owned()))?;
+/// The keys that apply on every chain. `reader` adds the defaults that depend on each other.
+pub(super) const KEYS: &[Key] = &[
+    Key::text("node.node_id").short("NODE_ID"),
+    Key::text("node.peer_id").short("PEER_ID"),
+    Key::text("node.listen_addr")
+        .or("0.0.0.0:9000")
+        .short("LISTEN_ADDR"),
+    Key::text("node.advertise_addr"),
+    Key::text("node.health_addr").or("127.0.0.1:8080"),
+    Key::text("node.data_dir"),
+    Key::text("node.address_book"),
+    Key::text("node.policy"),
+    Key::text("keys.vote_key_path"),
+    Key::text("keys.vote_key_uri"),
+    Key::text("keys.node_key_path"),
+    Key::text("keys.node_key_uri"),
+    Key::text("mtls.ca_cert_path"),
+    Key::text("mtls.clients_ca_path"),
+    Key::text("mtls.node_cert_path"),
+    Key::text("mtls.node_key_path"),
+    Key::text("mtls.crl_path"),
+    Key::text("mtls.tls_version").or("1.3"),
+    Key::new("network.bootstrap_peers", Kind::List).short("BOOTSTRAP_PEERS"),
+    Key::new("network.rate_limit_votes_per_sec", LIMIT),
+    Key::new("network.rate_limit_burst", LIMIT),
+    Key::new("network.rate_limit_frames_per_sec", LIMIT).or("10000"),
+    Key::new("network.max_unstarted_per_client", LIMIT).or("2500"),
+    Key::text("storage.coordinator").or("embedded"),
+    Key::new("storage.etcd_endpoints", Kind::List).short("ETCD_ENDPOINTS"),
+    Key::text("storage.etcd_prefix"),
+    Key::text("storage.etcd_user"),
+    Key::text("storage.etcd_password").secret(),
+    Key::text("storage.etcd_password_path"),
+    Key::text("storage.etcd_ca_path"),
+    Key::text("storage.etcd_cert_path"),
+    Key::text("storage.etcd_key_path"),
+    Key::text("storage.embedded_dir"),
+    Key::text("storage.postgres_url")
+        .short("POSTGRES_URL")
+        .secret(),
+    Key::text("storage.postgres_url_path"),
+    Key::text("storage.postgres_ca_path"),
+    Key::new("pbft.view_timeout_ms", Kind::Number(100, 60_000)).or("2000"),
+    Key::new("pbft.restart_at", NUMBER),
+    Key::text("consensus.cluster_id"),
+    Key::text("consensus.rules_path"),
+    Key::new("consensus.total_nodes", NUMBER).short("TOTAL_NODES"),
+    Key::new("consensus.threshold", NUMBER).short("THRESHOLD"),
+    Key::new("consensus.vote_timeout_secs", NUMBER).short("VOTE_TIMEOUT_SECS"),
+    Key::new("chain.submit", Kind::Flag),
+    Key::new("chain.audit_first", Kind::Flag),
+    Key::text("logging.level").or("info").short("RUST_LOG"),
+    Key::text("logging.format").or("human"),
+    Key::text("telemetry.otlp_endpoint"),
+    Key::new("telemetry.sample_ratio", Kind::Ratio).or("1"),
+    Key::new("telemetry.trace_values", Kind::Flag).or("false"),
+    Key::text("telemetry.alert_webhook"),
+    Key::new("notify.url", Kind::Url).secret(),
+    Key::text("notify.url_path"),
+    Key::text("notify.secret_path"),
+    Key::text("notify.format").or("json"),
+    Key::text("notify.ca_path"),
+];
+
+/// Returns every key once, including those of the chains, in the order of the documentation.
+pub fn keys() -> impl Iterator<Item = Key> {
+    let mut keys = KEYS.to_vec();
+    for key in chains().flat_map(|chain| chain.keys) {
+        if keys.iter().all(|it| it.name != key.name) {
+            let last = keys.iter().rposition(|it| it.section() == key.section());
+            keys.insert(last.map_or(keys.len(), |at| at + 1), *key);
         }
-        let chain = [
-            "chain_key_path",
-            "chain_key_uri",
-            "chain_password_path",
-            "chain_signer_url",
-        ];
-        Ok(KeysSection {
-            chain: self.ethereum_key("keys", chain)?,
-            vote: self.file_or_uri("keys", ["vote_key_path", "vote_key_uri"])?,
-            node: Self::need("keys", "node_key_path", node)?,
-        })
     }
-
-    fn file_or_uri(
-        &self,
-        section: &'static str,
-        [path, uri]: [&'static str; 2],
-    ) -> Result<Option<KeySource>, ConfigError> {
-        self.alone(section, [path, uri])?;
-        // An error about a missing file would repeat the URI, with any PIN in it.
-        let file = self.take(section, path, |raw| match raw {
-            Raw::Text(text) if KeyUri::is_meant(text) => {
-                Err(format!("must name a file: put a URI into {section}.{uri}"))
-            }
-            Raw::Text(text) => Ok(KeySource::file(text.into())),
-            _ => Err("must be a string".to_owned()),
-        })?;
-        Ok(file
-            .map(|(file, _)| file)
-            .or(self.text(section, uri)?.map(KeySource::Uri)))
-    }
-
-    /// Reads a key that may also be a keystore, or be in a Web3Signer.
-    pub(super) fn ethereum_key(
-        &self,
-        section: &'static str,
-        [path, uri, password, url]: [&'static str; 4],
-    ) -> Result<Option<KeySource>, ConfigError> {
-        self.alone(section, [path, url])?;
-        self.alone(section, [uri, url])?;
-        match (
-            self.file_or_uri(section, [path, uri])?,
-            self.text(section, password)?,
-        ) {
-            (Some(KeySource::File { path, .. }), password) => {
-                Ok(Some(KeySource::File { path, password }))
-            }
-            (_, Some(_)) => Self::need(section, path, None),
-            (Some(uri), None) => Ok(Some(uri)),
-            (None, None) => self.web3signer(section, url),
-        }
-    }
-
-    fn web3signer(
-        &self,
-        section: &'static str,
-        url: &'static str,
-    ) -> Result<Option<KeySource>, ConfigError> {
-        let Some(endpoint) = self.text(section, url)? else {
-            return Ok(None);
-        };
-        let client = match (
-            self.text("keys", "signer_cert_path")?,
-            self.text("keys", "signer_key_path")?,
-        ) {
-            (None, None) => None,
-            (cert, key) => Some(ClientCertificate {
-                cert: Self::need("keys", "signer_cert_path", cert)?,
-                key: Self::need("keys", "signer_key_path", key)?,
-            }),
-        };
-        let ca_path = self
-            .text("keys", "signer_ca_path")?
-            .or(self.text("chain", "ca_path")?);
-        Ok(Some(KeySource::Web3Signer(Box::new(Web3SignerAt {
-            endpoint,
-            ca_path,
-            client,
-        }))))
-    }
+    keys.into_iter()
 }

@@ -5,16 +5,15 @@
 //! ignored, the operator would rely on a setting that has no effect.
 
 mod chain;
-mod error;
 mod etcd;
+mod ethereum;
 mod explain;
 mod keys;
-pub(crate) mod lists;
+mod ledger;
 mod notify;
 mod paths;
 pub(crate) mod peer_address;
 mod reader;
-mod source;
 mod telemetry;
 #[cfg(test)]
 mod tests;
@@ -23,40 +22,47 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::{Address, ClusterId, NodeId, PeerId, Rules};
+use quorate_settings::{Settings, de};
+use quorate_signer::KeySource;
 use quorate_telemetry::LogSettings;
+use serde::Deserialize;
 
 pub use chain::ChainSection;
-pub use error::ConfigError;
 pub use etcd::EtcdSection;
+pub use ethereum::EthereumSettings;
 pub use explain::{Explained, Origin, Setting};
-pub use keys::KeysSection;
+pub use keys::keys;
+pub use ledger::LedgerSettings;
 pub use peer_address::PeerAddress;
-pub use source::{Name, SettingLocation, keys};
+pub use quorate_settings::{ConfigError, SettingLocation};
 pub use telemetry::TelemetrySection;
 
 use crate::watch::notify::NotifySection;
-use reader::{Reader, settings, surroundings};
 
 /// The documented default configuration, as a file to start from.
 pub const DEFAULT_TOML: &str = include_str!("../../config/default.toml");
 
 /// `[node]`: the identity, addresses and data directory of this node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct NodeSection {
     /// The trustee.
+    #[serde(deserialize_with = "de::parsed")]
     pub node_id: NodeId,
     /// Its peer id, checked against the rules if it is given.
+    #[serde(default, deserialize_with = "de::optional")]
     pub peer_id: Option<PeerId>,
     /// Where to listen for gRPC.
+    #[serde(deserialize_with = "reader::listen_addr")]
     pub listen_addr: SocketAddr,
     /// The address that this node announces to its peers. The default is the listening address,
     /// if that names a single interface.
+    #[serde(default, deserialize_with = "de::optional")]
     pub advertise_addr: Option<Address>,
     /// Where to serve health and metrics. `None` turns them off.
+    #[serde(deserialize_with = "reader::health_addr")]
     pub health_addr: Option<SocketAddr>,
     /// The directory of the journal. Only one process can use it at a time.
     pub data_dir: PathBuf,
@@ -67,16 +73,27 @@ pub struct NodeSection {
 }
 
 /// Where a trustee's policy is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(transparent)]
 pub struct PolicyFile {
     /// The path.
     pub path: PathBuf,
     /// Whether the configuration names the file, so that the node signs nothing without it.
+    #[serde(skip)]
     pub is_required: bool,
 }
 
-/// `[mtls]`: certificates.
+/// `[keys]`: where the signing keys are.
 #[derive(Clone, Debug)]
+pub struct KeysSection {
+    /// The key that signs votes. `None` if clients sign the votes.
+    pub vote: Option<KeySource>,
+    /// The key that signs all other statements of the node.
+    pub node: KeySource,
+}
+
+/// `[mtls]`: certificates.
+#[derive(Clone, Debug, Deserialize)]
 pub struct MtlsSection {
     /// The cluster CA, which certifies nodes.
     pub ca_cert_path: PathBuf,
@@ -104,9 +121,10 @@ impl MtlsSection {
 }
 
 /// `[network]`: peers and limits.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct NetworkSection {
     /// The addresses of some peers. The node learns the other addresses from them.
+    #[serde(default)]
     pub bootstrap_peers: Vec<PeerAddress>,
     /// Calls per second that one client identity may make.
     pub rate_limit_votes_per_sec: u32,
@@ -120,7 +138,7 @@ pub struct NetworkSection {
 }
 
 /// `[pbft]`: local settings of PBFT. Anything that members must agree on is in the rules.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 pub struct PbftSection {
     /// How long a batch may wait before the primary is replaced.
     pub view_timeout_ms: u64,
@@ -136,14 +154,6 @@ impl Secret {
     /// The text itself.
     pub fn expose(&self) -> &str {
         &self.0
-    }
-}
-
-impl FromStr for Secret {
-    type Err = std::convert::Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(Self(text.to_owned()))
     }
 }
 
@@ -174,17 +184,16 @@ pub struct StorageSection {
 }
 
 /// `[consensus]`: which cluster, checked against its rules document.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct ConsensusSection {
     /// The pinned cluster id.
+    #[serde(deserialize_with = "de::parsed")]
     pub cluster_id: ClusterId,
     /// The file of the rules documents from the genesis on.
     pub rules_path: PathBuf,
-    total_nodes: Option<(u64, SettingLocation)>,
-    threshold: Option<(u64, SettingLocation)>,
-    vote_timeout_secs: Option<(u64, SettingLocation)>,
-    node_id_place: SettingLocation,
-    peer_id_place: SettingLocation,
+    total_nodes: Option<u64>,
+    threshold: Option<u64>,
+    vote_timeout_secs: Option<u64>,
 }
 
 /// The configuration of one node.
@@ -204,6 +213,10 @@ pub struct Config {
     pub consensus: ConsensusSection,
     /// `[chain]`
     pub chain: ChainSection,
+    /// The keys of the embedded ledger.
+    pub ledger: LedgerSettings,
+    /// The keys for payments on Ethereum.
+    pub ethereum: EthereumSettings,
     /// `[logging]`
     pub logging: LogSettings,
     /// `[telemetry]`
@@ -219,8 +232,13 @@ impl Config {
     /// # Errors
     /// The first [`ConfigError`] that applies.
     pub fn load(path: Option<&Path>, flags: &[(String, String)]) -> Result<Self, ConfigError> {
-        let (file, environment) = surroundings(path)?;
-        let file = file.as_ref().map(|(p, t)| (p.as_str(), t.as_str()));
+        let text = path.map(quorate_crypto::file::read_text).transpose()?;
+        let name = path.map(Path::to_string_lossy);
+        let file = name.as_deref().zip(text.as_deref());
+        // Names that are not UTF-8 are none of ours.
+        let environment = std::env::vars_os()
+            .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+            .collect();
         Self::from_parts(file, &environment, flags)
     }
 
@@ -234,7 +252,10 @@ impl Config {
         environment: &BTreeMap<String, String>,
         flags: &[(String, String)],
     ) -> Result<Self, ConfigError> {
-        Reader(settings(file, environment, flags)?).config()
+        let keys: Vec<_> = keys().collect();
+        let mut settings = Settings::merge(&keys, file, environment, flags)?;
+        paths::anchor(Path::new(file.map_or("", |(path, _)| path)), &mut settings);
+        reader::config(settings)
     }
 
     /// Compares the configuration with the rules document in force.
@@ -244,9 +265,9 @@ impl Config {
     /// key that does not apply to the chain of the rules, and [`ConfigError::Missing`] for a
     /// key that this chain needs.
     pub fn check(&self, rules: &Rules) -> Result<(), ConfigError> {
-        let differs = |place: &SettingLocation, key, configured: String, ruled: String| {
+        let differs = |key: &'static str, configured: String, ruled: String| {
             Err(ConfigError::Mismatch {
-                place: place.clone(),
+                place: self.chain.settings.location(key),
                 key,
                 configured,
                 ruled,
@@ -271,20 +292,19 @@ impl Config {
             ),
         ];
         for (configured, key, ruled_thousandths) in numbers {
-            if let Some((number, place)) = configured
+            if let Some(number) = configured
                 && number.saturating_mul(1000) != ruled_thousandths
             {
                 let ruled = match ruled_thousandths % 1000 {
                     0 => (ruled_thousandths / 1000).to_string(),
                     rest => format!("{}.{rest:03}", ruled_thousandths / 1000),
                 };
-                return differs(place, key, number.to_string(), ruled);
+                return differs(key, number.to_string(), ruled);
             }
         }
         let Some(member) = rules.member(&self.node.node_id) else {
             let members: Vec<_> = rules.members().map(|m| m.node_id.as_str()).collect();
             return differs(
-                &consensus.node_id_place,
                 "node.node_id",
                 self.node.node_id.to_string(),
                 format!("the members are {}", members.join(", ")),
@@ -292,12 +312,16 @@ impl Config {
         };
         match self.node.peer_id {
             Some(peer_id) if peer_id != member.peer_id => differs(
-                &consensus.peer_id_place,
                 "node.peer_id",
                 peer_id.to_string(),
                 member.peer_id.to_string(),
             ),
-            _ => self.chain.check(&self.keys, rules),
+            _ => {
+                self.chain.check(rules)?;
+                rules
+                    .safe()
+                    .map_or(Ok(()), |_| self.ethereum.check_complete())
+            }
         }
     }
 }

@@ -1,49 +1,40 @@
 //! Reads the `[notify]` section, which says where notifications about requests are sent.
 
-use quorate_chain::ethereum::{BadEndpoint, Endpoint};
+use quorate_http::{BadEndpoint, Endpoint};
+use quorate_settings::{ConfigError, Settings};
 
-use super::ConfigError;
-use super::reader::Reader;
 use crate::watch::notify::{Format, NotifySection};
 
-impl Reader {
-    /// Returns `None` if no URL is set.
-    pub(super) fn notify(&self) -> Result<Option<NotifySection>, ConfigError> {
-        let format = self.text("notify", "format")?.unwrap_or_default();
-        let Some(url) = self.secret("notify", "url", "url_path")? else {
-            return Ok(None);
-        };
-        let wrong = |key, reason: &str| ConfigError::Value {
-            place: self.place("notify", key),
-            key: format!("notify.{key}"),
-            reason: reason.to_owned(),
-        };
-        let given = match self.text::<String>("notify", "url")? {
-            Some(_) => "url",
-            None => "url_path",
-        };
-        let url = match url.expose().parse::<Endpoint>() {
-            Ok(url) if url.is_private() => url,
-            Ok(_) | Err(BadEndpoint::Plain) => {
-                let reason =
-                    "must give an https:// URL. Plain HTTP is allowed only to this machine";
-                return Err(wrong(given, reason));
-            }
-            Err(_) => return Err(wrong(given, "must give one URL, such as https://host/path")),
-        };
-        let secret_path = self.text("notify", "secret_path")?;
-        if format == Format::Json && secret_path.is_none() {
-            let reason = "needs notify.secret_path, so that the receiver can verify the messages. \
-                 For Slack, set notify.format = \"slack\" instead";
-            return Err(wrong(given, reason));
+/// Returns `None` if no URL is set.
+pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigError> {
+    let format = settings.parse("notify.format")?.unwrap_or_default();
+    let Some(url) = settings.secret("notify.url")? else {
+        return Ok(None);
+    };
+    let wrong = |reason| match settings.is_set("notify.url") {
+        true => settings.invalid("notify.url", reason),
+        false => settings.invalid("notify.url_path", reason),
+    };
+    let url = match url.parse::<Endpoint>() {
+        Ok(url) if url.is_private() => url,
+        Ok(_) | Err(BadEndpoint::Plain) => {
+            let reason = "must give an https:// URL. Plain HTTP is allowed only to this machine";
+            return Err(wrong(reason));
         }
-        Ok(Some(NotifySection {
-            url,
-            secret_path,
-            format,
-            ca_path: self.text("notify", "ca_path")?,
-        }))
+        Err(_) => return Err(wrong("must give one URL, such as https://host/path")),
+    };
+    let secret_path = settings.parse("notify.secret_path")?;
+    if format == Format::Json && secret_path.is_none() {
+        let reason = "needs notify.secret_path, so that the receiver can verify the messages. \
+             For Slack, set notify.format = \"slack\" instead";
+        return Err(wrong(reason));
     }
+    Ok(Some(NotifySection {
+        url,
+        secret_path,
+        format,
+        ca_path: settings.parse("notify.ca_path")?,
+    }))
 }
 
 #[cfg(test)]

@@ -7,74 +7,57 @@
 
 use std::path::Path;
 
+use quorate_settings::Settings;
 use quorate_signer::KeyUri;
 
-use super::SettingLocation;
-use super::source::{Raw, Settings};
+const DATA_DIR: &str = "node.data_dir";
 
-const DATA_DIR: (&str, &str) = ("node", "data_dir");
-
-/// The default of `node.data_dir`.
-pub(super) const DATA: &str = "data";
-
-/// The path of a setting, if it is a relative path and was written in the file.
-fn relative<'a>(key: &str, (raw, place): &'a (Raw, SettingLocation)) -> Option<&'a Path> {
-    let (Raw::Text(text), SettingLocation::File { .. }) = (raw, place) else {
-        return None;
-    };
-    let names_a_path =
-        key.ends_with("_path") || key.ends_with("_dir") || matches!(key, "address_book" | "policy");
-    let is_path = names_a_path && !text.is_empty() && !KeyUri::is_meant(text);
-    Some(Path::new(text)).filter(|path| is_path && path.is_relative())
+fn is_relative_path(name: &str, text: &str) -> bool {
+    let endings = ["_path", "_dir", ".address_book", ".policy"];
+    let is_path = endings.iter().any(|it| name.ends_with(it)) && !KeyUri::is_meant(text);
+    is_path && Path::new(text).is_relative()
 }
 
-/// Makes the relative paths count from the directory of `file`, if that is where they are.
+/// Makes the relative paths count from the directory of `file`, if that is where they are. It also
+/// sets the default of `node.data_dir`, which is one of those paths.
 pub(super) fn anchor(file: &Path, settings: &mut Settings) {
     let dir = file.parent().unwrap_or(Path::new(""));
-    let of_kind = |ending| {
-        let named = settings
-            .iter()
-            .filter(move |((_, key), _)| key.ends_with(ending));
-        named.filter_map(|((_, key), setting)| relative(key, setting))
-    };
-    let has_data_dir =
-        (settings.get(&DATA_DIR)).is_some_and(|(raw, _)| *raw != Raw::Text(String::new()));
+    let mut data_dir = "data".to_owned();
+    let default = (!settings.is_set(DATA_DIR)).then_some((DATA_DIR, &mut data_dir));
+    let mut paths: Vec<_> = settings.texts_of_file().chain(default).collect();
+    paths.retain(|(name, text)| is_relative_path(name, text));
     // Files decide if there are any, because a directory such as /data can exist by chance.
-    let mut paths: Vec<_> = of_kind("_path").collect();
-    if paths.is_empty() {
-        paths.extend(of_kind("_dir").chain((!has_data_dir).then_some(Path::new(DATA))));
-    }
-    if paths.iter().any(|path| path.exists()) || !paths.iter().any(|path| dir.join(path).exists()) {
-        return;
-    }
-    let anchored = |path: &Path| Raw::Text(dir.join(path).display().to_string());
-    for ((_, key), setting) in settings.iter_mut() {
-        if let Some(path) = relative(key, setting) {
-            setting.0 = anchored(path);
+    let has_files = paths.iter().any(|(name, _)| name.ends_with("_path"));
+    let ending = if has_files { "_path" } else { "_dir" };
+    let exist_in = |dir: &Path| {
+        let mut deciding = paths.iter().filter(|(name, _)| name.ends_with(ending));
+        deciding.any(|(_, text)| dir.join(text.as_str()).exists())
+    };
+    if !exist_in(Path::new("")) && exist_in(dir) {
+        for (_, text) in paths {
+            *text = dir.join(text.as_str()).display().to_string();
         }
     }
-    if !has_data_dir {
-        let place = SettingLocation::Missing("node.data_dir".to_owned());
-        settings.insert(DATA_DIR, (anchored(Path::new(DATA)), place));
-    }
+    settings.set_default(DATA_DIR, data_dir);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::keys::KEYS;
 
     /// The node key's path and the data directory that result from a file in `dir`.
-    fn anchored(dir: &Path, lines: &str) -> [Option<Raw>; 2] {
-        let (file, mut settings) = (dir.join("node.toml"), Settings::new());
-        crate::config::source::read_file("node.toml", lines, &mut settings).unwrap();
-        anchor(&file, &mut settings);
-        [("keys", "node_key_path"), DATA_DIR].map(|key| Some(settings.get(&key)?.0.clone()))
+    fn anchored(dir: &Path, lines: &str) -> [Option<String>; 2] {
+        let file = Some(("node.toml", lines));
+        let mut settings = Settings::merge(KEYS, file, &Default::default(), &[]).unwrap();
+        anchor(&dir.join("node.toml"), &mut settings);
+        ["keys.node_key_path", DATA_DIR].map(|name| settings.parse(name).unwrap())
     }
 
     #[test]
     fn all_relative_paths_move_together_or_none_does() {
         let dir = tempfile::tempdir().unwrap();
-        let text = |path: &str| Some(Raw::Text(path.to_owned()));
+        let text = |path: &str| Some(path.to_owned());
         let beside = |name: &str| text(&dir.path().join(name).display().to_string());
         for name in ["node.key", "Cargo.toml"] {
             std::fs::write(dir.path().join(name), "").unwrap();
@@ -84,14 +67,14 @@ mod tests {
         };
         assert_eq!(with("node.key", ""), [beside("node.key"), beside("data")]);
         // Tests run in the crate's directory, which has `Cargo.toml` and `src`.
-        assert_eq!(with("Cargo.toml", ""), [text("Cargo.toml"), None]);
+        assert_eq!(with("Cargo.toml", ""), [text("Cargo.toml"), text("data")]);
         assert_eq!(
             with("node.key", "node.data_dir = 'src'"),
             [beside("node.key"), beside("src")]
         );
-        assert_eq!(with("missing.key", ""), [text("missing.key"), None]);
+        assert_eq!(with("missing.key", ""), [text("missing.key"), text("data")]);
         // A journal beside the file is not abandoned for an empty directory.
-        assert_eq!(with("/node.key", ""), [text("/node.key"), None]);
+        assert_eq!(with("/node.key", ""), [text("/node.key"), text("data")]);
         std::fs::create_dir(dir.path().join("data")).unwrap();
         assert_eq!(with("/node.key", ""), [text("/node.key"), beside("data")]);
     }

@@ -2,16 +2,19 @@
 //! share of transactions is traced.
 
 use quorate_protocol::{NodeId, Rules};
-use quorate_telemetry::{Exporter, Pace, Resource};
+use quorate_settings::de;
+use quorate_telemetry::{Exporter, Pace, Resource, otlp};
+use serde::{Deserialize, Deserializer};
 use tonic::transport::Endpoint;
 
 use crate::watch::alerts::Webhook;
 use crate::watch::traces::Settings;
 
 /// `[telemetry]`: where traces go, and how many of them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct TelemetrySection {
     /// The collector (OTLP over gRPC). Without one, no traces are exported.
+    #[serde(default, deserialize_with = "collector")]
     pub otlp_endpoint: Option<Endpoint>,
     /// The share of transactions whose traces are exported, from 0 to 1. Aborted transactions
     /// and those with misbehaviour are always exported.
@@ -20,9 +23,15 @@ pub struct TelemetrySection {
     /// always shown.
     pub trace_values: bool,
     /// Where alerts are sent at once.
+    #[serde(default, deserialize_with = "de::optional")]
     pub alert_webhook: Option<Webhook>,
     /// The timing of the exporter. It cannot be configured.
+    #[serde(skip)]
     pub pace: Pace,
+}
+
+fn collector<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Endpoint>, D::Error> {
+    de::checked(from, otlp::endpoint).map(Some)
 }
 
 impl Default for TelemetrySection {

@@ -2,7 +2,6 @@
 
 use quorate_telemetry::Format;
 
-use super::source::{KEYS, SECRETS};
 use super::*;
 
 fn parse(text: &str) -> Result<Config, ConfigError> {
@@ -26,10 +25,7 @@ fn stands_for_another(key: &str) -> bool {
     if key.ends_with("signer_url") || key.ends_with("_uri") || key == "wallet" {
         return true;
     }
-    let secrets = SECRETS.iter().map(|(_, secret)| secret);
-    secrets
-        .into_iter()
-        .any(|secret| key.strip_suffix("_path") == Some(secret))
+    keys().any(|it| it.is_secret && key.strip_suffix("_path") == Some(it.field()))
 }
 
 /// The default file with every commented key made a real one.
@@ -37,7 +33,7 @@ fn all_keys_set() -> String {
     let is_key = |line: &str| {
         line.strip_prefix("# ")
             .and_then(|rest| rest.split_once(" = "))
-            .is_some_and(|(key, _)| KEYS.iter().any(|k| k.1 == key) && !stands_for_another(key))
+            .is_some_and(|(key, _)| keys().any(|k| k.field() == key) && !stands_for_another(key))
     };
     DEFAULT_TOML
         .lines()
@@ -49,7 +45,7 @@ fn all_keys_set() -> String {
 #[test]
 fn the_default_file_names_every_key_and_shows_the_defaults() {
     let text = all_keys_set();
-    for (section, key, _, short) in KEYS {
+    for (section, key, short) in keys().map(|k| (k.section(), k.field(), k.short_variable)) {
         let after = text.split(&format!("[{section}]\n")).nth(1).unwrap();
         let body = after.split("\n[").next().unwrap();
         assert!(
@@ -65,7 +61,7 @@ fn the_default_file_names_every_key_and_shows_the_defaults() {
     assert_eq!(set.node.listen_addr, unset.node.listen_addr);
     assert_eq!(set.node.data_dir, unset.node.data_dir);
     assert_eq!(set.logging, unset.logging);
-    assert!(set.chain.submit && set.chain.key_path.is_some());
+    assert!(set.chain.submit && set.ledger.key_path.is_some());
     assert!(
         !unset.chain.submit,
         "without a key nothing can be submitted"
@@ -333,9 +329,10 @@ fn a_secret_comes_by_file_or_environment_and_never_by_a_flag() {
     let open = failure(with_environment(&[(variable, named)]));
     assert!(open.contains("chmod"), "{open}");
 
-    for (section, key) in SECRETS {
+    for secret in keys().filter(|key| key.is_secret) {
+        let (section, key) = (secret.section(), secret.field());
         let sister = format!("{key}_path");
-        assert!(KEYS.iter().any(|k| k.0 == *section && k.1 == sister));
+        assert!(keys().any(|k| k.section() == section && k.field() == sister));
         let flags = [(format!("{section}.{key}"), "s3cret".to_owned())];
         let refused = Config::from_parts(Some(("n", DEFAULT_TOML)), &BTreeMap::new(), &flags);
         let refused = failure(refused);
@@ -461,13 +458,13 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
         ("QUORATE_KEYS_CHAIN_PASSWORD_PATH", "chain.pass"),
     ]);
     let config = config.unwrap();
-    let chain = &config.chain;
+    let chain = &config.ethereum;
     let hosts: Vec<_> = chain.endpoints.iter().map(|e| e.to_string()).collect();
     assert_eq!(hosts, ["rpc.example", "127.0.0.1:8545"]);
     assert_eq!(chain.ca_path.as_deref(), Some(Path::new("rpc-ca.crt")));
-    assert_eq!((chain.submit, chain.max_fee_gwei), (true, 30));
+    assert_eq!((config.chain.submit, chain.max_fee_gwei), (true, 30));
     assert_eq!(
-        (chain.requests.max_per_day, chain.requests.idle_per_day),
+        (chain.requests().max_per_day, chain.requests().idle_per_day),
         (Some(30_000), 2_000)
     );
     assert_eq!(chain.explorer_url.as_deref(), Some("https://basescan.org"));
@@ -482,7 +479,7 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
         password: Some(format!("{name}.pass").into()),
     };
     assert_eq!(chain.wallet, Some(keystore("gas")));
-    assert_eq!(config.keys.chain, Some(keystore("chain")));
+    assert_eq!(chain.chain_key, Some(keystore("chain")));
     assert!(!format!("{config:?}").contains("S3CRET"));
 
     for (text, why) in [
@@ -514,8 +511,8 @@ fn two_ways_to_say_the_same_are_one_too_many() {
         ("QUORATE_CHAIN_WALLET", address),
     ]);
     let signers = signers.unwrap();
-    assert!(signers.keys.chain.is_some() && signers.chain.submit);
-    let wallet = signers.chain.wallet_address.unwrap();
+    assert!(signers.ethereum.chain_key.is_some() && signers.chain.submit);
+    let wallet = signers.ethereum.wallet_address.unwrap();
     assert_eq!(wallet.to_string(), address);
     for (pairs, why) in [
         (
@@ -655,7 +652,7 @@ fn values_are_read_as_people_write_them() {
         )
     };
     let config = with("[consensus]", "threshold = \"4\"").unwrap();
-    assert_eq!(config.consensus.threshold.map(|(t, _)| t), Some(4));
+    assert_eq!(config.consensus.threshold, Some(4));
     assert!(with("[storage]", "coordinator = \"EMBEDDED\"").is_ok());
     for (text, address) in [
         (":9001", "0.0.0.0:9001"),

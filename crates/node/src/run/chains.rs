@@ -41,7 +41,7 @@ pub(crate) fn open_chain(
 /// # Errors
 /// [`StartError`] if the ledger or its key is unusable.
 pub fn open_ledger(config: &Config, rules: &Rules) -> Result<Ledger, StartError> {
-    let key = config.chain.key_path.as_deref();
+    let key = config.ledger.key_path.as_deref();
     let key = key.filter(|_| config.chain.submit).map(ChainKey::read);
     let options = LedgerOptions::for_target(rules.chain(), key.transpose()?);
     Ok(Ledger::open(ledger(config), options)?)
@@ -78,13 +78,13 @@ fn looks(config: &Config, rules: &Arc<Rules>) -> ethereum::Options {
     ethereum::Options {
         rules: rules.clone(),
         node_id: config.node.node_id.clone(),
-        endpoints: config.chain.endpoints.clone(),
-        ca_path: config.chain.ca_path.clone(),
+        endpoints: config.ethereum.endpoints.clone(),
+        ca_path: config.ethereum.ca_path.clone(),
         data_dir: None,
         approver: None,
         wallet: None,
-        max_fee_gwei: config.chain.max_fee_gwei,
-        requests: config.chain.requests,
+        max_fee_gwei: config.ethereum.max_fee_gwei,
+        requests: config.ethereum.requests(),
     }
 }
 

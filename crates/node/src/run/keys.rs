@@ -22,7 +22,7 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
     let keys = Keys {
         vote: sources.vote.as_ref().map(vote).transpose()?,
         node: sources.node.statement_key(&member.node_key, state)?,
-        chain: sources.chain.as_ref().map(chain).transpose()?,
+        chain: config.ethereum.chain_key.as_ref().map(chain).transpose()?,
         wallet: if config.chain.submit {
             open_wallet(config)?
         } else {
@@ -34,9 +34,10 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
 }
 
 pub(crate) fn open_wallet(config: &Config) -> Result<Option<AccountKey>, StartError> {
-    let open =
-        |source: &KeySource| source.account_key(config.chain.wallet_address, &config.node.data_dir);
-    Ok(config.chain.wallet.as_ref().map(open).transpose()?)
+    let open = |source: &KeySource| {
+        source.account_key(config.ethereum.wallet_address, &config.node.data_dir)
+    };
+    Ok(config.ethereum.wallet.as_ref().map(open).transpose()?)
 }
 
 /// Checks that these are the keys that the rules name for this trustee.

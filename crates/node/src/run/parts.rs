@@ -268,7 +268,7 @@ impl Parts {
             verifier,
             telemetry: config.telemetry.clone(),
             webhook: open_webhook(config)?,
-            explorer_url: config.chain.explorer_url.clone(),
+            explorer_url: config.ethereum.explorer_url.clone(),
             log: None,
             faults: Faults::default(),
         })

@@ -40,8 +40,13 @@ fn certificates(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
 }
 
 fn chain(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
-    let chain = &config.chain;
-    if let Some(path) = chain.key_path.as_ref().filter(|_| chain.submit) {
+    let chain = &config.ethereum;
+    if let Some(path) = config
+        .ledger
+        .key_path
+        .as_ref()
+        .filter(|_| config.chain.submit)
+    {
         ChainKey::read(path)?;
     }
     if rules.safe().is_none() {

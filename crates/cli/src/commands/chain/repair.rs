@@ -274,7 +274,7 @@ async fn owner_key(
     let address = known
         .member(&config.node.node_id)
         .and_then(|it| it.chain_address);
-    let key = match (&config.keys.chain, address) {
+    let key = match (&config.ethereum.chain_key, address) {
         (None, _) => Ok(None),
         (Some(source), None) => source.find_account_key(None).await.map(Some),
         (Some(source), _) => source.account_key(address, &config.node.data_dir).map(Some),

@@ -15,7 +15,6 @@ use toml::Spanned;
 use super::rules::is_name;
 use super::values::{duration_ms, mask, parameter};
 use super::{Any, Read, Reader, Text, wrong};
-use crate::config::lists;
 use crate::policy::callback::Callback;
 use crate::policy::watcher::{Mapping, Watcher};
 use crate::watch::notify::{Format, NotifySection, Webhook};
@@ -71,14 +70,16 @@ impl Reader<'_> {
     fn endpoints(&mut self, table: &WatcherTable) -> Read<Vec<Endpoint>> {
         let at = &table.endpoints_path;
         let text = read_secret_text(&self.path(at)).or_else(|error| wrong(at, error))?;
-        let urls = (1..).zip(lists::endpoints(&text)).map(|(number, url)| {
-            url.parse().or_else(|why| {
-                wrong(
-                    at,
-                    format!("entry number {number} of that file is not valid: {why}"),
-                )
-            })
-        });
+        let urls = (1..)
+            .zip(quorate_settings::lists::endpoints(&text))
+            .map(|(number, url)| {
+                url.parse().or_else(|why| {
+                    wrong(
+                        at,
+                        format!("entry number {number} of that file is not valid: {why}"),
+                    )
+                })
+            });
         let endpoints: Vec<Endpoint> = urls.collect::<Read<_>>()?;
         let hosts: BTreeSet<_> = endpoints
             .iter()

@@ -6,13 +6,13 @@ fn is_separator(c: char) -> bool {
 }
 
 /// Splits a list whose items contain no separator, such as peers or the members of etcd.
-pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(is_separator).filter(|item| !item.is_empty())
 }
 
-/// Splits a list of Ethereum endpoints. A URL may contain commas and may be followed by a header,
+/// Splits a list of HTTP endpoints. A URL may contain commas and may be followed by a header,
 /// so within a line an item ends only where the next URL begins. `#` starts a comment.
-pub(crate) fn endpoints(text: &str) -> Vec<&str> {
+pub fn endpoints(text: &str) -> Vec<&str> {
     let is_edge = |c| is_separator(c) || c == '"' || c == '\'';
     let mut items = Vec::new();
     for line in text.split(['\r', '\n']) {

@@ -1,8 +1,9 @@
 //! Configuration errors. Each one names where the faulty setting is and what to write
 //! instead.
 
-use super::SettingLocation;
 use quorate_crypto::FileError;
+
+use crate::{Key, SettingLocation};
 
 /// Why the configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -74,4 +75,16 @@ pub enum ConfigError {
         /// What the rules say.
         ruled: String,
     },
+}
+
+impl ConfigError {
+    /// The error for the required key `name`, which is written as `section.key`.
+    pub fn missing(name: &'static str) -> Self {
+        let key = Key::text(name);
+        Self::Missing {
+            section: key.section(),
+            key: key.field(),
+            variable: key.variable(),
+        }
+    }
 }
