@@ -3,11 +3,12 @@
 //!
 //! Each archive `stores/COMMIT-KIND.tar.gz` holds five trustees in `cluster/`, and what that commit
 //! answered in `expected/`. Its keys are for tests only. In text files, `@DIR@` stands for the
-//! directory `cluster/`. d9aad8f wrote format 1, and 8165bff wrote format 2.
+//! directory `cluster/`. d9aad8f wrote format 1, 8165bff format 2, and e773596 format 3.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::UNIX_EPOCH;
 
 use quorate_testkit::servers::etcd::EtcdOptions;
 use quorate_testkit::servers::{Durability, Etcd, Postgres, free_port};
@@ -45,7 +46,22 @@ fn etcd_and_postgresql_of_format_2() {
 }
 
 #[test]
-fn every_flag_key_and_metric_of_8165bff_still_exists() {
+fn embedded_stores_of_format_3() {
+    answers_as_then(&unpack("e773596-embedded.tar.gz"), &[]);
+}
+
+#[test]
+fn pbft_stores_of_format_3() {
+    answers_as_then(&unpack("e773596-pbft.tar.gz"), &[]);
+}
+
+#[test]
+fn etcd_and_postgresql_of_format_3() {
+    on_servers("e773596-cluster.tar.gz");
+}
+
+#[test]
+fn every_released_flag_key_and_metric_still_exists() {
     let surface = run(&Home::new(), "surface");
     let mut flags = Vec::new();
     for command in surface["commands"].as_array().expect("commands") {
@@ -69,7 +85,11 @@ fn every_flag_key_and_metric_of_8165bff_still_exists() {
         .collect();
     // Another test keeps this page equal to the list of metrics.
     let metrics = include_str!("../../../../docs/reference/metrics.md");
-    for line in include_str!("stores/8165bff-surface.txt").lines() {
+    let released = [
+        include_str!("stores/8165bff-surface.txt"),
+        include_str!("stores/e773596-surface.txt"),
+    ];
+    for line in released.into_iter().flat_map(str::lines) {
         let exists = match line.split_once(' ').expect("a kind") {
             ("key", key) => keys.iter().any(|it| it == key),
             ("metric", metric) => metrics.contains(metric),
@@ -96,7 +116,7 @@ fn on_servers(archive: &str) {
         made.expect("a superuser may");
     }
     database.load(&dir.join("audit.sql")).expect("it is whole");
-    // One dump was made with its roles' privileges, and the other without.
+    // One dump was made with its roles' privileges, and the others without.
     let dump = std::fs::read_to_string(dir.join("audit.sql")).expect("a file");
     let url = match dump.contains("GRANT") {
         true => database.url_as("quorate_node"),
@@ -220,6 +240,20 @@ fn compare(home: &Home, file: &Path) {
             }
         }
         "rules" => is_within(&then[0], &run(home, "rules show"), name),
+        // The export reads the audit record, which a node may still be opening.
+        "export" => is_within(&then[0], &home.vote(&["export", "--json"]).json(), name),
+        "inbox" => {
+            let today = run(home, "inbox --all");
+            let today = today["payments"].as_array().expect("a list");
+            let now_ms = UNIX_EPOCH.elapsed().expect("a time").as_millis() as u64;
+            for open in then[0]["payments"].as_array().expect("a list") {
+                // Once a request has expired, only the stored events still show it.
+                if open["request"]["expires_ms"].as_u64().expect("a time") > now_ms {
+                    let found = today.iter().find(|it| it["tx_id"] == open["tx_id"]);
+                    is_within(open, found.expect("an open request"), name);
+                }
+            }
+        }
         // The newest come first, and trustees have been marked as silent since.
         "violations" => {
             let oldest_first = |all: &Value| {
