@@ -9,7 +9,7 @@ use quorate_protocol::evm::{ChainAddress, abi};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Profile};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Common, ETHER};
+use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
 use crate::common::chain::Chain;
 use crate::common::{Dev, Home, run, until, until_status};
 use crate::policy::{data_dir, until_policy};
@@ -66,7 +66,7 @@ pub(super) fn id(hash: &str) -> String {
     format!("evm:900:{hash}:0")
 }
 
-fn configure(dir: &Path, endpoints: [String; 2]) {
+pub(super) fn configure(dir: &Path, endpoints: [String; 2], policy: &str) {
     file::create_private_dir(dir).expect("a directory");
     file::write_new(
         &dir.join("source-endpoints"),
@@ -74,7 +74,7 @@ fn configure(dir: &Path, endpoints: [String; 2]) {
         file::SECRET,
     )
     .expect("a file");
-    std::fs::write(dir.join("policy.toml"), POLICY).expect("a file");
+    std::fs::write(dir.join("policy.toml"), policy).expect("a file");
 }
 
 #[test]
@@ -97,24 +97,14 @@ fn the_example_pays_a_deposit_with_one_command() {
 #[test]
 fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill_9() {
     let (home, source) = (&Home::new(), &source(&[]));
-    let blocks = Blocks::Every(Duration::from_millis(500));
-    let target = Anvil::start(&AnvilOptions {
-        blocks,
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
-    let common = Common {
-        endpoint: target.endpoint(),
-        chain_id: 31337,
-        storage: "coordinator = \"pbft\"".into(),
-        fund: &|to, wei| target.set_balance(to, wei),
-    };
-    let cluster = Cluster::set_up(home, &common);
+    let target = start_anvil(Duration::from_millis(500));
+    let cluster = Cluster::on_anvil(home, &target, target.endpoint(), PBFT);
     let endpoints = NAMES.map(|_| [(); 2].map(|()| Misbehaving::before(source)));
     for (name, own) in NAMES.iter().zip(&endpoints) {
         configure(
             &home.path().join(name).join("data"),
             own.each_ref().map(Misbehaving::endpoint),
+            POLICY,
         );
     }
     endpoints[4][0].set(|it| it.profile.log_range = Profile::QUICKNODE.log_range);
@@ -166,11 +156,12 @@ fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill
     source.mine(30);
     confirmed(&first);
     all_have_read();
-    assert!(
-        cluster.trustees[4]
-            .get("/metrics")
+    until("the alert", || {
+        let metrics = cluster.trustees[4].get("/metrics");
+        metrics
             .contains(r#"{alert="event_unpaid"} 1"#)
-    );
+            .then_some(())
+    });
 
     // Only erin finds the next deposit. A thief claims it too, and the others check its receipt.
     endpoints[..4]
@@ -281,7 +272,11 @@ fn a_watcher_catches_up_on_100_000_blocks_and_pays_1_000_events_of_one_block() {
     });
     let has_read = |it: &Value| it["programs"][0]["block"] == source.height("finalized");
     let began = Instant::now();
-    configure(&data_dir(&dev), [provider.endpoint(), source.endpoint()]);
+    configure(
+        &data_dir(&dev),
+        [provider.endpoint(), source.endpoint()],
+        POLICY,
+    );
     until_policy(home, "node1", has_read);
     println!(
         "100,000 blocks took {:.0?} and {} requests",

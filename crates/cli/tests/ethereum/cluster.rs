@@ -6,9 +6,12 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::Duration;
 
 use quorate_protocol::evm::ChainAddress;
-use quorate_testkit::servers::{free_listener, free_port, stop_listening};
+use quorate_testkit::servers::{
+    Anvil, AnvilOptions, Blocks, free_listener, free_port, stop_listening,
+};
 use serde_json::Value;
 
 pub(super) use crate::common::run;
@@ -18,6 +21,18 @@ use crate::common::{Home, Running, until};
 const NAMES: [&str; 6] = ["alice", "bob", "carol", "dave", "erin", "frank"];
 
 pub(super) const ETHER: u128 = 1_000_000_000_000_000_000;
+
+/// The line of `[storage]` for a cluster that needs no server.
+pub(super) const PBFT: &str = "coordinator = \"pbft\"";
+
+/// Starts a chain on which a block is final two blocks later.
+pub(super) fn start_anvil(block_time: Duration) -> Anvil {
+    Anvil::start(&AnvilOptions {
+        blocks: Blocks::Every(block_time),
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    })
+}
 
 /// What all trustees use.
 pub(super) struct Common<'a> {
@@ -160,6 +175,17 @@ impl<'a> Cluster<'a> {
             (check.code == 0).then_some(())
         });
         cluster
+    }
+
+    /// Sets up trustees that pay on `anvil`, which they reach at `endpoint`.
+    pub(super) fn on_anvil(home: &'a Home, anvil: &Anvil, endpoint: String, storage: &str) -> Self {
+        let common = Common {
+            endpoint,
+            chain_id: 31337,
+            storage: storage.to_owned(),
+            fund: &|to, wei| anvil.set_balance(to, wei),
+        };
+        Self::set_up(home, &common)
     }
 
     /// Sets up trustees that pay on the embedded ledger `shared/ledger.db`. The `flags` are those of

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use quorate_crypto::file;
 use quorate_protocol::evm::{Amount, Call, ChainAddress, abi};
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving};
+use quorate_testkit::servers::Misbehaving;
 
-use super::cluster::{Cluster, Common, ETHER};
+use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
 use crate::common::{Dev, Home, run, until, until_status};
 use crate::policy::{install, until_policy};
 use crate::requests::until_requests_work;
@@ -28,19 +28,9 @@ fn payee(number: u8) -> ChainAddress {
 #[test]
 fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     let home = &Home::new();
-    let chain = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_millis(250)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let chain = start_anvil(Duration::from_millis(250));
     let endpoint = Misbehaving::before(&chain);
-    let common = Common {
-        endpoint: endpoint.endpoint(),
-        chain_id: 31337,
-        storage: "coordinator = \"pbft\"".into(),
-        fund: &|to, wei| chain.set_balance(to, wei),
-    };
-    let cluster = Cluster::set_up(home, &common);
+    let cluster = Cluster::on_anvil(home, &chain, endpoint.endpoint(), PBFT);
     let rules = &POLICY[POLICY.find("[[limit]]").expect("a limit")..];
     let policy = rules
         .replace("\"watcher:deposits\", ", "")
@@ -120,16 +110,16 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
             .contains("large waits for money")
             .then_some(())
     });
-    assert!(
-        alice
-            .get("/metrics")
+    until("the metric", || {
+        let metrics = alice.get("/metrics");
+        metrics
             .contains("quorate_requests_unfunded 2")
-    );
-    let said = doctor();
-    assert!(
-        said.contains("waits_for_money") && said.contains("request --again reverts"),
-        "{said}"
-    );
+            .then_some(())
+    });
+    until("the advice", || {
+        let said = doctor();
+        (said.contains("waits_for_money") && said.contains("request --again reverts")).then_some(())
+    });
     let said = home.run(&["status", "large", "--node", "alice"]).stdout;
     assert_eq!(said.matches("waits for money").count(), 1, "{said}");
     let unknown = home.run(&["request", "--again", "nope", "--node", "alice"]);
@@ -152,6 +142,8 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     let repeat_is = |status: &str| format!("reverts.2`, which is the same payment and is {status}");
     assert!(doctor().contains(&repeat_is("OPEN")));
     approve("reverts.2", &NAMES[..3]);
+    is("alice", "large", "CONFIRMED");
+    is("alice", "reverts.2", "CONFIRMED");
     until_policy(home, "alice", |it| it["limits"][0]["paid"] == "10");
     assert_eq!(run(home, again)["already_paid"], 1);
     assert!(

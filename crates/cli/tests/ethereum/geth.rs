@@ -139,7 +139,7 @@ fn two_hundred_invoices() {
 #[test]
 #[ignore = "needs the program of an earlier commit: make upgrade-test"]
 fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
-    let old = std::env::var("OLD_QUORATE").expect("OLD_QUORATE names the old program");
+    let old = super::rolling::OLD.program();
     let (geth, home) = (Geth::start(Fork::Amsterdam, 1), Home::new());
     let database = Postgres::shared().database();
     let cluster = cluster(&home, &geth, &database);

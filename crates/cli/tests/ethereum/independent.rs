@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
+use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
-use super::cluster::ETHER;
+use super::cluster::{ETHER, start_anvil};
 use super::hosts::{Host, lower_the_threshold, set_up, start, until_state};
 use crate::common::{Running, signal, until};
 
@@ -14,11 +14,7 @@ const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
 fn trustees_with_only_their_own_files_can_run_every_joint_command() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(Duration::from_secs(1));
     let hosts = set_up(Some(&anvil));
     let nodes = start(&hosts);
     pay_and_find_the_missing_vote(&hosts);

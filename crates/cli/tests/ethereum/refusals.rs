@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Complaint, Misbehaving, Sending};
+use quorate_testkit::servers::{Complaint, Misbehaving, Sending};
 use serde_json::json;
 
-use super::cluster::{Cluster, Common, run};
+use super::cluster::{Cluster, run, start_anvil};
 use crate::common::{Home, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
@@ -15,19 +15,14 @@ const WORDS: &str = "sending is not in your plan";
 
 #[test]
 fn an_endpoints_refusal_is_shown_wherever_people_look_until_it_ends() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(Duration::from_secs(1));
     let (endpoint, home) = (Misbehaving::before(&anvil), Home::new());
-    let common = Common {
-        endpoint: endpoint.endpoint(),
-        chain_id: 31337,
-        storage: format!("embedded_dir = {:?}", home.path().join("shared")),
-        fund: &|to, wei| anvil.set_balance(to, wei),
-    };
-    let cluster = Cluster::set_up(&home, &common);
+    let cluster = Cluster::on_anvil(
+        &home,
+        &anvil,
+        endpoint.endpoint(),
+        &format!("embedded_dir = {:?}", home.path().join("shared")),
+    );
     let explorer = ["--set", "chain.explorer_url=https://explorer.example/"];
     let start =
         |it: &super::cluster::Trustee<'_>| it.start_with(env!("CARGO_BIN_EXE_quorate"), &explorer);

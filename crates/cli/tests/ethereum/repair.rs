@@ -6,10 +6,10 @@ use quorate_chain::{Chain as _, ChainKey, Ledger, LedgerOptions};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_protocol::evm::contracts::COURIER;
 use quorate_protocol::evm::{Mark, abi};
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
+use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Common, ETHER, run};
+use super::cluster::{Cluster, ETHER, run, start_anvil};
 use crate::common::{Home, Run, change_rules, paid_once, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
@@ -18,18 +18,13 @@ const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 const SHRINK: [&str; 4] = ["--remove", "alice,bob,carol", "--threshold", "2"];
 
 fn on_anvil(home: &Home) -> (Anvil, Cluster<'_>) {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
-    let common = Common {
-        endpoint: anvil.endpoint(),
-        chain_id: 31337,
-        storage: format!("embedded_dir = {:?}", home.path().join("shared")),
-        fund: &|to, wei| anvil.set_balance(to, wei),
-    };
-    let cluster = Cluster::set_up(home, &common);
+    let anvil = start_anvil(Duration::from_secs(1));
+    let cluster = Cluster::on_anvil(
+        home,
+        &anvil,
+        anvil.endpoint(),
+        &format!("embedded_dir = {:?}", home.path().join("shared")),
+    );
     (anvil, cluster)
 }
 

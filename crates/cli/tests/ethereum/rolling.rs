@@ -1,53 +1,167 @@
-//! Upgrades a cluster of an earlier version one node at a time, while it pays invoices.
-//! `make upgrade-test` builds that version from git and runs these tests.
+//! Upgrades clusters of two earlier releases one node at a time, while they pay invoices.
+//! `make upgrade-test` builds those releases from git and runs these tests.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use quorate_engine::PROTOCOL_VERSION;
 use quorate_protocol::evm::ChainAddress;
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Etcd, Postgres};
+use quorate_testkit::servers::{Etcd, Misbehaving, Postgres};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Common, Trustee, run};
+use super::bridge;
+use super::cluster::{Cluster, ETHER, PBFT, Trustee, run, start_anvil};
 use crate::common::{Home, Running, paid_once, until, until_audited, until_status};
+use crate::policy::until_policy;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 
-const PBFT: &str = "coordinator = \"pbft\"";
+/// An earlier release: the variable that names its program, and its newest protocol version.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Release {
+    variable: &'static str,
+    protocol: u32,
+}
+
+/// Commit 8165bff.
+pub(super) const OLD: Release = Release {
+    variable: "OLD_QUORATE",
+    protocol: 3,
+};
+
+/// Commit e773596.
+pub(super) const LAST: Release = Release {
+    variable: "LAST_QUORATE",
+    protocol: 8,
+};
+
+impl Release {
+    pub(super) fn program(self) -> String {
+        std::env::var(self.variable).expect(self.variable)
+    }
+}
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    roll_on_ethereum(&in_etcd());
+    for release in [OLD, LAST] {
+        roll_on_ethereum(release, &in_etcd());
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    roll_on_ethereum(PBFT);
+    for release in [OLD, LAST] {
+        roll_on_ethereum(release, PBFT);
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
-    roll_on_the_ledger(&in_etcd());
+    for release in [OLD, LAST] {
+        roll_on_the_ledger(release, &in_etcd());
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_the_ledger_has_each_ballot_once_after_the_upgrade() {
-    roll_on_the_ledger(PBFT);
+    for release in [OLD, LAST] {
+        roll_on_the_ledger(release, PBFT);
+    }
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn a_request_a_pause_a_limit_and_a_cursor_are_the_same_after_the_upgrade() {
+    let (home, source) = (&Home::new(), &bridge::source(&[]));
+    let anvil = start_anvil(Duration::from_secs(1));
+    let cluster = Cluster::on_anvil(home, &anvil, anvil.endpoint(), PBFT);
+    let endpoints = [(); 2].map(|()| Misbehaving::before(source));
+    let set_down = |down| endpoints.iter().for_each(|it| it.set(|it| it.down = down));
+    let policy = bridge::POLICY.replace("\"ann\"", "\"app\"");
+    let mut nodes = Vec::new();
+    for member in &cluster.trustees[..5] {
+        let urls = endpoints.each_ref().map(Misbehaving::endpoint);
+        bridge::configure(&home.path().join(member.name).join("data"), urls, &policy);
+        nodes.push(member.start_with(&LAST.program(), &[]));
+    }
+    for name in NAMES {
+        until_info(home, name, |it| it["protocol"] == LAST.protocol);
+    }
+    let act = |words: &str| home.vote(&words.split(' ').collect::<Vec<_>>());
+    let deposit = |to| {
+        bridge::deposit(source, to, ETHER);
+        source.mine(3);
+    };
+
+    // The old nodes pay one deposit. A request then lacks one approval, and erin pauses.
+    deposit(1);
+    let cursor = source.height("finalized");
+    let has_one_deposit = |it: &Value| {
+        let limit = &it["limits"][0];
+        limit["paid"] == "1" && limit["left"] == "49" && it["programs"][0]["block"] == cursor
+    };
+    for name in NAMES {
+        until_policy(home, name, has_one_deposit);
+    }
+    let to = bridge::payee(3);
+    act(&format!(
+        "request rent --pay {to} --amount 2ETH --memo March --yes --node alice"
+    ));
+    for (name, answer) in [
+        ("alice", "approve rent --yes"),
+        ("bob", "approve rent --yes"),
+        ("dave", "decline rent --reason unknown"),
+    ] {
+        until_status(home, name, "rent", |it| {
+            it["requests"][0]["status"] == "OPEN"
+        });
+        act(&format!("{answer} --node {name}"));
+    }
+    let request = |status: &Value| status["requests"][0]["request"].clone();
+    let open = request(&until_status(home, "dave", "rent", |it| {
+        let it = request(it);
+        it["approved_by"] == json!(["alice", "bob"]) && it["declines"][0]["node_id"] == "dave"
+    }));
+    act("pause --reason theft --node erin");
+
+    // While the source chain is unreachable, only its stored cursor can tell a node the block.
+    set_down(true);
+    deposit(2);
+    for (at, name) in NAMES.into_iter().enumerate() {
+        let before = until_policy(home, name, has_one_deposit);
+        drop(nodes.remove(at));
+        nodes.insert(at, cluster.trustees[at].start());
+        let after = until_policy(home, name, has_one_deposit);
+        for field in ["paused", "limits", "fingerprint"] {
+            assert_eq!(after[field], before[field], "{field} at {name}");
+        }
+        until_status(home, name, "rent", |it| request(it) == open);
+        names_the_old_members(home, LAST, name, &NAMES[at + 1..]);
+    }
+    let refused = home.run(&["approve", "rent", "--yes", "--node", "erin", "--json"]);
+    assert_eq!(refused.expect(1).error()["reason"], "PAUSED");
+
+    // The watchers go on from their cursors, and the approvals of the old nodes still count.
+    set_down(false);
+    until_policy(home, "alice", |it| it["limits"][0]["paid"] == "2");
+    act("resume --node erin");
+    act("approve rent --yes --node erin");
+    for name in NAMES {
+        until_policy(home, name, |it| it["limits"][0]["paid"] == "4");
+    }
+    let paid = [1, 2, 3].map(|to| anvil.balance(bridge::payee(to)));
+    assert_eq!(paid, [ETHER, ETHER, 2 * ETHER]);
 }
 
 fn in_etcd() -> String {
     let etcd = Etcd::shared();
     let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
     format!("coordinator = \"etcd\"\netcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}")
-}
-
-fn old_program() -> String {
-    std::env::var("OLD_QUORATE").expect("OLD_QUORATE names the old program")
 }
 
 fn invoice(number: u64) -> String {
@@ -93,21 +207,16 @@ fn confirm(home: &Home, number: u64, nodes: &[&str]) {
     });
 }
 
-fn roll_on_ethereum(store: &str) {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+fn roll_on_ethereum(release: Release, store: &str) {
+    let anvil = start_anvil(Duration::from_secs(1));
     let (home, database) = (Home::new(), Postgres::shared().database());
-    let common = Common {
-        endpoint: anvil.endpoint(),
-        chain_id: 31337,
-        storage: format!("{store}\npostgres_url = {:?}", database.url()),
-        fund: &|to, wei| anvil.set_balance(to, wei),
-    };
-    let cluster = Cluster::set_up(&home, &common);
-    let (_nodes, voted) = roll(&home, &cluster, 1, |number| vote(&home, number));
+    let cluster = Cluster::on_anvil(
+        &home,
+        &anvil,
+        anvil.endpoint(),
+        &format!("{store}\npostgres_url = {:?}", database.url()),
+    );
+    let (_nodes, voted) = roll(&home, release, &cluster, 1, |number| vote(&home, number));
     for number in 1..=voted {
         assert_eq!(anvil.balance(payee(number)), 1_000_000_000, "{number}");
     }
@@ -115,13 +224,15 @@ fn roll_on_ethereum(store: &str) {
 }
 
 /// Each voter waits for its payment, so the roll goes on only while the mixed cluster pays.
-fn roll_on_the_ledger(store: &str) {
+fn roll_on_the_ledger(release: Release, store: &str) {
     let (home, database) = (Home::new(), Postgres::shared().database());
     let storage = format!("{store}\npostgres_url = {:?}", database.url());
     // With these times, a node that has lost its journal is in quarantine for 50 s.
     let times = "--vote-timeout-ms 30000 --clock-skew-ms 5000";
     let cluster = Cluster::on_ledger(&home, &storage, times);
-    let (mut nodes, voted) = roll(&home, &cluster, 8, |number| confirm(&home, number, &NAMES));
+    let (mut nodes, voted) = roll(&home, release, &cluster, 8, |number| {
+        confirm(&home, number, &NAMES)
+    });
     let is_paid_up_to = |last: u64| {
         let invoices: BTreeSet<_> = (1..=last).map(invoice).collect();
         assert_eq!(paid_once(&home.path().join("shared/ledger.db")), invoices);
@@ -129,10 +240,13 @@ fn roll_on_the_ledger(store: &str) {
     is_paid_up_to(voted);
     println!("{voted} invoices were each paid once on the ledger during the upgrade");
 
-    drop(nodes.pop());
-    let last = downgrade(&home, &cluster.trustees[4], voted);
-    is_paid_up_to(last);
-    is_audited_without_bans(&home);
+    // The audit schema keeps out only the releases before protocol 4.
+    if release == OLD {
+        drop(nodes.pop());
+        let last = downgrade(&home, &cluster.trustees[4], voted);
+        is_paid_up_to(last);
+        is_audited_without_bans(&home);
+    }
 }
 
 /// Ends the load, also when the test fails.
@@ -148,11 +262,12 @@ impl Drop for Ends<'_> {
 /// Returns the new nodes and the number of invoices, once all of these are CONFIRMED.
 fn roll(
     home: &Home,
+    release: Release,
     cluster: &Cluster<'_>,
     voters: u64,
     vote: impl Fn(u64) + Sync,
 ) -> (Vec<Option<Running>>, u64) {
-    let (members, old) = (&cluster.trustees[..5], old_program());
+    let (members, old) = (&cluster.trustees[..5], release.program());
     let mut nodes: Vec<_> = members
         .iter()
         .map(|it| Some(it.start_with(&old, &[])))
@@ -186,7 +301,7 @@ fn roll(
             });
             let (upgraded, older) = NAMES.split_at(at + 1);
             for name in upgraded {
-                names_the_old_members(home, name, older);
+                names_the_old_members(home, release, name, older);
             }
         }
         five_more_each();
@@ -219,10 +334,17 @@ fn until_info(home: &Home, node: &str, is_so: impl Fn(&Value) -> bool) -> Value 
 }
 
 /// Checks what `info` and `doctor` say at an upgraded node while `older` have not been upgraded.
-fn names_the_old_members(home: &Home, node: &str, older: &[&str]) {
+fn names_the_old_members(home: &Home, release: Release, node: &str, older: &[&str]) {
     let info = until_info(home, node, |it| it["holding_back"] == json!(older));
-    let in_force = if older.is_empty() { 9 } else { 3 };
-    assert_eq!([&info["protocol"], &info["protocol_max"]], [in_force, 9]);
+    let in_force = if older.is_empty() {
+        PROTOCOL_VERSION
+    } else {
+        release.protocol
+    };
+    assert_eq!(
+        [&info["protocol"], &info["protocol_max"]],
+        [in_force, PROTOCOL_VERSION]
+    );
     let report = home.run(&["doctor", "--node", node, "--json"]).json();
     let mut findings = report["findings"].as_array().expect("findings").iter();
     let warning = findings.find(|it| it["check"] == "upgrade");
@@ -243,7 +365,7 @@ fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
     let (name, peers, data) = (member.name, &NAMES[..4], home.path().join("downgraded"));
     let setting = format!("node.data_dir={}", data.display());
     // It would derive other entries, so the shared audit database refuses it.
-    let mut refused = member.start_with(&old_program(), &["--set", &setting]);
+    let mut refused = member.start_with(&OLD.program(), &["--set", &setting]);
     let ended = until("the old node to exit", || refused.0.try_wait().ok()?);
     let said = std::fs::read_to_string(home.path().join(name).join("log")).expect("a log");
     assert!(
@@ -259,7 +381,7 @@ fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
     let config = home.path().join(name).join("node.toml");
     let text = std::fs::read_to_string(&config).expect("a configuration");
     std::fs::write(&config, text.lines().map(own).collect::<String>()).expect("a file");
-    let _old = member.start_with(&old_program(), &["--set", &setting]);
+    let _old = member.start_with(&OLD.program(), &["--set", &setting]);
     let is_refusal = |alert: &Value| {
         alert["name"] == "QuorateNoCommonVersion" && alert["detail"].to_string().contains(name)
     };
@@ -285,7 +407,7 @@ fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
     }
     let streams = run(home, &format!("peers --node {name}")).to_string();
     assert!(!streams.contains("\"connected\":true"), "{streams}");
-    until_info(home, peers[0], |it| it["protocol"] == 9);
+    until_info(home, peers[0], |it| it["protocol"] == PROTOCOL_VERSION);
     // A node writes a decision into its journal before it signs the decision.
     let journal = rusqlite::Connection::open(data.join("journal.db")).expect("a journal");
     let sql = "SELECT count(*) FROM verdict WHERE domain = 'decision'";

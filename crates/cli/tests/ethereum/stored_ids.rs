@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use quorate_protocol::evm::ChainAddress;
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
 
-use super::cluster::{Cluster, Common, ETHER};
+use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
 use crate::common::{Home, run, until, until_status};
 use crate::requests::until_requests_work;
 use crate::spreadsheets::save_workbook;
@@ -16,20 +15,10 @@ const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 #[test]
 #[ignore = "make upgrade-test"]
 fn no_row_is_paid_under_a_second_id_during_or_after_the_upgrade() {
-    let old = &*std::env::var("LAST_QUORATE").expect("LAST_QUORATE names the old program");
+    let old = &*super::rolling::LAST.program();
     let (new, home) = (env!("CARGO_BIN_EXE_quorate"), &Home::new());
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
-    let common = Common {
-        endpoint: anvil.endpoint(),
-        chain_id: 31337,
-        storage: "coordinator = \"pbft\"".into(),
-        fund: &|to, wei| anvil.set_balance(to, wei),
-    };
-    let cluster = Cluster::set_up(home, &common);
+    let anvil = start_anvil(Duration::from_secs(1));
+    let cluster = Cluster::on_anvil(home, &anvil, anvil.endpoint(), PBFT);
     let mut nodes: Vec<_> = cluster.trustees[..5]
         .iter()
         .map(|it| Some(it.start_with(old, &[])))

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Etcd, Postgres};
+use quorate_testkit::servers::{Etcd, Postgres};
 use serde_json::json;
 
-use super::cluster::{Cluster, Common, ETHER};
+use super::cluster::{Cluster, ETHER, start_anvil};
 use crate::common::{Home, change_rules, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
@@ -26,21 +26,11 @@ fn the_same_with_pbft() {
 }
 
 fn pay_and_hand_over(store: &str) {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(Duration::from_secs(1));
     let database = Postgres::shared().database();
     let storage = format!("{store}\npostgres_url = {:?}", database.url());
-    let common = Common {
-        endpoint: anvil.endpoint(),
-        chain_id: 31337,
-        storage,
-        fund: &|to, wei| anvil.set_balance(to, wei),
-    };
     let home = Home::new();
-    let cluster = Cluster::set_up(&home, &common);
+    let cluster = Cluster::on_anvil(&home, &anvil, anvil.endpoint(), &storage);
     let (trustees, cluster_id) = (&cluster.trustees, &cluster.cluster_id);
     let nodes = cluster.start();
     let call = [
@@ -132,11 +122,7 @@ fn pay_and_hand_over(store: &str) {
 
 #[test]
 fn the_dry_run_script_of_a_checkout_ends_well() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(Duration::from_secs(1));
     let home = Home::new();
     let wallet = ["keygen", "--kind", "ethereum", "-o", "gas.key", "--json"];
     let wallet = home.run(&wallet).expect(0).json();
