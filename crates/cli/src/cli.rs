@@ -52,7 +52,7 @@ pub(crate) struct Cli {
 enum Command {
     #[cfg(feature = "lab")]
     #[command(flatten)]
-    Lab(crate::lab::Command),
+    Lab(quorate_lab::Command),
     Setup(setup::SetupArgs),
     Run(run::RunArgs),
     Request(request::RequestArgs),

@@ -7,36 +7,21 @@
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
 mod archive;
-mod args;
-mod attempts;
 mod calls;
 mod cli;
-mod client;
 mod commands;
-mod config_file;
-mod contexts;
 mod doctor;
-mod failure;
-mod files;
-mod keys;
-#[cfg(feature = "lab")]
-mod lab;
-#[cfg(feature = "lab")]
-mod network_line;
-mod operator;
-mod output;
-mod prompt;
-mod remote;
-mod rounds;
 mod screen;
 mod setup_files;
-mod signals;
 mod systemd;
-mod waiting;
 
 use std::process::ExitCode;
 
 use clap::Parser;
+use quorate_console::{
+    args, attempts, client, config_file, contexts, failure, files, keys, operator, output, prompt,
+    remote, rounds, signals, waiting,
+};
 
 use crate::failure::{Exit, Failure};
 

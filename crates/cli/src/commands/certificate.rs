@@ -4,19 +4,17 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use prost::Message;
+use quorate_console::proofs::{proof_of, save_evidence, save_proof, word};
 use quorate_node::Config;
 use quorate_node::offline::proofs::{Found, from_journal};
 use quorate_protocol::TxId;
-use quorate_wire::v1::proof::Kind;
-use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest, Proof};
+use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest};
 use serde_json::json;
 
 use crate::args::TxArg;
 use crate::calls::{RpcArgs, Sendable, verified};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::files::write_atomically;
 use crate::output::{Out, message_json};
 use crate::remote::RemoteArgs;
 
@@ -154,15 +152,6 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-fn proof_of<'a>(tx_id: &str, answer: &'a GetCertificateResponse) -> Outcome<&'a Proof> {
-    answer.proof.as_ref().ok_or_else(|| {
-        let message = format!("{tx_id} has no certificate and no abort proof yet");
-        Failure::new(Exit::Failed, message).hint(format!(
-            "t trustees must sign one first. `quorate status {tx_id}` says what the ballot waits for"
-        ))
-    })
-}
-
 /// The transaction that pays, and the ballots that must be paid before it.
 async fn sendable(
     source: &Source,
@@ -197,52 +186,6 @@ async fn submitted(client: &Client) -> Outcome<Vec<Ballot>> {
         if request.page_token.is_empty() {
             return Ok(ballots);
         }
-    }
-}
-
-/// Saves the proof of how a ballot ended, and says what it is.
-///
-/// # Errors
-/// When there is none yet, or the file cannot be written.
-pub(crate) fn save_proof(
-    tx_id: &str,
-    answer: &GetCertificateResponse,
-    file: &Path,
-) -> Outcome<&'static str> {
-    let proof = proof_of(tx_id, answer)?;
-    write_atomically(file, &proof.encode_to_vec())?;
-    Ok(word(proof))
-}
-
-/// Saves each piece of evidence as a proof of its own.
-///
-/// # Errors
-/// When a file cannot be written.
-pub(crate) fn save_evidence(
-    tx_id: &str,
-    answer: &GetCertificateResponse,
-    dir: &Path,
-) -> Outcome<Vec<PathBuf>> {
-    // A tx_id may hold characters that some file systems do not like.
-    let stem = tx_id.replace(':', "_");
-    let save = |(number, evidence): (usize, &quorate_wire::v1::Evidence)| {
-        let file = dir.join(format!("{stem}.evidence-{}.proof", number + 1));
-        let proof = Proof {
-            kind: Some(Kind::Evidence(evidence.clone())),
-        };
-        write_atomically(&file, &proof.encode_to_vec())?;
-        Ok(file)
-    };
-    answer.evidence.iter().enumerate().map(save).collect()
-}
-
-fn word(proof: &Proof) -> &'static str {
-    match &proof.kind {
-        Some(Kind::Certificate(_)) => "certificate",
-        Some(Kind::Abort(_)) => "abort proof",
-        Some(Kind::Evidence(_)) => "evidence",
-        Some(Kind::Accusation(_)) => "accusation proof",
-        None => "empty proof",
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use quorate_console::ui::JaegerArg;
 use quorate_crypto::file::read_secret_text;
 use quorate_gateway::{Access, Gateway, Node, Tls};
 use quorate_telemetry::LogSettings;
@@ -14,7 +15,6 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::ui::JaegerArg;
 use crate::client::channel;
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use quorate_protocol::evm::Amount;
-use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse, PbftStatus};
+use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse};
 use serde_json::json;
 
 use crate::failure::Outcome;
 use crate::operator::{Operator, OperatorArgs};
-use crate::output::{Out, Tone, ago, clock, clock_ms, short_hex, state_word};
+use crate::output::{Out, Tone, ago, clock, clock_ms, pbft_text, short_hex, state_word};
 use crate::remote::Target;
 use crate::rounds::{Round, each};
 
@@ -137,37 +137,6 @@ fn print(info: &InfoResponse, out: Out) {
         rows.extend(chain_rows(chain));
     }
     out.line(out.pairs(rows));
-}
-
-/// Describes a PBFT replica in four lines.
-pub(crate) fn pbft_text(status: &PbftStatus) -> String {
-    let PbftStatus {
-        summary,
-        number,
-        checkpoint,
-        reached,
-        quorum,
-        view_changes,
-        finality_p50_ms,
-        finality_p99_ms,
-        ..
-    } = status;
-    let total = status.peers.len() as u32 + 1;
-    let liars = match status.tolerated {
-        0 => "no faulty node".to_owned(),
-        1 => "1 faulty node".to_owned(),
-        liars => format!("{liars} faulty nodes"),
-    };
-    let keys = match status.hybrid {
-        0 => "ed25519".to_owned(),
-        hybrid => format!("{hybrid} of {total} hybrid"),
-    };
-    format!(
-        "{summary}\n\
-         segment {number}; checkpoint {checkpoint}\n\
-         {reached} of {total} reached, {quorum} needed; tolerates {liars}; {keys}\n\
-         finality {finality_p50_ms} ms, p99 {finality_p99_ms} ms; view changes: {view_changes}"
-    )
 }
 
 /// The rows that describe an Ethereum chain.

@@ -192,10 +192,7 @@ fn take(_: &Network, _: Option<String>) {}
 
 #[cfg(feature = "lab")]
 fn take(network: &Network, line: Option<String>) {
-    if let Some(hurt) = line
-        .as_deref()
-        .and_then(crate::network_line::hurt_from_line)
-    {
+    if let Some(hurt) = line.as_deref().and_then(quorate_lab::hurt_from_line) {
         network.set(hurt);
     }
 }

@@ -4,12 +4,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_console::proofs::save_proof;
 use quorate_protocol::TxId;
 use quorate_wire::v1::{Ballot, BallotState, GetPaymentResponse};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::certificate::save_proof;
 use super::requests::{payments_json, print_request};
 use crate::args::TxArg;
 use crate::attempts::Failed;

@@ -1,19 +1,13 @@
 //! `quorate ui` serves the web pages and the HTTP API on the loopback interface, for a single user.
 
-use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use quorate_gateway::{Access, Gateway, Node, new_token};
-use serde_json::{Value, json};
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use quorate_console::ui::{JaegerArg, Ui};
 
-use crate::client::channel;
-use crate::failure::{Failure, Outcome};
-use crate::operator::{Operator, as_operator};
+use crate::failure::Outcome;
 use crate::output::Out;
-use crate::remote::{RemoteArgs, Target};
+use crate::remote::RemoteArgs;
 use crate::signals;
 
 const EXAMPLES: &str = "\
@@ -43,88 +37,6 @@ pub(crate) struct UiArgs {
 
     #[command(flatten)]
     remote: RemoteArgs,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct JaegerArg {
-    /// The URL of the Jaeger UI. If it is given, each ballot's page links to its trace
-    #[arg(long, value_name = "URL", env = "QUORATE_JAEGER_URL", value_parser = web_address)]
-    pub(crate) jaeger_url: Option<String>,
-}
-
-fn web_address(text: &str) -> Result<String, &'static str> {
-    match text.starts_with("http://") || text.starts_with("https://") {
-        true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err("the URL must begin with http:// or https://"),
-    }
-}
-
-/// Pages that are served until this is dropped.
-pub(crate) struct Ui {
-    url: String,
-    pub(crate) link: String,
-    token: String,
-    _server: JoinSet<std::convert::Infallible>,
-}
-
-impl Ui {
-    pub(crate) async fn start(
-        target: Target,
-        port: u16,
-        jaeger_url: Option<String>,
-    ) -> Outcome<Self> {
-        let (target, is_operator) = match as_operator(target.clone()) {
-            // For a certificate that was given with --cert, ask the node whether it is an
-            // operator's.
-            Ok(operator) if operator.context.cert == target.context.cert => {
-                match Operator::connect(&operator)?
-                    .info(quorate_wire::v1::InfoRequest {})
-                    .await
-                {
-                    Err(failure) if failure.code() == Some(tonic::Code::PermissionDenied) => {
-                        (target, false)
-                    }
-                    answer => answer.map(|_| (operator, true))?,
-                }
-            }
-            Ok(operator) => (operator, true),
-            Err(_) => (target, false),
-        };
-        let node = Node::new(target.name, channel(&target.context)?, is_operator);
-        let (link, token) = (
-            new_token().map_err(Failure::failed)?,
-            new_token().map_err(Failure::failed)?,
-        );
-        let mut access = Access::default();
-        access.allow_token(&token, node).map_err(Failure::failed)?;
-        access.allow_link(&link, &token);
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-            .await
-            .map_err(|error| {
-                Failure::failed(format!("port {port} cannot be used: {error}"))
-                    .hint("give another --port, or leave it out to use a free port")
-            })?;
-        let url = format!("http://{}", listener.local_addr().map_err(Failure::failed)?);
-        let mut server = JoinSet::new();
-        server.spawn(
-            Gateway {
-                access,
-                tls: None,
-                jaeger_url,
-            }
-            .serve(listener),
-        );
-        Ok(Self {
-            link: format!("{url}/enter?token={link}"),
-            url,
-            token,
-            _server: server,
-        })
-    }
-
-    pub(crate) fn json(&self) -> Value {
-        json!({ "url": self.url, "link": self.link, "token": self.token })
-    }
 }
 
 pub(crate) async fn run(args: UiArgs, out: Out) -> Outcome {

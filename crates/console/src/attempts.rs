@@ -1,0 +1,138 @@
+//! Follows the attempts at one payment, which are named `ID`, `ID.2`, `ID.3` and so on. They share
+//! a payment marker, so the chain executes at most one of them.
+
+use quorate_protocol::evm::Call;
+use quorate_protocol::{TxId, Value};
+use quorate_review::is_open;
+use quorate_wire::v1::choice::Kind;
+use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{BallotState, Choice, Payment, RequestItem};
+
+use crate::client::{Client, current};
+use crate::failure::{Exit, Failure, Outcome};
+
+/// A payment that has failed.
+pub struct Failed {
+    /// The id of the first attempt, which names the payment marker.
+    pub first: TxId,
+    call: Call,
+    memo: String,
+}
+
+fn call_of(payment: &Payment) -> Option<Call> {
+    Call::read(&Value::try_from(payment.value.as_ref()?).ok()?).ok()
+}
+
+fn has_failed(payment: &Payment) -> bool {
+    payment.status == "FAILED"
+}
+
+impl Failed {
+    /// Returns `None` unless a call has failed under this id.
+    pub async fn find(client: &Client, tx_id: &TxId) -> Outcome<Option<Self>> {
+        let payments = client.get_payment(tx_id.as_str()).await?.payments;
+        Ok(payments.into_iter().find(has_failed).and_then(|payment| {
+            let mut call = call_of(&payment)?;
+            let first = call.again.get_or_insert_with(|| tx_id.user_id()).clone();
+            let memo = payment.request.unwrap_or_default().memo;
+            Some(Self { first, call, memo })
+        }))
+    }
+
+    /// The id of the first attempt that has not failed, and that attempt's status if it is open or
+    /// decided. All trustees find the same id.
+    pub async fn next(&self, client: &Client) -> Outcome<(String, Option<String>)> {
+        let (mut id, mut number) = (self.first.to_string(), 1);
+        while TxId::new(&id).is_ok() {
+            let payments = match client.get_payment(&id).await {
+                Err(failure) if failure.exit() == Exit::NotFound => break,
+                known => known?.payments,
+            };
+            let is_ours = |it: &&Payment| {
+                number == 1 || call_of(it).is_some_and(|it| it.again == self.call.again)
+            };
+            let ours: Vec<_> = payments.iter().filter(is_ours).collect();
+            let is_decided = |it: &Payment| {
+                matches!(
+                    it.ballot_state(),
+                    BallotState::Submitted | BallotState::Confirmed
+                )
+            };
+            if let Some(live) = ours.iter().find(|it| is_decided(it) || is_open(it)) {
+                return Ok((id, Some(live.status.clone())));
+            }
+            // An attempt that has expired or was aborted leaves its id free.
+            if number > 1
+                && !ours.is_empty()
+                && !payments.iter().any(|it| has_failed(it) || is_decided(it))
+            {
+                break;
+            }
+            number += 1;
+            id = format!("{}.{number}", self.first);
+        }
+        Ok((id, None))
+    }
+
+    /// Whether another attempt has been paid, and a sentence on what has happened or what to do.
+    pub async fn sequel(&self, client: &Client, tx_id: &TxId) -> Outcome<(bool, String)> {
+        Ok(match self.next(client).await? {
+            (next, Some(status)) => (
+                status == "CONFIRMED",
+                format!("see `quorate status {next}`, which is the same payment and is {status}"),
+            ),
+            (_, None) => (
+                false,
+                format!(
+                    "if it is still owed, fix the cause and run `quorate request --again {tx_id}`"
+                ),
+            ),
+        })
+    }
+}
+
+/// Completes the item that repeats a failed payment. Its id and its memo are kept if it has them.
+pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Outcome {
+    if !current(&client.rules().await?)?
+        .settlement()
+        .shares_markers()
+    {
+        let message = "--again needs a cluster that votes on Ethereum calls. In this cluster two \
+                       attempts cannot share a payment marker, so both could be paid";
+        return Err(Failure::named("NO_SHARED_MARKER", message)
+            .hint("make the checks under QuorateSubmissionFailed in docs/alerts.md before you use a new id"));
+    }
+    let found = Failed::find(client, tx_id).await;
+    let found = found.map_err(|failure| match failure.exit() {
+        Exit::NotFound => failure.reworded(format!("there is no request with the id {tx_id}")),
+        _ => failure,
+    });
+    let failed = found?.ok_or_else(|| {
+        Failure::named(
+            "NOT_FAILED",
+            format!("{tx_id} is not a payment that has FAILED"),
+        )
+        .hint(format!(
+            "see `quorate status {tx_id}`. A CONFIRMED request is already paid, an open one is \
+             tried again by itself, and an expired one can be requested under the same id"
+        ))
+    })?;
+    let (next, status) = failed.next(client).await?;
+    if let Some(status) = status
+        && (next == failed.first.as_str() || !item.tx_id.is_empty() && item.tx_id != next)
+    {
+        let message = format!("the same payment is {status} as {next}");
+        return Err(
+            Failure::named("NOT_FAILED", message).hint(format!("see `quorate status {next}`"))
+        );
+    }
+    if item.tx_id.is_empty() {
+        item.tx_id = next;
+    }
+    if item.memo.is_empty() {
+        item.memo = failed.memo;
+    }
+    let kind = Some(Kind::Data(failed.call.to_value()));
+    item.what = Some(What::Value(Choice { kind }));
+    Ok(())
+}

@@ -1,0 +1,241 @@
+//! Adapts [`quorate_client`] to commands: it connects from a context, and turns errors into a
+//! [`Failure`] with advice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::{ClientPaths, ConnectError, Error};
+use quorate_protocol::{ClusterId, Rules};
+use quorate_review::{Interrupted, Session};
+use quorate_wire::v1::simulate_request::Subject;
+use quorate_wire::v1::{
+    Ballot, ExplainPolicyRequest, ExplainPolicyResponse, GetAddressBookRequest,
+    GetAddressBookResponse, GetCertificateRequest, GetCertificateResponse, GetPaymentRequest,
+    GetPaymentResponse, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse,
+    ListPaymentsRequest, ListPaymentsResponse, ListRequest, ListResponse, PauseRequest,
+    PauseResponse, PayloadEncoding, ResumeRequest, ResumeResponse, SimulateRequest,
+    SimulateResponse, StatusRequest, SubmitRequest, SubmitResponse, SubmitStreamRequest,
+    SubmitStreamResponse, WatchRequest, WatchResponse,
+};
+use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
+
+use crate::contexts::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::remote::Target;
+
+/// A client of one node.
+#[derive(Clone, Debug)]
+pub struct Client {
+    endpoint: String,
+    inner: quorate_client::Client,
+}
+
+impl Client {
+    /// Reads the certificates; the connection is made by the first call.
+    ///
+    /// # Errors
+    /// Fails if a certificate or key file cannot be read or is not valid.
+    pub fn connect(target: &Target) -> Outcome<Self> {
+        let channel = channel(&target.context)?;
+        Ok(Self {
+            endpoint: target.context.endpoint.clone(),
+            inner: quorate_client::Client::new(channel, target.timeout),
+        })
+    }
+
+    /// Submits a vote.
+    pub async fn submit(&self, request: SubmitRequest) -> Outcome<SubmitResponse> {
+        self.explained(self.inner.submit(request).await)
+    }
+
+    /// Opens a stream of votes. Each request must carry [`Self::timeout`].
+    pub async fn submit_stream(
+        &self,
+        votes: impl futures_util::Stream<Item = SubmitStreamRequest> + Send + 'static,
+    ) -> Result<Streaming<SubmitStreamResponse>, Status> {
+        self.inner.submit_stream(votes).await
+    }
+
+    /// How long one call may take.
+    pub fn timeout(&self) -> Duration {
+        self.inner.timeout()
+    }
+
+    /// The ballot of a transaction.
+    pub async fn status(&self, tx_id: &str) -> Outcome<Ballot> {
+        let request = StatusRequest {
+            tx_id: tx_id.to_owned(),
+        };
+        let answer = self.explained(self.inner.status(request).await)?;
+        answer
+            .ballot
+            .ok_or_else(|| Failure::failed("the node answered without a ballot"))
+    }
+
+    /// Ballots, newest first.
+    pub async fn list(&self, request: ListRequest) -> Outcome<ListResponse> {
+        self.explained(self.inner.list(request).await)
+    }
+
+    /// The proofs for a ballot.
+    pub async fn certificate(&self, tx_id: &str) -> Outcome<GetCertificateResponse> {
+        let request = GetCertificateRequest {
+            tx_id: tx_id.to_owned(),
+        };
+        self.explained(self.inner.get_certificate(request).await)
+    }
+
+    /// Simulates a value or an approved transaction at the node's Ethereum endpoints.
+    pub async fn simulate(&self, subject: Subject) -> Outcome<SimulateResponse> {
+        let subject = Some(subject);
+        self.explained(self.inner.simulate(SimulateRequest { subject }).await)
+    }
+
+    /// The rules in force.
+    pub async fn rules(&self) -> Outcome<GetRulesResponse> {
+        self.explained(self.inner.get_rules(GetRulesRequest {}).await)
+    }
+
+    /// How the cluster's values are read.
+    pub async fn encoding(&self) -> Outcome<PayloadEncoding> {
+        let summary = self.rules().await?.summary;
+        Ok(summary.map(|rules| rules.encoding()).unwrap_or_default())
+    }
+
+    /// Events of the log; the stream lasts until one of the two ends stops.
+    pub async fn watch(&self, request: WatchRequest) -> Outcome<Streaming<WatchResponse>> {
+        let watch = self.inner.watch(request).await.map_err(Error::from);
+        Ok(self.explained(watch)?.events)
+    }
+
+    /// The requests and the ballots of a transaction id.
+    pub async fn get_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
+        let request = GetPaymentRequest {
+            tx_id: tx_id.to_owned(),
+        };
+        let answer = self.explained(self.inner.get_payment(request).await);
+        answer.map_err(explain_old_node)
+    }
+
+    /// The trustee's address book, with the account's balances.
+    pub async fn get_address_book(&self) -> Outcome<GetAddressBookResponse> {
+        let request = GetAddressBookRequest { balances: true };
+        let answer = self.explained(self.inner.get_address_book(request).await);
+        answer.map_err(explain_old_node)
+    }
+
+    /// The calls for a list of requests.
+    pub fn session<'a>(&'a self, progress: &'a (dyn Fn(usize, usize) + Sync)) -> Session<'a> {
+        Session {
+            client: &self.inner,
+            progress,
+        }
+    }
+
+    /// Explains the failure of such a call.
+    pub fn interrupted<A>(&self, Interrupted { done, error }: Interrupted) -> Outcome<A> {
+        self.explained(Err(error)).map_err(|failure| match done {
+            0 => explain_old_node(failure),
+            _ => failure.hint(format!(
+                "the first {done} are recorded. Repeating the command is safe, and sends the others"
+            )),
+        })
+    }
+
+    fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
+        explained(&self.endpoint, answer)
+    }
+}
+
+macro_rules! methods {
+    ($($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
+        impl Client {
+            $(
+                $(#[$doc])*
+                pub async fn $name(&self, request: $request) -> Outcome<$answer> {
+                    let answer = self.explained(self.inner.$name(request).await);
+                    answer.map_err(explain_old_node)
+                }
+            )*
+        }
+    };
+}
+
+methods! {
+
+    /// One page of the inbox, the open requests or the history.
+    list_payments: ListPaymentsRequest -> ListPaymentsResponse;
+    /// The state of the trustee's policy.
+    get_policy: GetPolicyRequest -> GetPolicyResponse;
+    /// Says which rule decides a value.
+    explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
+    /// Pauses the trustee.
+    pause: PauseRequest -> PauseResponse;
+    /// Ends a pause.
+    resume: ResumeRequest -> ResumeResponse;
+}
+
+/// Adds advice to the failure of a node that lacks a service.
+fn explain_old_node(failure: Failure) -> Failure {
+    match failure.code() {
+        Some(Code::Unimplemented) => {
+            failure.hint("upgrade the node, because its version does not support this command")
+        }
+        _ => failure,
+    }
+}
+
+/// Turns the error of a call to `endpoint` into a failure with advice.
+pub fn explained<A>(endpoint: &str, answer: Result<A, Error>) -> Outcome<A> {
+    match answer {
+        Ok(answer) => Ok(answer),
+        Err(Error::Status(status)) => Err(Failure::from_status(&status, endpoint)),
+        Err(Error::NoAnswer(timeout)) => Err(Failure::new(
+            Exit::Unavailable,
+            format!("{endpoint} did not answer within {} s", timeout.as_secs()),
+        )
+        .hint("repeat the command, or wait longer with --timeout")),
+    }
+}
+
+/// Creates a channel that connects when it is first used. If the context has several endpoints, the
+/// channel uses the first one that answers.
+///
+/// # Errors
+/// Fails if a certificate or key file cannot be read or is not valid, or if an endpoint is not a
+/// valid address.
+pub fn channel(context: &Context) -> Outcome<Channel> {
+    let paths = ClientPaths {
+        ca_cert: context.cacert.clone(),
+        cert: context.cert.clone(),
+        key: context.key.clone(),
+    };
+    quorate_client::channel(&context.endpoint, &paths).map_err(|error| match error {
+        ConnectError::Files(e) => Failure::usage(e).hint(
+            "check the certificate and key files. `quorate certs show FILE` shows what a TLS \
+             certificate is for",
+        ),
+        ConnectError::Endpoint(e) => Failure::usage(e).hint(
+            "give the address as in --endpoint localhost:9001, and separate several addresses \
+             with commas",
+        ),
+    })
+}
+
+/// The current rules, verified epoch by epoch from the genesis.
+pub fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
+    let bad =
+        |why: String| Failure::failed(format!("the rules from the node are not valid: {why}"));
+    let cluster_id = ClusterId::try_from(&*answer.cluster_id).map_err(|e| bad(e.to_string()))?;
+    let chain = answer.rules.clone().unwrap_or_default();
+    let all = quorate_protocol::proof::verify_rules(
+        &chain,
+        &cluster_id,
+        &quorate_crypto::Ed25519Verifier,
+    )
+    .map_err(|e| bad(e.to_string()))?;
+    all.last()
+        .cloned()
+        .ok_or_else(|| bad("the response contains no rules".into()))
+}

@@ -1,0 +1,430 @@
+//! Defines [`Failure`], the error of every command. A failure has a message, advice on what to do
+//! next, and an exit code that scripts rely on. This module also turns gRPC errors into failures.
+
+use std::error::Error;
+use std::fmt;
+
+use tonic::{Code, Status};
+use tonic_types::StatusExt;
+
+/// The exit codes, as `quorate --help` documents them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Exit {
+    /// The request was refused, or the outcome is not the one that was asked for.
+    Failed = 1,
+    /// The command line, an input file or a configuration is wrong.
+    Usage = 2,
+    /// A node or store is unreachable or temporarily unavailable. It is safe to repeat the command.
+    Unavailable = 3,
+    /// There is no such transaction.
+    NotFound = 4,
+    /// The wait timed out. A vote that was recorded stays recorded.
+    Deadline = 5,
+    /// The proof is self-consistent, but no cluster id was given to check it against.
+    Unpinned = 6,
+}
+
+/// The documentation of [`Exit`], shown by `quorate --help`.
+pub const EXIT_CODES: &str = "\
+Exit codes:
+  0  success
+  1  the request was refused, or it failed
+  2  the command line, an input file or the configuration is not valid
+  3  a node or store is unavailable; it is safe to repeat the command
+  4  the transaction was not found
+  5  the wait timed out; a vote that was recorded stays recorded
+  6  verify: the proof is self-consistent, but no --cluster-id was given";
+
+/// Why a command failed.
+#[derive(Debug)]
+pub struct Failure(Box<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    exit: Exit,
+    message: String,
+    hint: Option<String>,
+    code: Option<Code>,
+    reason: Option<String>,
+    metadata: Vec<(String, String)>,
+}
+
+/// What a command returns.
+pub type Outcome<T = ()> = Result<T, Failure>;
+
+impl Failure {
+    /// A failure with a message: lower-case, no full stop.
+    pub fn new(exit: Exit, message: impl fmt::Display) -> Self {
+        Self(Box::new(Inner {
+            exit,
+            message: message.to_string(),
+            hint: None,
+            code: None,
+            reason: None,
+            metadata: Vec::new(),
+        }))
+    }
+
+    /// A failure with exit code 1: the request was refused or has failed.
+    pub fn failed(message: impl fmt::Display) -> Self {
+        Self::new(Exit::Failed, message)
+    }
+
+    /// The input is wrong.
+    pub fn usage(message: impl fmt::Display) -> Self {
+        Self::new(Exit::Usage, message)
+    }
+
+    /// The input is wrong, and the failure has a machine-readable reason.
+    pub fn named(reason: &str, message: impl fmt::Display) -> Self {
+        let mut failure = Self::usage(message);
+        failure.0.reason = Some(reason.into());
+        failure
+    }
+
+    /// The same with another exit code.
+    pub fn ending(mut self, exit: Exit) -> Self {
+        self.0.exit = exit;
+        self
+    }
+
+    /// Replaces the message, and keeps the reason and the exit code.
+    pub(crate) fn reworded(mut self, message: String) -> Self {
+        self.0.message = message;
+        self
+    }
+
+    /// Adds what to try next.
+    pub fn hint(mut self, hint: impl fmt::Display) -> Self {
+        self.0.hint = Some(hint.to_string());
+        self
+    }
+
+    /// The failure for a deadline that passed locally before the node reported it. It looks the
+    /// same as the node's own report.
+    fn deadline() -> Self {
+        let message = "the request timed out. If it was a vote, the vote may have been recorded, \
+             and it is safe to repeat it";
+        let mut failure = Self::new(Exit::Deadline, message);
+        failure.0.code = Some(Code::DeadlineExceeded);
+        failure.0.reason = Some("DEADLINE_EXCEEDED".into());
+        failure.0.hint = hint_of(Code::DeadlineExceeded, failure.reason());
+        failure
+    }
+
+    /// Converts a gRPC status, using its error details for the reason and the advice.
+    pub fn from_status(status: &Status, endpoint: &str) -> Self {
+        if has_timed_out_here(status) {
+            return Self::deadline();
+        }
+        let details = status.get_error_details();
+        let info = details.error_info();
+        let exit = exit_of(status.code());
+        let mut failure = Self::new(exit, status.message());
+        if status.message().is_empty() {
+            failure.0.message = format!("{endpoint} answered {:?}", status.code());
+        }
+        failure.0.code = Some(status.code());
+        failure.0.reason = info.map(|info| info.reason.clone());
+        failure.0.metadata = info
+            .map(|info| info.metadata.clone().into_iter().collect())
+            .unwrap_or_default();
+        failure.0.metadata.sort();
+        if info.is_none() && is_connection_trouble(status.code()) {
+            let cause = root_cause(status);
+            failure.0.exit = Exit::Unavailable;
+            failure.0.message = format!("cannot communicate with {endpoint}: {cause}");
+            failure.0.hint = Some(connection_hint(&cause, endpoint));
+            return failure;
+        }
+        let retry = details
+            .retry_info()
+            .and_then(|retry| retry.retry_delay)
+            .map(|delay| {
+                let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+                format!(
+                    "repeat the same command in about {}",
+                    quorate_protocol::words::duration(ms)
+                )
+            });
+        // Waiting alone neither ends a ban nor repairs the replicated log.
+        let retry = retry
+            .filter(|_| !matches!(failure.reason(), Some("TOO_FEW_TRUSTEES" | "NOT_RECORDED")));
+        failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));
+        failure
+    }
+
+    /// The stable reason that the node gave.
+    pub fn reason(&self) -> Option<&str> {
+        self.0.reason.as_deref()
+    }
+
+    /// The node's gRPC code, if a node answered.
+    pub fn code(&self) -> Option<Code> {
+        self.0.code
+    }
+
+    /// What went wrong.
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    /// What to try next.
+    pub fn advice(&self) -> Option<&str> {
+        self.0.hint.as_deref()
+    }
+
+    /// The exit code.
+    pub fn exit(&self) -> Exit {
+        self.0.exit
+    }
+
+    /// The failure as JSON.
+    pub fn to_json(&self) -> serde_json::Value {
+        let inner = &self.0;
+        let metadata: serde_json::Map<_, _> = inner
+            .metadata
+            .iter()
+            .map(|(key, value)| (key.clone(), value.clone().into()))
+            .collect();
+        serde_json::json!({
+            "exit_code": inner.exit as u8,
+            "code": inner.code.map(code_name),
+            "reason": inner.reason,
+            "message": inner.message,
+            "hint": inner.hint,
+            "metadata": metadata,
+        })
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.message)?;
+        match &self.0.reason {
+            Some(reason) => write!(f, " ({reason})"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Error for Failure {}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::failed(format!("{error:#}"))
+    }
+}
+
+/// A gRPC code as the specification spells it.
+pub fn code_name(code: Code) -> &'static str {
+    match code {
+        Code::Ok => "OK",
+        Code::Cancelled => "CANCELLED",
+        Code::Unknown => "UNKNOWN",
+        Code::InvalidArgument => "INVALID_ARGUMENT",
+        Code::DeadlineExceeded => "DEADLINE_EXCEEDED",
+        Code::NotFound => "NOT_FOUND",
+        Code::AlreadyExists => "ALREADY_EXISTS",
+        Code::PermissionDenied => "PERMISSION_DENIED",
+        Code::ResourceExhausted => "RESOURCE_EXHAUSTED",
+        Code::FailedPrecondition => "FAILED_PRECONDITION",
+        Code::Aborted => "ABORTED",
+        Code::OutOfRange => "OUT_OF_RANGE",
+        Code::Unimplemented => "UNIMPLEMENTED",
+        Code::Internal => "INTERNAL",
+        Code::Unavailable => "UNAVAILABLE",
+        Code::DataLoss => "DATA_LOSS",
+        Code::Unauthenticated => "UNAUTHENTICATED",
+    }
+}
+
+fn exit_of(code: Code) -> Exit {
+    match code {
+        Code::InvalidArgument | Code::OutOfRange => Exit::Usage,
+        Code::Unavailable | Code::ResourceExhausted => Exit::Unavailable,
+        Code::NotFound => Exit::NotFound,
+        Code::DeadlineExceeded => Exit::Deadline,
+        _ => Exit::Failed,
+    }
+}
+
+/// Whether the client itself gave up when the deadline passed. The transport reports this as a
+/// cancellation.
+fn has_timed_out_here(status: &Status) -> bool {
+    causes(status).any(|cause| cause.is::<tonic::TimeoutExpired>())
+}
+
+/// What led to it, the nearest first.
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(status.source(), |&cause| cause.source())
+}
+
+/// In TLS 1.3, a client learns only at its first call that it was refused, with any of these codes.
+fn is_connection_trouble(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Unknown | Code::Unavailable | Code::Cancelled | Code::Internal
+    )
+}
+
+fn root_cause(status: &Status) -> String {
+    let root = causes(status).last();
+    root.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+fn connection_hint(cause: &str, endpoint: &str) -> String {
+    let cause = cause.to_lowercase();
+    if cause.contains("refused") && cause.contains("os error") {
+        return format!(
+            "check that a node is running at {endpoint}. `quorate config get-contexts` shows the \
+             configured addresses, and `quorate dev` starts a local cluster"
+        );
+    }
+    if cause.contains("expired") {
+        return "find the TLS certificate that has expired with `quorate certs show FILE`, and \
+             renew it with `quorate certs renew`"
+            .into();
+    }
+    if ["certificate", "certified", "alert", "unknownissuer"]
+        .iter()
+        .any(|word| cause.contains(word))
+    {
+        return "check --cacert, --cert and --key with `quorate certs show FILE`. The client \
+             certificate must be issued by the CA of this node's own trustee, and --cacert must \
+             be the cluster CA"
+            .into();
+    }
+    format!("check that a node of the cluster is listening at {endpoint}, and repeat the command")
+}
+
+fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
+    let hint = match (code, reason) {
+        (Code::FailedPrecondition, Some("SECOND_CHOICE")) => {
+            "see the first vote with `quorate status`. A vote cannot be changed. `quorate \
+             test-byzantine` shows what happens to a trustee that signs two different votes"
+        }
+        (Code::FailedPrecondition, Some("BALLOT_CLOSED")) => {
+            "check the ballot with `quorate status`. If it is SUBMITTED or CONFIRMED, the \
+             payment has been made or may still be made, so never vote for it again. If it was \
+             aborted, you may try again under a new tx_id once `quorate certificate` finds its \
+             abort proof"
+        }
+        (_, Some("TOO_FEW_TRUSTEES")) => {
+            "see who is banned with `quorate reputation`. After a ban has been lifted, repeat \
+             this vote with the same tx_id"
+        }
+        (_, Some("NOT_RECORDED")) => {
+            "run `quorate doctor` and fix what it names. Then check with `quorate status`, or \
+             repeat the command"
+        }
+        (Code::NotFound, _) => "list the known transactions with `quorate list`",
+        (_, Some("BANNED")) => {
+            "see the reason for the ban with `quorate violations`. To lift it, t trustees must \
+             run `quorate unban NODE_ID`"
+        }
+        (_, Some("NOT_A_MEMBER")) => {
+            "see how the trustees have changed with `quorate rules show --history`"
+        }
+        (_, Some("WRONG_ROLE")) => {
+            "use a certificate with the role that the message names. Create an operator \
+             certificate with `quorate certs issue --role operator`, and add it to a context \
+             with `quorate config set-context NAME --operator-cert FILE --operator-key FILE`"
+        }
+        (Code::PermissionDenied | Code::Unauthenticated, _) => {
+            "use a client certificate from this node's own trustee. `quorate certs show FILE` \
+             shows a certificate's role, and `quorate config get-contexts` lists the configured \
+             certificates"
+        }
+        (Code::DeadlineExceeded, _) => {
+            "follow the ballot with `quorate watch`, or repeat the same command with a longer \
+             --timeout"
+        }
+        (Code::Unavailable | Code::ResourceExhausted, _) => {
+            "repeat the same command, which is always safe"
+        }
+        (Code::Internal, _) => {
+            "search the node's log output for the id in this message to find the details"
+        }
+        _ => return None,
+    };
+    Some(hint.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic_types::ErrorDetails;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_keeps_reason_and_code() {
+        let mut details = ErrorDetails::new();
+        details.set_error_info(
+            "SECOND_CHOICE",
+            "quorate.dev",
+            [("first".into(), "1".into())],
+        );
+        let status = Status::with_error_details(Code::FailedPrecondition, "chose 1", details);
+        let failure = Failure::from_status(&status, "node:1");
+        assert_eq!(failure.exit(), Exit::Failed);
+        assert_eq!(failure.reason(), Some("SECOND_CHOICE"));
+        assert!(failure.advice().unwrap().contains("test-byzantine"));
+        let json = failure.to_json();
+        assert_eq!(json["code"], "FAILED_PRECONDITION");
+        assert_eq!(json["metadata"]["first"], "1");
+    }
+
+    /// A trustee that votes late on a decided ballot must not be advised to pay it again.
+    #[test]
+    fn nobody_is_told_to_pay_again_what_is_paid() {
+        let hint = hint_of(Code::FailedPrecondition, Some("BALLOT_CLOSED")).unwrap();
+        assert!(hint.contains("CONFIRMED") && hint.contains("never vote"));
+    }
+
+    #[test]
+    fn codes_become_exit_codes() {
+        for (code, exit) in [
+            (Code::InvalidArgument, Exit::Usage),
+            (Code::NotFound, Exit::NotFound),
+            (Code::DeadlineExceeded, Exit::Deadline),
+            (Code::ResourceExhausted, Exit::Unavailable),
+            (Code::Unavailable, Exit::Unavailable),
+            (Code::PermissionDenied, Exit::Failed),
+        ] {
+            let failure = Failure::from_status(&Status::new(code, "x"), "node:1");
+            assert_eq!(failure.exit(), exit, "{code:?}");
+        }
+    }
+
+    #[test]
+    fn a_deadline_is_the_same_whoever_sees_it_pass_first() {
+        let here = Status::from_error(Box::new(tonic::TimeoutExpired(())));
+        let failure = Failure::from_status(&here, "node:1");
+        assert_eq!(failure.exit(), Exit::Deadline, "{failure}");
+        assert_eq!(failure.code(), Some(Code::DeadlineExceeded));
+        assert_eq!(failure.reason(), Some("DEADLINE_EXCEEDED"));
+        assert!(failure.advice().unwrap().contains("--timeout"));
+    }
+
+    #[test]
+    fn a_wrong_ca_is_not_a_wrong_address() {
+        let cause = "the TLS identity check for node:1 failed: it is certified by another CA";
+        assert!(connection_hint(cause, "node:1").contains("--cacert"));
+    }
+
+    #[test]
+    fn every_exit_code_is_documented() {
+        for exit in [
+            Exit::Failed,
+            Exit::Usage,
+            Exit::Unavailable,
+            Exit::NotFound,
+            Exit::Deadline,
+            Exit::Unpinned,
+        ] {
+            assert!(EXIT_CODES.contains(&format!("\n  {}  ", exit as u8)));
+        }
+    }
+}

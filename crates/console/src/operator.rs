@@ -1,0 +1,239 @@
+//! Calls a node's `OperatorService` for commands. This module also selects the nodes that an
+//! operator command acts on, and the operator certificate to use for each.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Args;
+use quorate_client::Client;
+use quorate_wire::v1::{
+    BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
+    InfoRequest, InfoResponse, MoveLogRequest, MoveLogResponse, PeersRequest, PeersResponse,
+    ProposeRulesRequest, ProposeRulesResponse, ReputationRequest, ReputationResponse, SendRequest,
+    SendResponse, SetLogLevelRequest, SetLogLevelResponse, UnbanRequest, UnbanResponse,
+    ViolationsRequest, ViolationsResponse,
+};
+
+use crate::client::{channel, explained};
+use crate::contexts::{Context, Contexts};
+use crate::failure::{Failure, Outcome};
+use crate::remote::{RemoteArgs, Target};
+
+/// The nodes that an operator command acts on.
+#[derive(Clone, Debug, Args)]
+pub struct OperatorArgs {
+    /// Act on every node of the cluster whose context has an operator certificate
+    #[arg(long, conflicts_with = "nodes")]
+    pub all: bool,
+
+    #[command(flatten)]
+    pub remote: RemoteArgs,
+}
+
+impl OperatorArgs {
+    /// The nodes, each with its operator's certificate.
+    ///
+    /// # Errors
+    /// When there is none, or one has no operator's certificate.
+    pub fn targets(&self) -> Outcome<Vec<Target>> {
+        if !self.all {
+            return self
+                .remote
+                .targets()?
+                .into_iter()
+                .map(as_operator)
+                .collect();
+        }
+        let contexts = Contexts::load(&Contexts::path()?)?;
+        let timeout = Duration::from_secs(self.remote.timeout);
+        every_operator(&contexts, timeout)
+    }
+}
+
+/// All contexts with an operator's certificate, of the current context's cluster.
+fn every_operator(contexts: &Contexts, timeout: Duration) -> Outcome<Vec<Target>> {
+    let held = |context: &&Context| context.operator_cert.is_some();
+    let current = contexts.current.as_ref();
+    let current = current.and_then(|name| contexts.contexts.get(name));
+    let clusters: BTreeSet<_> = contexts
+        .contexts
+        .values()
+        .filter(held)
+        .map(|context| &context.cluster_id)
+        .collect();
+    let cluster = match (current, clusters.len()) {
+        (Some(current), _) => &current.cluster_id,
+        (None, 0 | 1) => clusters.first().copied().unwrap_or(&None),
+        (None, _) => {
+            return Err(Failure::usage(
+                "the contexts belong to several clusters, and there is no current context",
+            )
+            .hint("choose one with `quorate config use-context NAME`"));
+        }
+    };
+    let mut endpoints = BTreeSet::new();
+    let targets = contexts.contexts.iter().filter(|(_, context)| {
+        // Skip a second context for the same node, or the node would get the request twice.
+        context.operator_cert.is_some()
+            && context.cluster_id == *cluster
+            && endpoints.insert(&context.endpoint)
+    });
+    let targets: Vec<_> = targets
+        .map(|(name, context)| Target {
+            name: name.clone(),
+            context: context.clone(),
+            timeout,
+        })
+        .collect();
+    if targets.is_empty() {
+        return Err(no_certificate(
+            "no context of this cluster has an operator certificate",
+        ));
+    }
+    targets.into_iter().map(as_operator).collect()
+}
+
+fn no_certificate(message: &str) -> Failure {
+    Failure::usage(message).hint(
+        "create one with `quorate certs issue --role operator` on the machine that has the \
+         trustee's own CA, and add it with `quorate config set-context NAME --operator-cert FILE \
+         --operator-key FILE` (`quorate dev` does both). Or give --endpoint, --cacert, --cert and \
+         --key",
+    )
+}
+
+/// The same node, called with its operator's certificate.
+///
+/// # Errors
+/// When there is none.
+pub fn as_operator(target: Target) -> Outcome<Target> {
+    let Target {
+        name,
+        mut context,
+        timeout,
+    } = target;
+    match (&context.operator_cert, &context.operator_key) {
+        (Some(cert), Some(key)) => (context.cert, context.key) = (cert.clone(), key.clone()),
+        _ => {
+            return Err(no_certificate(&format!(
+                "the context {name} has no operator certificate"
+            )));
+        }
+    }
+    Ok(Target {
+        name,
+        context,
+        timeout,
+    })
+}
+
+/// An operator of one node.
+#[derive(Clone, Debug)]
+pub struct Operator {
+    endpoint: String,
+    inner: Client,
+}
+
+macro_rules! methods {
+    ($($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
+        impl Operator {
+            $(
+                $(#[$doc])*
+                pub async fn $name(&self, request: $request) -> Outcome<$answer> {
+                    explained(&self.endpoint, self.inner.$name(request).await)
+                }
+            )*
+        }
+    };
+}
+
+methods! {
+    /// The node's identity, health and queues.
+    info: InfoRequest -> InfoResponse;
+    /// The other trustees' nodes.
+    peers: PeersRequest -> PeersResponse;
+    /// The trustees' reputations and bans.
+    reputation: ReputationRequest -> ReputationResponse;
+    /// Violations, accusations and bans.
+    violations: ViolationsRequest -> ViolationsResponse;
+    /// Refuses and accuses a trustee.
+    ban: BanRequest -> BanResponse;
+    /// Asks to lift a ban.
+    unban: UnbanRequest -> UnbanResponse;
+    /// Asks to cancel a payment.
+    give_up: GiveUpRequest -> GiveUpResponse;
+    /// Puts the next rules up for a vote.
+    propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
+    /// Asks to move the replicated log to another store.
+    move_log: MoveLogRequest -> MoveLogResponse;
+    /// Hands a message to another node.
+    send: SendRequest -> SendResponse;
+    /// Changes what the process logs.
+    set_log_level: SetLogLevelRequest -> SetLogLevelResponse;
+    /// Shuts the node down gracefully.
+    drain: DrainRequest -> DrainResponse;
+}
+
+impl Operator {
+    /// Reads the certificates; the connection is made by the first call.
+    ///
+    /// # Errors
+    /// Fails if a certificate or key file cannot be read or is not valid.
+    pub fn connect(target: &Target) -> Outcome<Self> {
+        let channel = channel(&target.context)?;
+        Ok(Self {
+            endpoint: target.context.endpoint.clone(),
+            inner: Client::new(channel, target.timeout),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn context(endpoint: &str, cluster: &str, operator: bool) -> Context {
+        let file = |name: &str| operator.then(|| name.into());
+        Context {
+            endpoint: endpoint.into(),
+            cacert: "ca.crt".into(),
+            cert: "client.crt".into(),
+            key: "client.key".into(),
+            operator_cert: file("operator.crt"),
+            operator_key: file("operator.key"),
+            rpc_url: None,
+            cluster_id: Some(cluster.into()),
+        }
+    }
+
+    fn contexts(current: Option<&str>) -> Contexts {
+        let all = [
+            ("a1", context("h:1", "a", true)),
+            ("a1-again", context("h:1", "a", true)),
+            ("a2", context("h:2", "a", false)),
+            ("a3", context("h:3", "a", true)),
+            ("b1", context("h:4", "b", true)),
+        ];
+        Contexts {
+            current: current.map(str::to_owned),
+            contexts: all.map(|(name, c)| (name.to_owned(), c)).into(),
+        }
+    }
+
+    #[test]
+    fn all_are_those_of_one_cluster_each_once() {
+        let targets = every_operator(&contexts(Some("a2")), Duration::ZERO).unwrap();
+        let names: Vec<_> = targets.iter().map(|t| &*t.name).collect();
+        assert_eq!(names, ["a1", "a3"]);
+        assert_eq!(
+            targets[0].context.cert,
+            std::path::Path::new("operator.crt")
+        );
+        let failure = every_operator(&contexts(None), Duration::ZERO).unwrap_err();
+        assert!(failure.message().contains("several clusters"), "{failure}");
+        let mut none = contexts(Some("a2"));
+        none.contexts.retain(|name, _| name == "a2");
+        let failure = every_operator(&none, Duration::ZERO).unwrap_err();
+        assert!(failure.advice().unwrap().contains("certs issue"));
+    }
+}

@@ -1,0 +1,512 @@
+//! `quorate dev` runs a cluster on this machine for development and experiments.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_telemetry::LogSettings;
+use serde_json::json;
+
+use super::dev_act::{self, DevAct};
+use crate::contexts::Contexts;
+use crate::failure::{Failure, Outcome};
+use crate::files::absolute;
+use crate::local::{
+    ACME, Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, check_not_running,
+    clean,
+};
+use crate::output::{Out, Tone, clock, clock_ms};
+use crate::playground::{Act, Control, Playground};
+use crate::remote::Target;
+use crate::requests::{EXAMPLE, make_examples};
+use crate::signals;
+use crate::ui::{JaegerArg, Ui};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate dev
+  quorate dev --nodes 7 --threshold 5 --base-port 9101
+  quorate dev --vote-timeout 5 --data-dir /tmp/try    short deadlines, to see a silent trustee
+  quorate dev --processes --ready-file ready.json     run each node as a separate process
+  quorate dev --clean --seed 7                        a new cluster with keys derived from seed 7
+  quorate dev --chain anvil                           pay on a local Ethereum chain
+  quorate dev --chain geth --fork osaka               the same with geth
+  quorate dev status                                  in another terminal, while the cluster runs
+  quorate dev lie node5 double-vote
+
+The subcommands inject faults into the running cluster. docs/playground.md has a guided tour.
+
+The cluster runs until Ctrl-C or SIGTERM. Its files are in ~/.local/share/quorate/dev unless you
+give --data-dir. If you start it again with the same directory, the same cluster continues, and
+flags cannot change its rules. Use --clean to delete it and create a new one.
+
+A new cluster starts with three open requests, which `quorate inbox` shows.
+
+This command saves a context (an address and TLS certificates) for each node, so that other
+commands find the cluster without flags.";
+
+/// Run a cluster on this machine, or inject faults into the running cluster
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct DevArgs {
+    #[command(subcommand)]
+    act: Option<DevAct>,
+
+    /// Directory for the cluster's files
+    #[arg(long, value_name = "DIR", env = "QUORATE_DEV_DIR", global = true)]
+    data_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    start: StartArgs,
+}
+
+/// What a cluster is started with.
+#[derive(Debug, Args)]
+struct StartArgs {
+    /// Number of trustees (N) [default: 5]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=200))]
+    nodes: Option<u16>,
+
+    /// Number of equal votes needed for a decision (t) [default: two thirds of N, rounded up]
+    #[arg(long, value_name = "T", value_parser = clap::value_parser!(u16).range(1..=200))]
+    threshold: Option<u16>,
+
+    /// gRPC port of the first node. The other nodes use the next ports, and the ports for health
+    /// and metrics are at least 100 higher. 0 picks free ports [default: 9001]
+    #[arg(long, value_name = "PORT")]
+    base_port: Option<u16>,
+
+    /// Seconds from the vote that starts a ballot to its deadline [default: 300]
+    #[arg(long, value_name = "SECS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    vote_timeout: Option<u64>,
+
+    /// Milliseconds to wait between reaching the threshold and reserving a nonce [default: 100]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=60_000))]
+    settle_window: Option<u64>,
+
+    /// Write this JSON file once all nodes are in service. It lists their endpoints and the paths
+    /// of their TLS certificates and keys
+    #[arg(long, value_name = "FILE")]
+    ready_file: Option<PathBuf>,
+
+    /// Store the replicated log in etcd at these endpoints. Without a value, a local etcd is
+    /// started and stopped with the cluster
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', num_args = 0..)]
+    etcd: Option<Vec<String>>,
+
+    /// Pay on a local Ethereum chain instead of the embedded ledger. The chain is started and
+    /// stopped with the cluster
+    #[arg(long, value_enum, value_name = "CHAIN")]
+    chain: Option<Software>,
+
+    /// Hard fork of a new geth chain [default: amsterdam]
+    #[arg(long, value_enum, value_name = "FORK", requires = "chain")]
+    fork: Option<Fork>,
+
+    /// Run each node as a separate process, and restart it if it exits unexpectedly
+    #[arg(long)]
+    processes: bool,
+
+    /// Delete the existing cluster, including all its decisions, and create a new one
+    #[arg(long)]
+    clean: bool,
+
+    /// Derive a new cluster's signing keys from this text, so that they are the same every time.
+    /// Anyone who knows the text has the keys, so use this only for tests
+    #[arg(long, value_name = "TEXT")]
+    seed: Option<String>,
+
+    /// Log level of the nodes. With --processes each node logs to its node.log, otherwise to
+    /// standard error [default: warn with --processes, otherwise error]
+    #[arg(long, value_name = "LEVEL", env = "RUST_LOG")]
+    log_level: Option<String>,
+
+    #[command(flatten)]
+    jaeger: JaegerArg,
+}
+
+/// Where `dev` keeps its cluster unless told otherwise.
+///
+/// # Errors
+/// When no home directory is known.
+pub(crate) fn default_dir() -> Outcome<PathBuf> {
+    let path = |name| {
+        std::env::var_os(name)
+            .filter(|v| !v.is_empty())
+            .map(PathBuf::from)
+    };
+    let base = path("XDG_DATA_HOME").or_else(|| path("HOME").map(|home| home.join(".local/share")));
+    let base = base.ok_or_else(|| {
+        Failure::usage("cannot find your home directory")
+            .hint("choose a directory with --data-dir DIR")
+    })?;
+    Ok(base.join("quorate/dev"))
+}
+
+impl StartArgs {
+    /// The first given flag that applies only to starting a cluster.
+    fn given(&self) -> Option<&'static str> {
+        let flags = [
+            ("--nodes", self.nodes.is_some()),
+            ("--threshold", self.threshold.is_some()),
+            ("--base-port", self.base_port.is_some()),
+            ("--vote-timeout", self.vote_timeout.is_some()),
+            ("--settle-window", self.settle_window.is_some()),
+            ("--ready-file", self.ready_file.is_some()),
+            ("--etcd", self.etcd.is_some()),
+            ("--chain", self.chain.is_some()),
+            ("--processes", self.processes),
+            ("--clean", self.clean),
+            ("--seed", self.seed.is_some()),
+        ];
+        let mut given = flags.into_iter().filter(|(_, given)| *given);
+        given.next().map(|(flag, _)| flag)
+    }
+}
+
+pub(crate) async fn run(args: DevArgs, out: Out) -> Outcome {
+    let dir = absolute(&match &args.data_dir {
+        Some(dir) => dir.clone(),
+        None => default_dir()?,
+    });
+    match (args.act, args.start.given()) {
+        (None, _) => start(args.start, dir, out).await,
+        (Some(act), None) => dev_act::run(act, &Layout::new(dir), out).await,
+        (Some(_), Some(flag)) => Err(Failure::usage(format!(
+            "{flag} applies only when starting a cluster, and cannot be used with a \
+             subcommand"
+        ))
+        .hint("remove the flag, or remove the subcommand to start a cluster")),
+    }
+}
+
+async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
+    let (mode, usual_level) = match args.processes {
+        true => (Mode::Processes, "warn"),
+        false => (Mode::Inside, "error"),
+    };
+    let log_level = args.log_level.unwrap_or_else(|| usual_level.into());
+    let log = LogSettings {
+        level: log_level.clone(),
+        ..LogSettings::default()
+    };
+    let log = quorate_telemetry::init(&log).map_err(Failure::usage)?;
+    let mut plan = Plan {
+        dir,
+        nodes: args.nodes.map(usize::from),
+        threshold: args.threshold.map(usize::from),
+        base_port: args.base_port.unwrap_or(9001),
+        vote_timeout_ms: args.vote_timeout.map(|seconds| seconds * 1000),
+        settle_window_ms: args.settle_window,
+        seed: args.seed,
+        log: Some(log),
+        log_level,
+        etcd: args.etcd.clone(),
+        rpc_url: None,
+        software: args.chain,
+    };
+    if args.fork.is_some() && args.chain != Some(Software::Geth) {
+        return Err(Failure::usage("--fork applies only to --chain geth"));
+    }
+    if args.clean {
+        clean(&plan.dir)?;
+    }
+    if let Some(file) = &args.ready_file {
+        remove(file)?;
+    }
+    // From here on, Ctrl-C stops everything that has been started.
+    let told_to_stop = signals::until_told_to_stop();
+    tokio::pin!(told_to_stop);
+    let own_etcd = match &mut plan.etcd {
+        Some(endpoints) if endpoints.is_empty() => {
+            check_not_running(&plan.dir)?;
+            let dir = plan.dir.join("etcd");
+            let etcd = tokio::select! {
+                etcd = LocalEtcd::start(&dir) => etcd?,
+                _ = &mut told_to_stop => return Ok(()),
+            };
+            endpoints.push(etcd.endpoint().to_owned());
+            Some(etcd)
+        }
+        _ => None,
+    };
+    let chain = match args.chain {
+        Some(software) => {
+            check_not_running(&plan.dir)?;
+            let dir = plan.dir.join(software.name());
+            let chain = tokio::select! {
+                chain = LocalChain::start(software, args.fork, &dir) => chain?,
+                _ = &mut told_to_stop => return Ok(()),
+            };
+            plan.rpc_url = Some(chain.url().to_owned());
+            Some(chain)
+        }
+        None => None,
+    };
+    let mut playground = tokio::select! {
+        playground = Playground::start(&plan, mode) => playground?,
+        _ = &mut told_to_stop => return Ok(()),
+    };
+    let served = serve(
+        &args.ready_file,
+        args.jaeger,
+        &mut playground,
+        out,
+        &mut told_to_stop,
+    )
+    .await;
+    if let Some(file) = &args.ready_file {
+        remove(file)?;
+    }
+    remove(&standing_ready_file(&plan.dir))?;
+    playground.stop().await;
+    if let Some(chain) = chain {
+        chain.stop().await;
+    }
+    if let Some(etcd) = own_etcd {
+        etcd.stop().await;
+    }
+    out.line("stopped; run `quorate dev` with the same data directory to continue this cluster");
+    served
+}
+
+/// The ready file in the cluster's directory, where other commands look for it.
+pub(crate) fn standing_ready_file(dir: &Path) -> PathBuf {
+    dir.join("ready.json")
+}
+
+async fn serve(
+    ready_file: &Option<PathBuf>,
+    jaeger: JaegerArg,
+    playground: &mut Playground,
+    out: Out,
+    told_to_stop: &mut (impl Future<Output = &'static str> + Unpin),
+) -> Outcome {
+    let contexts = write_contexts(playground.cluster())?;
+    if !playground.cluster().continued() {
+        let made = tokio::select! {
+            made = make_examples(playground.cluster()) => made,
+            _ = &mut *told_to_stop => return Ok(()),
+        };
+        if let Err(failure) = made {
+            out.note(format!("the example requests were not made: {failure}"));
+        }
+    }
+    let ui = Ui::start(first_node(playground.cluster())?, 0, jaeger.jaeger_url).await?;
+    let mut control = Control::listen(playground.cluster().layout().control())?;
+    let write_ready = |cluster: &Cluster| -> Outcome {
+        let ready = cluster.ready();
+        ready.write(&standing_ready_file(cluster.layout().root()))?;
+        ready_file.as_ref().map_or(Ok(()), |file| ready.write(file))
+    };
+    // All nodes are in service now, as the ready file promises.
+    write_ready(playground.cluster())?;
+    print(playground.cluster(), &contexts, &ui, out);
+    loop {
+        let cluster = playground.cluster();
+        let ids = cluster.node_ids();
+        let mut pids: Vec<_> = ids.iter().filter_map(|id| cluster.pid(id)).collect();
+        let mut changes: FuturesUnordered<_> = pids.iter_mut().map(|pid| pid.changed()).collect();
+        let asked = tokio::select! {
+            name = &mut *told_to_stop => {
+                out.note(format!("{name}: draining"));
+                return Ok(());
+            }
+            asked = control.next() => Some(asked),
+            // A node came back as another process.
+            Some(_) = changes.next() => None,
+        };
+        if let Some((act, answer)) = asked {
+            let looks = act == Act::Status {};
+            let done = tokio::select! {
+                done = playground.act(act) => done,
+                name = &mut *told_to_stop => {
+                    out.note(format!("{name}: draining"));
+                    return Ok(());
+                }
+            };
+            if let Ok(report) = &done
+                && !looks
+            {
+                out.json(&json!({ "event": "act", "report": report }));
+                out.line(format!("{}  {}", clock(clock_ms()), report.done));
+            }
+            // The caller may have disconnected.
+            let _ = answer.send(done.into());
+        }
+        write_ready(playground.cluster())?;
+    }
+}
+
+fn first_node(cluster: &Cluster) -> Outcome<Target> {
+    let first = cluster.node_ids().into_iter().next();
+    let first = first.ok_or_else(|| Failure::failed("the cluster has no node"))?;
+    Ok(Target {
+        name: first.to_string(),
+        context: cluster.context(&first),
+        timeout: std::time::Duration::from_secs(30),
+    })
+}
+
+fn remove(file: &Path) -> Outcome {
+    match std::fs::remove_file(file) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Failure::failed(format!(
+            "cannot remove {}: {e}",
+            file.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// One context per node; see [`Contexts::take_in`].
+fn write_contexts(cluster: &Cluster) -> Outcome<PathBuf> {
+    let path = Contexts::path()?;
+    let mut contexts = Contexts::load(&path)?;
+    let local = cluster.node_ids().into_iter();
+    let local = local.map(|id| (id.to_string(), cluster.context(&id)));
+    contexts.take_in(local.collect())?;
+    contexts.save(&path)?;
+    Ok(path)
+}
+
+fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
+    let ready = cluster.ready();
+    out.json(&json!({ "event": "ready", "contexts": contexts, "cluster": ready, "ui": ui.json() }));
+    let rules = cluster.rules();
+    out.line(format!(
+        "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be unavailable",
+        if cluster.continued() {
+            "continuing a"
+        } else {
+            "a new"
+        },
+        rules.total(),
+        rules.threshold(),
+        rules.total() - rules.threshold()
+    ));
+    if cluster.seeded() {
+        out.note(
+            "WARNING: these keys are derived from a seed. Anyone who knows the seed can \
+             sign for every trustee, so never use them to protect anything of value",
+        );
+    }
+    out.line(format!("cluster id  {}", out.bold(rules.cluster_id())));
+    out.line(format!("data        {}", cluster.layout().root().display()));
+    out.line(format!("contexts    {}", contexts.display()));
+    if let Some(endpoints) = cluster.etcd() {
+        out.line(format!(
+            "log         in etcd at {}: etcdctl --endpoints {} get --prefix /quorate/{}/",
+            endpoints.join(", "),
+            endpoints.join(","),
+            rules.cluster_name()
+        ));
+    }
+    if let Some(chain) = &ready.chain {
+        out.line(format!(
+            "chain       Ethereum node at {}, paying account {}",
+            chain.rpc_url, chain.account
+        ));
+    }
+    let mut table = out.table(&[
+        "node",
+        "endpoint",
+        "health and metrics",
+        "client certificate and key",
+    ]);
+    for node in &ready.nodes {
+        table.add_row([
+            out.cell(Tone::Plain, &node.node_id),
+            out.cell(Tone::Plain, &node.endpoint),
+            out.cell(Tone::Plain, format!("http://{}", node.health)),
+            out.cell(Tone::Faint, format!("{}, .key", node.cert.display())),
+        ]);
+    }
+    out.line(table);
+    let voters: Vec<_> = ready
+        .nodes
+        .iter()
+        .take(rules.threshold())
+        .map(|node| node.node_id.as_str())
+        .collect();
+    out.line(format!(
+        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
+        out.bold(&ui.link)
+    ));
+    out.line("\nTry these commands in another terminal:");
+    out.line("  quorate inbox");
+    if !cluster.continued() {
+        out.line(format!("  quorate approve {EXAMPLE}"));
+    }
+    let (tx_id, what) = match &ready.chain {
+        None => ("tx_001", "--value 42".to_owned()),
+        Some(_) => ("invoice-17", format!("--call {ACME} --amount 0.1ether")),
+    };
+    out.line(format!(
+        "  quorate vote {tx_id} {what} --node {} --wait confirmed",
+        voters.join(",")
+    ));
+    out.line(format!("  quorate status {tx_id}"));
+    out.line(format!("  quorate certificate {tx_id} -o {tx_id}.proof"));
+    out.line(format!(
+        "  quorate verify {tx_id}.proof --cluster-id {}",
+        rules.cluster_id()
+    ));
+    out.line("  quorate watch --from 1");
+    if let Some(node) = ready.nodes.first() {
+        out.line(format!(
+            "  curl -s http://{0}/ready; curl -s http://{0}/metrics",
+            node.health
+        ));
+    }
+    let root = cluster.layout().root();
+    let usual = default_dir().is_ok_and(|dir| dir == root);
+    let where_it_is = match usual {
+        true => String::new(),
+        false => format!(" --data-dir {}", quoted(root)),
+    };
+    out.line("  quorate info --all; quorate peers; quorate reputation; quorate monitor");
+    if ready.chain.is_some() {
+        // The liars and the grpcurl example vote for numbers, which Ethereum cannot pay.
+        out.line("\nPress Ctrl-C to stop the cluster.");
+        return;
+    }
+    out.line(format!(
+        "  quorate test-byzantine --test-type double-vote{where_it_is}"
+    ));
+    out.line(format!(
+        "  quorate dev lie node5 double-vote{where_it_is}    # then vote; see \
+         docs/playground.md"
+    ));
+    if let Some(node) = ready.nodes.first() {
+        out.line(format!(
+            "\nThe same with grpcurl:\n  grpcurl -cacert {} \\\n    -cert {} \\\n    -key {} \\\n    \
+             -d '{{\"tx_id\": \"tx_002\", \"number\": 42}}' {} quorate.v1.VoteService/Submit",
+            quoted(&node.cacert),
+            quoted(&node.cert),
+            quoted(&node.key),
+            node.endpoint
+        ));
+    }
+    out.line("\nPress Ctrl-C to stop the cluster.");
+}
+
+/// Quotes a path for a shell, if it needs quoting.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
+    if text.chars().all(plain) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_survive_a_shell() {
+        assert_eq!(quoted(Path::new("/a/b-1.crt")), "/a/b-1.crt");
+        assert_eq!(quoted(Path::new("/a b/it's")), "'/a b/it'\\''s'");
+    }
+}

@@ -1,0 +1,140 @@
+//! Makes and answers requests on a local cluster, for the demo and for the examples with which
+//! `quorate dev` starts.
+
+use quorate_client::Client;
+use quorate_console::waiting::until_some;
+use quorate_protocol::{NodeId, Value};
+use quorate_wire::v1::request_item::What;
+use quorate_wire::v1::{
+    AnswerRequestsRequest, CreateRequestsRequest, CreateRequestsResponse, GetPaymentRequest,
+    Payment, PaymentOrder, RequestAct, RequestItem, RequestName,
+};
+
+use super::local::Cluster;
+use super::waiting::PATIENCE;
+use crate::client::{channel, explained};
+use crate::failure::{Exit, Failure, Outcome};
+
+/// The id of the first example request.
+pub(crate) const EXAMPLE: &str = "inv-101";
+
+/// The examples: the id, the memo, the payee and the amount of ether on Ethereum, and the number
+/// that is requested on other chains. The last payee is in no address book, so it gets a warning.
+const EXAMPLES: [(&str, &str, &str, &str, u64); 3] = [
+    (EXAMPLE, "March hosting", "acme", "1.25", 1250),
+    ("inv-102", "Security audit", "globex", "12", 12_000),
+    ("inv-103", "Conference tickets", STRANGER, "0.4", 400),
+];
+
+/// The fourth of anvil's default accounts.
+const STRANGER: &str = "0x90F79bf6EB2c4f870365E785982E1f101E93b906";
+
+/// A client of one node's `RequestService`.
+pub(super) struct Requester {
+    endpoint: String,
+    inner: Client,
+}
+
+impl Requester {
+    /// One client for each trustee, in the order of their ids.
+    pub(super) fn all(cluster: &Cluster) -> Outcome<Vec<Self>> {
+        let connect = |node_id: &NodeId| {
+            let context = cluster.context(node_id);
+            Ok(Self {
+                inner: Client::new(channel(&context)?, PATIENCE),
+                endpoint: context.endpoint,
+            })
+        };
+        cluster.node_ids().iter().map(connect).collect()
+    }
+
+    /// Makes requests. A cluster that has just started refuses them until the node has read the
+    /// switch to protocol 5, so the call is repeated.
+    pub(super) async fn create(&self, items: Vec<RequestItem>) -> Outcome<CreateRequestsResponse> {
+        let request = CreateRequestsRequest {
+            items,
+            lifetime_ms: 0,
+        };
+        until_some("the cluster to accept requests", PATIENCE, async || {
+            let answer = self.inner.create_requests(request.clone()).await;
+            match explained(&self.endpoint, answer) {
+                Err(failure) if failure.reason() == Some("UPGRADE_PENDING") => Ok(None),
+                Err(failure) if failure.exit() == Exit::Unavailable => Ok(None),
+                answer => answer.map(Some),
+            }
+        })
+        .await
+    }
+
+    /// Waits until the node shows the payment with this id as wanted.
+    pub(super) async fn until(
+        &self,
+        tx_id: &str,
+        what: &str,
+        is_so: impl Fn(&Payment) -> bool,
+    ) -> Outcome<Payment> {
+        until_some(what, PATIENCE, async || {
+            let tx_id = tx_id.to_owned();
+            let answer = self.inner.get_payment(GetPaymentRequest { tx_id }).await;
+            match explained(&self.endpoint, answer) {
+                Ok(answer) => Ok(answer.payments.into_iter().find(&is_so)),
+                Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
+                Err(failure) => Err(failure),
+            }
+        })
+        .await
+    }
+
+    /// Answers the request with this id, as soon as the request has reached the node.
+    pub(super) async fn answer(&self, tx_id: &str, act: RequestAct, reason: &str) -> Outcome {
+        let has_arrived = |payment: &Payment| payment.request.is_some();
+        let Payment { tx_id, digest, .. } = self.until(tx_id, "the request", has_arrived).await?;
+        let request = AnswerRequestsRequest {
+            act: act.into(),
+            requests: vec![RequestName { tx_id, digest }],
+            reason: reason.to_owned(),
+        };
+        let answer = self.inner.answer_requests(request).await;
+        let answer = explained(&self.endpoint, answer)?;
+        match answer.results.into_iter().find_map(|result| result.error) {
+            Some(error) => Err(Failure::failed(error.message)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// A request for a number.
+pub(super) fn number_item(tx_id: &str, number: u64, memo: &str) -> RequestItem {
+    RequestItem {
+        tx_id: tx_id.to_owned(),
+        what: Some(What::Value((&Value::Number(number)).into())),
+        memo: memo.to_owned(),
+    }
+}
+
+/// Fills the inbox of a new cluster. No example gets enough approvals to open a ballot.
+///
+/// # Errors
+/// When a node refuses a request or does not answer.
+pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
+    let trustees = Requester::all(cluster)?;
+    let Some(requester) = trustees.get(1).or(trustees.first()) else {
+        return Ok(());
+    };
+    let items = EXAMPLES.map(|(tx_id, memo, payee, ether, number)| {
+        let mut item = number_item(tx_id, number, memo);
+        if cluster.rules().safe().is_some() {
+            item.what = Some(What::Order(PaymentOrder {
+                payee: payee.to_owned(),
+                amount: ether.to_owned(),
+                asset: "ETH".to_owned(),
+            }));
+        }
+        item
+    });
+    requester.create(items.into()).await?;
+    if cluster.rules().threshold() > 2 {
+        requester.answer(EXAMPLE, RequestAct::Approve, "").await?;
+    }
+    Ok(())
+}
