@@ -48,10 +48,12 @@ impl OptionalTxArg {
     }
 }
 
+/// Parses a transaction id on the command line.
 pub fn parse_tx_id(text: &str) -> Result<TxId, String> {
     TxId::new(&quorate_invoice::id::typed(text)).map_err(|e| e.to_string())
 }
 
+/// Parses a node id on the command line.
 pub fn parse_node_id(text: &str) -> Result<NodeId, String> {
     NodeId::new(text).map_err(|e| e.to_string())
 }

@@ -11,6 +11,7 @@ use crate::files;
 /// A key as `section.key`, and its value.
 pub type Setting = (String, Value);
 
+/// Returns a setting whose value is a string.
 pub fn text(key: &str, value: impl ToString) -> Setting {
     (key.into(), value.to_string().into())
 }

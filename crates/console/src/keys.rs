@@ -19,6 +19,7 @@ use crate::config_file::{Setting, path, text};
 use crate::failure::{Failure, Outcome};
 
 // URIs and URLs are taken as text, because clap would repeat an invalid one with its secrets.
+/// The flags that say where a trustee's keys are.
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Keys, which are new files by default")]
 pub struct KeyArgs {
@@ -77,8 +78,11 @@ pub struct KeyArgs {
 
 /// Where one trustee's keys are, or will be.
 pub struct TrusteeKeys<'a> {
+    /// The key that signs votes.
     pub vote: KeySource,
+    /// The key that signs the node's other statements.
     pub node: KeySource,
+    /// The key that signs for the chain, if there is one.
     pub chain: Option<KeySource>,
     args: &'a KeyArgs,
     trustee: (&'a str, &'a NodeId),

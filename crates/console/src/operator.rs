@@ -26,6 +26,7 @@ pub struct OperatorArgs {
     #[arg(long, conflicts_with = "nodes")]
     pub all: bool,
 
+    /// The node to call.
     #[command(flatten)]
     pub remote: RemoteArgs,
 }

@@ -9,6 +9,7 @@ use quorate_wire::v1::{GetCertificateResponse, Proof};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::write_atomically;
 
+/// Returns the proof of how a ballot ended, or fails if there is none yet.
 pub fn proof_of<'a>(tx_id: &str, answer: &'a GetCertificateResponse) -> Outcome<&'a Proof> {
     answer.proof.as_ref().ok_or_else(|| {
         let message = format!("{tx_id} has no certificate and no abort proof yet");
@@ -54,6 +55,7 @@ pub fn save_evidence(
     answer.evidence.iter().enumerate().map(save).collect()
 }
 
+/// Names the kind of a proof.
 pub fn word(proof: &Proof) -> &'static str {
     match &proof.kind {
         Some(Kind::Certificate(_)) => "certificate",

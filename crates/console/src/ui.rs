@@ -13,6 +13,7 @@ use crate::failure::{Failure, Outcome};
 use crate::operator::{Operator, as_operator};
 use crate::remote::Target;
 
+/// The flag that links the pages to Jaeger.
 #[derive(Debug, Args)]
 pub struct JaegerArg {
     /// The URL of the Jaeger UI. If it is given, each ballot's page links to its trace
@@ -29,13 +30,17 @@ fn web_address(text: &str) -> Result<String, &'static str> {
 
 /// Pages that are served until this is dropped.
 pub struct Ui {
+    /// The address of the server.
     pub url: String,
+    /// A link that signs a browser in. It works only once.
     pub link: String,
+    /// The bearer token for the HTTP API.
     pub token: String,
     _server: JoinSet<std::convert::Infallible>,
 }
 
 impl Ui {
+    /// Starts serving the pages of this node. Port 0 picks a free port.
     pub async fn start(target: Target, port: u16, jaeger_url: Option<String>) -> Outcome<Self> {
         let (target, is_operator) = match as_operator(target.clone()) {
             // For a certificate that was given with --cert, ask the node whether it is an
@@ -86,6 +91,7 @@ impl Ui {
         })
     }
 
+    /// Returns the address, the link and the token for `--json`.
     pub fn json(&self) -> Value {
         json!({ "url": self.url, "link": self.link, "token": self.token })
     }
