@@ -11,13 +11,14 @@ mod calls;
 mod cli;
 mod commands;
 mod doctor;
+mod help;
 mod screen;
 mod setup_files;
 mod systemd;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory as _, Parser};
 use quorate_console::{
     args, attempts, client, config_file, contexts, failure, files, keys, operator, output, prompt,
     remote, rounds, signals, waiting,
@@ -30,7 +31,12 @@ use crate::failure::{Exit, Failure};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    let cli = cli::Cli::parse_from(remote::node_options_last(std::env::args_os()));
+    let args = remote::node_options_last(std::env::args_os());
+    let cli = cli::Cli::try_parse_from(&args).unwrap_or_else(|error| {
+        // clap reports --help as an error. Only then is it worth laying out the groups.
+        let again = help::grouped(cli::Cli::command()).try_get_matches_from(&args);
+        again.err().unwrap_or(error).exit()
+    });
     let out = output::Out::new(cli.json);
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

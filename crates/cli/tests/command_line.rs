@@ -134,18 +134,21 @@ fn every_command_has_help_with_an_example() {
             "exit code {code}:\n{help}"
         );
     }
-    // None is missing from the list above.
-    for command in help.lines().skip_while(|line| *line != "Commands:").skip(1) {
-        let Some(entry) = command.strip_prefix("  ") else {
-            break;
-        };
+    // The groups show exactly the commands of the list above.
+    let groups = help
+        .split("\n\n")
+        .filter(|it| it.starts_with("Commands for "));
+    let mut shown: Vec<_> = groups
+        .flat_map(str::lines)
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
         // A description may go on in the next line.
-        let Some(name) = entry.split(' ').next().filter(|name| !name.is_empty()) else {
-            continue;
-        };
-        let known = name == "help" || COMMANDS.iter().any(|known| known.first() == Some(&name));
-        assert!(known, "{name} is not tested here");
-    }
+        .filter(|name| !name.is_empty())
+        .collect();
+    let top = COMMANDS.iter().filter(|it| it.len() == 1);
+    let mut tested: Vec<_> = top.map(|it| it[0]).chain(["help"]).collect();
+    shown.sort_unstable();
+    tested.sort_unstable();
+    assert_eq!(shown, tested, "{help}");
 }
 
 #[test]
