@@ -27,12 +27,12 @@ build-tested:
 	cargo build --locked --profile test --workspace --test cli
 
 .PHONY: demo
-demo: build ## Build, then run eight scenarios on five trustees; fails if any outcome is not the expected one
+demo: build ## Build, then run nine scenarios on five trustees; fails if any outcome is not the expected one
 	$(QUORATE) demo
 
 .PHONY: dev
-dev: build ## Build, then run five trustees on this machine until Ctrl-C
-	$(QUORATE) dev
+dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
+	$(QUORATE) dev --payments
 
 .PHONY: bridge
 bridge: build ## Build, then pay a deposit from one local chain on another, with no human step
@@ -196,7 +196,7 @@ sdk: build-tested build-vectors sdk-build ## Test the SDKs against the vectors a
 	$(VECTORS) $(TARGET)/vectors/fixed
 	diff -q --to-file proto/vectors $(TARGET)/vectors/fixed/* || { echo "Run 'make vectors'." >&2; exit 1; }
 	$(VECTORS) $(TARGET)/vectors $(SDK_SEED)
-	QUORATE_VECTORS=$(TARGET)/vectors cargo test --workspace --locked --bin quorate conformance_vectors
+	QUORATE_VECTORS=$(TARGET)/vectors cargo test --workspace --locked --lib conformance_vectors
 	$(MAKE) --jobs 2 --output-sync $(addprefix sdk-test-,$(SDKS))
 
 sdk-test-%:

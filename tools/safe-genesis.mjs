@@ -4,7 +4,7 @@
 //   node tools/safe-genesis.mjs DIRECTORY
 //
 // DIRECTORY has the npm packages of `tools/setup chain` under node_modules. Which contracts,
-// where, and the Keccak-256 of their code: crates/protocol/src/evm/contracts.rs. Code with
+// where, and the Keccak-256 of their code: crates/chains/ethereum/rules/src/contracts.rs. Code with
 // another hash ends this with an error. A genesis started by hand wants `--timestamp
 // $(date +%s)` too, or its chain lives in 1970.
 import { readFileSync } from "node:fs";
@@ -69,7 +69,7 @@ const codeOf = (name) => {
   return JSON.parse(readFileSync(path)).deployedBytecode;
 };
 
-const facts = readFileSync(new URL("../crates/protocol/src/evm/contracts.rs", import.meta.url), "utf8");
+const facts = readFileSync(new URL("../crates/chains/ethereum/rules/src/contracts.rs", import.meta.url), "utf8");
 const contract = /name: "(\w+)",\s*address: ChainAddress\(bytes\("(\w{40})"\)\),\s*code_hash: bytes\("(\w{64})"\)/g;
 const alloc = {};
 for (const [, name, address, hash] of facts.matchAll(contract)) {

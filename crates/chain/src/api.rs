@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
-use quorate_protocol::Rules;
-pub use quorate_protocol::evm::ChainTransaction;
-use quorate_protocol::evm::{Call, ChainAddress, Word};
+use quorate_protocol::payment::Token;
+pub use quorate_protocol::settlement::ChainTransaction;
+use quorate_protocol::{Rules, Value};
 
 /// A block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub struct Report {
     pub final_block: u64,
     /// The paying account's next nonce at the latest block.
     pub next_nonce: u64,
-    /// What is in it there, in wei.
+    /// What is in it there, in the smallest unit of the native asset.
     pub balance: Option<u128>,
     /// Seconds between two blocks, as measured.
     pub block_seconds: f64,
@@ -181,8 +181,8 @@ pub trait Chain: Send + Sync + 'static {
     /// [`ChainError::Unavailable`].
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError>;
 
-    /// Signs the Keccak-256 of a message with this trustee's chain key, and returns the 65-byte
-    /// signature. Signs only if the paying account matches the rules.
+    /// Signs a message of the chain's `Settlement` with this trustee's chain key.
+    /// Signs only if the paying account matches the rules.
     ///
     /// # Errors
     /// [`ChainError::Key`] if there is no key, [`ChainError::Account`] if the account does not
@@ -200,7 +200,7 @@ pub trait Chain: Send + Sync + 'static {
 
     /// The hash of the chain's own transaction that carried the account's transaction
     /// `tx_hash` in a final block, if an endpoint shows it.
-    async fn transaction(&self, _tx_hash: &Word, _block: u64) -> Option<Word> {
+    async fn transaction(&self, _tx_hash: &[u8; 32], _block: u64) -> Option<[u8; 32]> {
         None
     }
 
@@ -209,14 +209,12 @@ pub trait Chain: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Simulates a call from the paying account, and returns what speaks against it.
+    /// Simulates a value, and returns what speaks against it. A local chain finds nothing.
     ///
     /// # Errors
     /// [`ChainError::Unavailable`] when no endpoint simulates it.
-    async fn simulate(&self, _call: &Call) -> Result<Option<Doubt>, ChainError> {
-        Err(ChainError::Settings(
-            "this chain does not support contract calls".into(),
-        ))
+    async fn simulate(&self, _value: &Value) -> Result<Option<Doubt>, ChainError> {
+        Ok(None)
     }
 
     /// The gas limit with which any wallet can send an approval to the paying account.
@@ -229,13 +227,13 @@ pub trait Chain: Send + Sync + 'static {
         ))
     }
 
-    /// Returns the paying account's balance at the latest block, in the smallest unit of an ERC-20
-    /// token, or in wei if `token` is `None`. A larger balance is returned as `u128::MAX`.
+    /// Returns the paying account's balance at the latest block, in the smallest unit of
+    /// an asset. A larger balance is returned as `u128::MAX`.
     ///
     /// # Errors
     /// [`ChainError::Unavailable`] if no endpoint answers, or [`ChainError::Settings`] if the
     /// address is not a token or the chain has no balances.
-    async fn balance(&self, _token: Option<ChainAddress>) -> Result<u128, ChainError> {
+    async fn balance(&self, _token: Token) -> Result<u128, ChainError> {
         Err(ChainError::Settings(
             "this chain does not have balances".into(),
         ))

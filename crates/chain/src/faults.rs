@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk};
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::Token;
 
 use crate::api::{Block, Chain, ChainError};
 
@@ -134,7 +134,7 @@ impl<C: Chain> Chain for FaultyChain<C> {
         self.inner.recent_blocks(limit).await
     }
 
-    async fn balance(&self, token: Option<ChainAddress>) -> Result<u128, ChainError> {
+    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
         self.inner.balance(token).await
     }
 

@@ -1,25 +1,21 @@
-//! This crate sends decided payments to a blockchain and observes their outcome.
+//! Defines what a node needs from a chain's client. The clients are in `crates/chains`.
 //!
-//! It defines the [`Chain`] trait and two implementations: [`ethereum`] for real payments, and the
-//! embedded, hash-chained [`Ledger`] for development and tests. [`NoChain`] serves clusters that
-//! only issue certificates.
+//! A [`ChainProvider`] holds a chain's settings and opens its [`Chain`], which sends decided
+//! payments and observes their outcome. [`contracts`] and [`source`] serve policies and watchers.
 
 mod api;
-pub mod ethereum;
-#[cfg(test)]
+pub mod contracts;
+#[cfg(feature = "suite")]
 pub mod faults;
-mod key;
-pub mod ledger;
 mod none;
-// The backends' unit tests run this suite, because they need the backends' private parts.
-#[cfg(test)]
-#[path = "../tests/conformance/mod.rs"]
+mod provider;
+pub mod source;
+#[cfg(feature = "suite")]
 pub mod suite;
 
 pub use api::{
     Block, BlockTransaction, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report,
     Trouble, TroubleKind, Wallet,
 };
-pub use key::ChainKey;
-pub use ledger::{Ledger, LedgerOptions};
 pub use none::NoChain;
+pub use provider::{ChainClient, ChainProvider, Finding, KeySources, Setup, check_keys};

@@ -2,13 +2,14 @@
 //! here and its own file under `commands`.
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use quorate_ethereum_commands::safe;
 
 use crate::commands::requests::{addresses, answer, export, inbox, request};
 use crate::commands::{
     audit, backup, ban, benchmark, certificate, certs, chain, cluster, completions, config, doctor,
     drain, dry_run, gateway, gc, give_up, info, keygen, list, log_level, man, monitor, pause,
-    peers, policy, reconcile, reputation, restore, rules, run, safe, send, setup, status, surface,
-    trace, ui, unban, verify, version, violations, vote, watch,
+    peers, policy, reconcile, reputation, restore, rules, run, send, setup, status, surface, trace,
+    ui, unban, verify, version, violations, vote, watch,
 };
 use crate::failure::{EXIT_CODES, Outcome};
 use crate::output::Out;
@@ -27,7 +28,7 @@ const LAB_EXAMPLES: &str = match cfg!(feature = "lab") {
     false => "",
     true => {
         "
-  quorate demo                                  run and check eight example scenarios
+  quorate demo                                  run and check nine example scenarios
   quorate dev                                   start a five-node cluster on this machine
   quorate sim                                   test the protocol in a random simulation"
     }
@@ -156,7 +157,7 @@ impl Cli {
             Command::Rules(args) => rules::run(args, out).await,
             Command::Cluster(args) => cluster::run(args, out).await,
             Command::Certs(args) => certs::run(args, out).await,
-            Command::Safe(args) => safe::run(args, out).await,
+            Command::Safe(args) => safe::run(args, chain::configured, out).await,
             Command::Chain(args) => chain::run(args, out).await,
             Command::Keygen(args) => keygen::run(args, out).await,
             Command::Config(args) => config::run(args, out),

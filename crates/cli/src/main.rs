@@ -7,7 +7,6 @@
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
 mod archive;
-mod calls;
 mod cli;
 mod commands;
 mod doctor;

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use prost::Message as _;
-use quorate_crypto::{Ed25519Verifier, GenesisParams};
+use quorate_chains::genesis::GenesisParams;
+use quorate_crypto::Ed25519Verifier;
+use quorate_ethereum_commands::init::{network_name, target};
 use quorate_protocol::rules::{Member, open_member};
 use quorate_protocol::wire::{
-    ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SignedMemberRecord, SilencePolicy,
+    ChainKind, ChainTarget, DissentPolicy, SignedMemberRecord, SilencePolicy,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -85,13 +87,7 @@ impl Terms {
     pub(crate) fn params(&self, cluster: &str, chain_id: Option<u64>) -> GenesisParams {
         let defaults = GenesisParams::new(cluster, self.threshold);
         let chain = match chain_id {
-            Some(chain_id) => ChainTarget {
-                kind: ChainKind::Ethereum.into(),
-                chain_id: chain_id.to_string(),
-                encoding: PayloadEncoding::EvmCall.into(),
-                call_gas: self.call_gas.unwrap_or_default(),
-                ..ChainTarget::default()
-            },
+            Some(chain_id) => target(chain_id, self.call_gas.unwrap_or_default()),
             None => ChainTarget {
                 kind: ChainKind::None.into(),
                 chain_id: "none".into(),
@@ -128,7 +124,7 @@ impl Invitation {
     /// Says in one sentence what a trustee agrees to.
     pub(crate) fn summary(&self) -> String {
         let pays = match self.chain_id {
-            Some(id) => format!("pays on {}", quorate_chain::ethereum::network_name(id)),
+            Some(id) => format!("pays on {}", network_name(id)),
             None => "issues decision certificates and pays on no chain".into(),
         };
         let (cluster, names) = (&self.cluster, self.names());

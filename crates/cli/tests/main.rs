@@ -20,6 +20,7 @@ mod hardware;
 mod hostile;
 mod json_fields;
 mod large;
+mod ledger;
 mod load;
 mod manual;
 mod operator;

@@ -20,6 +20,11 @@ fn the_playground() {
 }
 
 #[test]
+fn payments_on_the_ledger() {
+    is_true(&["docs/chains/ledger.md"]);
+}
+
+#[test]
 fn five_changes_of_the_rules() {
     is_true(&["docs/start/setup.md", "docs/operate/rules.md"]);
 }

@@ -22,6 +22,8 @@
 //! # }
 //! ```
 
+use quorate_chains::CHAINS;
+
 mod client;
 mod connect;
 mod error;
@@ -48,6 +50,7 @@ pub fn verify(
         proof,
         cluster_id,
         min_epoch,
+        CHAINS,
         &quorate_crypto::Ed25519Verifier,
     )
 }

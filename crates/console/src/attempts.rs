@@ -1,12 +1,13 @@
 //! Follows the attempts at one payment, which are named `ID`, `ID.2`, `ID.3` and so on. They share
 //! a payment marker, so the chain executes at most one of them.
 
-use quorate_protocol::evm::Call;
-use quorate_protocol::{TxId, Value};
+use std::sync::Arc;
+
+use quorate_protocol::{Rules, TxId, Value};
 use quorate_review::is_open;
-use quorate_wire::v1::choice::Kind;
+
 use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{BallotState, Choice, Payment, RequestItem};
+use quorate_wire::v1::{BallotState, Payment, RequestItem};
 
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
@@ -15,12 +16,20 @@ use crate::failure::{Exit, Failure, Outcome};
 pub struct Failed {
     /// The id of the first attempt, which names the payment marker.
     pub first: TxId,
-    call: Call,
+    rules: Arc<Rules>,
+    /// The value of every later attempt.
+    value: Value,
     memo: String,
 }
 
-fn call_of(payment: &Payment) -> Option<Call> {
-    Call::read(&Value::try_from(payment.value.as_ref()?).ok()?).ok()
+fn value_of(payment: &Payment) -> Option<Value> {
+    Value::try_from(payment.value.as_ref()?).ok()
+}
+
+/// The cluster's rules, if the attempts at a payment share a payment marker there.
+pub async fn with_markers(client: &Client) -> Outcome<Option<Arc<Rules>>> {
+    let rules = current(&client.rules().await?)?;
+    Ok(rules.settlement().shares_markers().then_some(rules))
 }
 
 fn has_failed(payment: &Payment) -> bool {
@@ -29,13 +38,20 @@ fn has_failed(payment: &Payment) -> bool {
 
 impl Failed {
     /// Returns `None` unless a call has failed under this id.
-    pub async fn find(client: &Client, tx_id: &TxId) -> Outcome<Option<Self>> {
+    pub async fn find(client: &Client, rules: &Arc<Rules>, tx_id: &TxId) -> Outcome<Option<Self>> {
         let payments = client.get_payment(tx_id.as_str()).await?.payments;
         Ok(payments.into_iter().find(has_failed).and_then(|payment| {
-            let mut call = call_of(&payment)?;
-            let first = call.again.get_or_insert_with(|| tx_id.user_id()).clone();
+            let value = rules
+                .settlement()
+                .retried(&tx_id.user_id(), &value_of(&payment)?)?;
+            let first = rules.payment(&value)?.again?;
             let memo = payment.request.unwrap_or_default().memo;
-            Some(Self { first, call, memo })
+            Some(Self {
+                first,
+                rules: rules.clone(),
+                value,
+                memo,
+            })
         }))
     }
 
@@ -49,7 +65,8 @@ impl Failed {
                 known => known?.payments,
             };
             let is_ours = |it: &&Payment| {
-                number == 1 || call_of(it).is_some_and(|it| it.again == self.call.again)
+                let marker = value_of(it).and_then(|it| self.rules.payment(&it)?.again);
+                number == 1 || marker.as_ref() == Some(&self.first)
             };
             let ours: Vec<_> = payments.iter().filter(is_ours).collect();
             let is_decided = |it: &Payment| {
@@ -93,16 +110,13 @@ impl Failed {
 
 /// Completes the item that repeats a failed payment. Its id and its memo are kept if it has them.
 pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Outcome {
-    if !current(&client.rules().await?)?
-        .settlement()
-        .shares_markers()
-    {
+    let Some(rules) = with_markers(client).await? else {
         let message = "--again needs a cluster that votes on Ethereum calls. In this cluster two \
                        attempts cannot share a payment marker, so both could be paid";
         return Err(Failure::named("NO_SHARED_MARKER", message)
             .hint("make the checks under QuorateSubmissionFailed in docs/alerts.md before you use a new id"));
-    }
-    let found = Failed::find(client, tx_id).await;
+    };
+    let found = Failed::find(client, &rules, tx_id).await;
     let found = found.map_err(|failure| match failure.exit() {
         Exit::NotFound => failure.reworded(format!("there is no request with the id {tx_id}")),
         _ => failure,
@@ -132,7 +146,6 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
     if item.memo.is_empty() {
         item.memo = failed.memo;
     }
-    let kind = Some(Kind::Data(failed.call.to_value()));
-    item.what = Some(What::Value(Choice { kind }));
+    item.what = Some(What::Value((&failed.value).into()));
     Ok(())
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_chains::CHAINS;
 use quorate_client::{ClientPaths, ConnectError, Error};
 use quorate_protocol::{ClusterId, Rules};
 use quorate_review::{Interrupted, Session};
@@ -232,6 +233,7 @@ pub fn current(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
     let all = quorate_protocol::proof::verify_rules(
         &chain,
         &cluster_id,
+        CHAINS,
         &quorate_crypto::Ed25519Verifier,
     )
     .map_err(|e| bad(e.to_string()))?;

@@ -7,7 +7,7 @@ use clap::Args;
 use quorate_crypto::member::{chain_message, unsigned_record};
 use quorate_crypto::{Ed25519Verifier, EthereumKeyError, SigningKey};
 use quorate_http::{BadEndpoint, ClientCertificate};
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::wire::SignedMemberRecord;
 use quorate_protocol::{Domain, NodeId};
 use quorate_signer::{

@@ -19,6 +19,7 @@ pub mod output;
 pub mod prompt;
 pub mod proofs;
 pub mod remote;
+pub mod repair;
 pub mod rounds;
 pub mod signals;
 pub mod ui;

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
 use crate::verify::{Ed25519Verifier, ItemRef, VerifyItem, verify_refs};

@@ -7,7 +7,7 @@ mod keystore;
 use std::path::{Path, PathBuf};
 
 use k256::ecdsa::SigningKey;
-use quorate_protocol::evm::{ChainAddress, keccak};
+use quorate_protocol::chain_key::{ChainAddress, keccak};
 use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
 

@@ -1,9 +1,9 @@
 //! Signatures and key files for Quorate: verification that gives the same result on every node,
-//! signing keys, member records and the genesis rules document.
+//! signing keys and member records.
 //!
 //! [`verify`] verifies signatures, and [`cache`] caches the results. [`key`] signs statements, and
 //! [`ethereum`] signs payments. [`mod@file`] reads and writes files safely, and [`pem`] reads TLS
-//! certificates. [`member`] and [`genesis`] create the documents that a cluster starts from.
+//! certificates. [`member`] creates the records that a cluster starts from.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
@@ -12,7 +12,6 @@
 pub mod cache;
 pub mod ethereum;
 pub mod file;
-pub mod genesis;
 pub mod key;
 pub mod member;
 mod ml_dsa;
@@ -22,7 +21,6 @@ pub mod verify;
 pub use cache::CachedVerifier;
 pub use ethereum::{EthereumKey, EthereumKeyError};
 pub use file::FileError;
-pub use genesis::{GenesisError, GenesisParams, init_rules, make_genesis, read_genesis};
 pub use key::{KeyError, SigningKey};
 pub use member::{MemberError, make_member_record, read_member, write_member};
 pub use verify::{Ed25519Verifier, VerifyItem, verify_batch};

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use prost::Message;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::ids::{NameError, check_cluster_name};
 use quorate_protocol::rules::{self, Member, RulesError};
 use quorate_protocol::wire::{MemberRecord, SignedMemberRecord};

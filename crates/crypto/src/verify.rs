@@ -5,7 +5,7 @@
 use std::convert::Infallible;
 
 use ed25519_zebra::{Signature, VerificationKeyBytes, batch};
-use quorate_protocol::evm::{ChainAddress, keccak};
+use quorate_protocol::chain_key::{ChainAddress, keccak};
 use quorate_protocol::wire::SignatureScheme;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 use rand_core::{TryCryptoRng, TryRng};

@@ -2,8 +2,8 @@
 //! Safe contracts accepted them.
 
 use quorate_crypto::{Ed25519Verifier, EthereumKey};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, Safe, keccak};
 use quorate_protocol::Verifier;
-use quorate_protocol::evm::{Amount, Call, ChainAddress, Safe, keccak};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{TxId, Value};
 use serde_json::Value as Json;

@@ -1,6 +1,7 @@
 //! Checks the test vectors for clients in other languages with real signatures, and tests that
 //! changing any bit of a proof makes it invalid.
 
+use quorate_chains::CHAINS;
 use quorate_crypto::{CachedVerifier, Ed25519Verifier, SigningKey};
 use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::{ClusterId, Domain, PublicKey, Rules, Verifier};
@@ -84,7 +85,7 @@ fn every_statement_is_signed_alike() {
 fn the_rules_are_a_genesis() {
     let vectors = vectors();
     let document = bytes(&vectors["rules"], "document");
-    let rules = Rules::genesis(&document, &Ed25519Verifier).unwrap();
+    let rules = Rules::genesis(&document, CHAINS, &Ed25519Verifier).unwrap();
     assert_eq!(rules.cluster_id(), cluster_id(&vectors));
 }
 
@@ -99,7 +100,9 @@ fn every_proof_holds() {
     let id = cluster_id(&vectors);
     let fact = |index| {
         let proof = proof(&vectors, index);
-        verify(&proof, &id, Some(1), &Ed25519Verifier).unwrap().fact
+        verify(&proof, &id, Some(1), CHAINS, &Ed25519Verifier)
+            .unwrap()
+            .fact
     };
     assert!(matches!(fact(0), Fact::Decided { .. }));
     assert!(matches!(fact(1), Fact::Dead { .. }));
@@ -115,11 +118,11 @@ fn no_bit_of_a_proof_may_change() {
     let verifier = CachedVerifier::default();
     for index in 0..3 {
         let mut bytes = proof(&vectors, index);
-        verify(&bytes, &id, None, &verifier).unwrap();
+        verify(&bytes, &id, None, CHAINS, &verifier).unwrap();
         for at in 0..bytes.len() {
             for bit in 0..8 {
                 bytes[at] ^= 1 << bit;
-                let passes = verify(&bytes, &id, None, &verifier).is_ok();
+                let passes = verify(&bytes, &id, None, CHAINS, &verifier).is_ok();
                 assert!(!passes, "proof {index}: bit {bit} of byte {at} may change");
                 bytes[at] ^= 1 << bit;
             }

@@ -20,7 +20,7 @@ pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent};
 pub use policy::{Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Trust};
-pub use quorate_protocol::delivery::Delivery;
+pub use quorate_protocol::settlement::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
 /// The two clocks, read by the driver with each event.

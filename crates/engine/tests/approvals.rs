@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::signs;
 use quorate_engine::{ChainAsk, Effect, OperatorAct, Reject, Wait};
-use quorate_protocol::evm::{Amount, Call, ChainAddress, SafeTx};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, SafeTx};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Domain, TxId, Value};
 use quorate_sim::plan::Act;

@@ -6,6 +6,7 @@ use quorate_protocol::Choice;
 use quorate_protocol::Domain;
 use quorate_protocol::wire::{BallotState, Standing, ViolationType};
 use quorate_sim::world::hand::{ByHand, Fate};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, Options, number, tx};
 
 fn five() -> ByHand {
@@ -37,6 +38,7 @@ fn four_equal_votes_are_confirmed_and_proven() {
             &bytes,
             &cluster_id,
             None,
+            CHAINS,
             &quorate_testkit::FakeVerifier,
         );
         checked.expect("the certificate holds");

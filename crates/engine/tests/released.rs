@@ -1,8 +1,8 @@
 //! Tests what the votes for a released request wait for: its approvers, and the account's money.
 
 use quorate_engine::{Event, Funding, Holding, OperatorAct};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::Value;
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Request};
 use quorate_protocol::wire::{BallotState, RequestState, board_event};

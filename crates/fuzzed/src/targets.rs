@@ -11,6 +11,7 @@ use quorate_protocol::statement::{
     HelloBody, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
 };
 use quorate_protocol::{ClusterId, Rules, rules as ruling, wire};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier};
 
 use crate::cluster;
@@ -99,7 +100,7 @@ pub fn rules(bytes: &[u8]) {
         return;
     };
     if which % 2 == 0 {
-        if let Ok(rules) = Rules::genesis(bytes, &FakeVerifier) {
+        if let Ok(rules) = Rules::genesis(bytes, CHAINS, &FakeVerifier) {
             assert!(1 <= rules.threshold() && rules.threshold() <= rules.total());
             assert_eq!(rules.cluster_id().0, ruling::digest_of(bytes).0);
             let _ = rules.summary();
@@ -112,7 +113,7 @@ pub fn rules(bytes: &[u8]) {
     resign::chain(cluster_of_seeds(), &mut chain);
     if let Some(first) = chain.links.first() {
         let id = ClusterId(ruling::digest_of(&first.document).0);
-        if let Ok(all) = verify_rules(&chain, &id, &FakeVerifier) {
+        if let Ok(all) = verify_rules(&chain, &id, CHAINS, &FakeVerifier) {
             assert_eq!(all.len(), chain.links.len());
         }
     }
@@ -124,13 +125,13 @@ pub fn proofs(bytes: &[u8]) {
     let cluster = cluster_of_seeds();
     let id = cluster.rules().cluster_id();
     // As a third party gets them.
-    let _ = proof::verify(bytes, &id, Some(2), &FakeVerifier);
-    let _ = proof::verify(bytes, &id, None, &FakeVerifier);
+    let _ = proof::verify(bytes, &id, Some(2), CHAINS, &FakeVerifier);
+    let _ = proof::verify(bytes, &id, None, CHAINS, &FakeVerifier);
     let Ok(mut proof) = wire::Proof::decode(bytes) else {
         return;
     };
     resign::proof(cluster, &mut proof);
-    if let Ok(verified) = proof::verify(&proof.encode_to_vec(), &id, None, &FakeVerifier) {
+    if let Ok(verified) = proof::verify(&proof.encode_to_vec(), &id, None, CHAINS, &FakeVerifier) {
         assert_eq!(verified.rules.cluster_id(), id);
         if let proof::Fact::Decided { voters, .. } = verified.fact {
             assert!(voters.len() >= cluster.t(), "fewer than t have decided");

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 239] = messages![
+const MESSAGES: [(&str, Again); 240] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -64,6 +64,7 @@ const MESSAGES: [(&str, Again); 239] = messages![
     CertifyOp,
     ChainStatus,
     ChainTarget,
+    LedgerAsset,
     ChainTrouble,
     Challenge,
     Checkpoint,

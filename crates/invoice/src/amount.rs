@@ -228,6 +228,15 @@ pub fn write(units: u128, decimals: u32) -> String {
     }
 }
 
+/// Writes one of the fields of `ChainStatus` that the API defines in wei.
+pub fn ether(wei: u128) -> String {
+    let text = write(wei, 18);
+    match text.contains('.') {
+        true => format!("{} ether", text.trim_end_matches('0')),
+        false => format!("{text} ether"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

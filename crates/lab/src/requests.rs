@@ -3,6 +3,7 @@
 
 use quorate_client::Client;
 use quorate_console::waiting::until_some;
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::{NodeId, Value};
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
@@ -128,6 +129,14 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
                 payee: payee.to_owned(),
                 amount: ether.to_owned(),
                 asset: "ETH".to_owned(),
+            }));
+        } else if cluster.has_ledger_assets() {
+            // The sample policy would decline a stranger, and the examples should stay open.
+            let payee = if payee == STRANGER { "initech" } else { payee };
+            item.what = Some(What::Order(PaymentOrder {
+                payee: payee.to_owned(),
+                amount: number.to_string(),
+                asset: "USD".to_owned(),
             }));
         }
         item

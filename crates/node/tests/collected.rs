@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_audit::rows::Filter;
+use quorate_chains::CHAINS;
 use quorate_crypto::CachedVerifier;
 use quorate_node::offline::audit::collectable;
 use quorate_node::{Faults, NodeHandle};
@@ -161,6 +162,7 @@ async fn answered_for(cluster: &Cluster) {
             &proof.proof.unwrap().encode_to_vec(),
             &cluster_id,
             None,
+            CHAINS,
             &verifier,
         );
         assert!(holds.is_ok(), "{holds:?}");

@@ -2,7 +2,9 @@
 
 use crate::common::*;
 use prost::Message as _;
-use quorate_chain::{Chain as _, Ledger, LedgerOptions};
+use quorate_chain::Chain as _;
+use quorate_chain_ledger::{Ledger, LedgerOptions};
+use quorate_chains::CHAINS;
 use quorate_crypto::verify::Ed25519Verifier;
 use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::wire::{
@@ -70,7 +72,14 @@ async fn four_equal_votes_are_confirmed_once_and_proven() {
         Some(proof::Kind::Certificate(_))
     ));
     let bytes = certificate.encode_to_vec();
-    let verified = verify(&bytes, &cluster.rules.cluster_id(), None, &Ed25519Verifier).unwrap();
+    let verified = verify(
+        &bytes,
+        &cluster.rules.cluster_id(),
+        None,
+        CHAINS,
+        &Ed25519Verifier,
+    )
+    .unwrap();
     match verified.fact {
         Fact::Decided { tx_id, value, .. } => {
             assert_eq!(tx_id, TxId::new("tx_001").unwrap());

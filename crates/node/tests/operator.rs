@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use prost::Message as _;
+use quorate_chains::CHAINS;
 use quorate_crypto::CachedVerifier;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
@@ -179,7 +180,7 @@ async fn violations_come_with_what_a_third_party_can_check() {
     assert_eq!(ban.proof_digest.len(), 32);
     for evidence in [&violation.proof, &ban.proof] {
         let evidence = evidence.clone().expect("there is a proof");
-        proof::verify(&evidence.encode_to_vec(), &pinned, None, &verifier).unwrap();
+        proof::verify(&evidence.encode_to_vec(), &pinned, None, CHAINS, &verifier).unwrap();
     }
     // The record has it too, and it is told once.
     soon("the record", async {
@@ -270,7 +271,7 @@ async fn one_bans_for_its_own_node_and_t_for_the_cluster_and_t_lift_it() {
     let evidence = ban.proof.clone().expect("the accusations prove it");
     let pinned = ClusterId(cluster.rules.cluster_id().0);
     let verifier = CachedVerifier::default();
-    proof::verify(&evidence.encode_to_vec(), &pinned, None, &verifier).unwrap();
+    proof::verify(&evidence.encode_to_vec(), &pinned, None, CHAINS, &verifier).unwrap();
     let banned_vote = cluster.client(3).submit(number("t", 1)).await;
     refused(banned_vote, Code::PermissionDenied, "BANNED");
 

@@ -10,9 +10,9 @@ use crate::common::*;
 use quorate_chain::{Block, Chain, ChainError, Report, Trouble, TroubleKind, Wallet};
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::{Cause, NodeHandle};
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::wire::{
     self, BallotState, ChainOutcome, GiveUpRequest, GiveUpResponse, InfoRequest, StatusRequest,
     SubmitRequest, submit_request,

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use prost::Message as _;
+use quorate_chains::CHAINS;
 use quorate_crypto::{Ed25519Verifier, SigningKey};
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_node::offline::audit::check_record;
@@ -251,6 +252,7 @@ async fn a_primary_that_equivocates_is_banned_with_evidence_and_a_certificate_al
             &evidence.as_ref().unwrap().encode_to_vec(),
             &cluster.rules.cluster_id(),
             None,
+            CHAINS,
             &Ed25519Verifier,
         )
         .unwrap();

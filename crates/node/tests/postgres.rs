@@ -4,7 +4,9 @@
 use quorate_audit::rows::{Filter, SubmissionState};
 use quorate_audit::verify::FindingKind;
 use quorate_audit::{AuditError, AuditStore};
-use quorate_chain::{Chain as _, Ledger, LedgerOptions};
+use quorate_chain::Chain as _;
+use quorate_chain_ledger::{Ledger, LedgerOptions};
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::offline::audit::check_record;
 use quorate_node::{NodeHandle, StartError};

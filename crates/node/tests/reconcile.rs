@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use quorate_audit::AuditStore;
 use quorate_audit::rows::SubmissionState;
-use quorate_chain::{Chain as _, Ledger, LedgerOptions};
+use quorate_chain::Chain as _;
+use quorate_chain_ledger::{Ledger, LedgerOptions};
 use quorate_node::offline::audit::check_record;
 use quorate_node::offline::reconcile::{Fate, Options, ReconcileError, Reconciliation, reconcile};
 use quorate_node::{NodeHandle, StartError};

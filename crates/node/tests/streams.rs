@@ -1,6 +1,7 @@
 //! Tests what a Byzantine peer can send on an Exchange stream, and how nodes react.
 
 use crate::common::*;
+use quorate_chains::CHAINS;
 use quorate_node::NodeHandle;
 use quorate_node::peers::exchange::{MAX_FRAME, RawError, RawSession};
 use quorate_protocol::statement::{self, VoteBody};
@@ -295,7 +296,7 @@ async fn two_choices_of_one_trustee_are_evidence() {
     let bytes = prost::Message::encode_to_vec(&proof);
     let verifier = quorate_crypto::verify::Ed25519Verifier;
     let id = cluster.rules.cluster_id();
-    quorate_protocol::proof::verify(&bytes, &id, None, &verifier).unwrap();
+    quorate_protocol::proof::verify(&bytes, &id, None, CHAINS, &verifier).unwrap();
     let (header, _) =
         statement::parse::<VoteBody>(
             &match evidence[0].misbehaviour.clone().unwrap().kind.unwrap() {

@@ -9,6 +9,7 @@ use litemap::LiteMap;
 use crate::choice::{Choice, Value};
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
+use crate::rules::settlement::{Approved, Delivery};
 use crate::statement::{DecisionBody, ObservationBody, OperatorActBody, Vote};
 use crate::wire::{
     self, AbortReason, BallotState, ChainOutcome, OperatorActKind, SignedStatement, ViolationType,
@@ -326,6 +327,17 @@ impl Ballot {
                 all().filter(|other| other == seen).count() >= threshold
                     && self.awaits_observation(seen)
             })
+    }
+
+    /// What t members have approved: the payment, or its cancellation if the ballot was given up.
+    /// Returns `None` while there is nothing to send.
+    pub fn delivery(&self) -> Option<Delivery> {
+        let approved = match self.given_up {
+            true => Approved::Cancellation(&self.cancellation),
+            false => Approved::Payment(&self.certificate.as_ref()?.decisions),
+        };
+        let (rules, reservation) = (&self.rules, self.reservation.as_ref()?);
+        rules.settlement().delivery(rules, reservation, approved)
     }
 
     /// Whether t acts like this one would give up the submission.

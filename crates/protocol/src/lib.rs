@@ -14,7 +14,8 @@
 //! - [`detector`] verifies evidence of misbehaviour.
 //! - [`state`] is the replicated state machine. [`segment`] encodes its input, and [`log`] hashes
 //!   its entries.
-//! - [`proof`] verifies proofs offline, and [`evm`] adds what they need on Ethereum.
+//! - [`proof`] verifies proofs offline.
+//! - [`settlement`] and [`payment`] define what each chain must supply.
 //! - [`batch`] handles the batches that peers exchange, and [`words`] formats names for messages.
 #![cfg_attr(
     not(test),
@@ -24,19 +25,17 @@
 mod address;
 pub mod ballot;
 pub mod batch;
+pub mod chain_key;
 pub mod choice;
-pub mod delivery;
 pub mod detector;
-pub mod evm;
 pub mod fsm;
 pub mod ids;
 pub mod log;
+pub mod payment;
 pub mod proof;
-pub mod repair;
 pub mod request;
 pub mod rules;
 pub mod segment;
-pub mod settlement;
 pub mod state;
 pub mod statement;
 mod verifier;
@@ -47,5 +46,5 @@ pub use choice::{Choice, Value};
 pub use ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId};
 pub use quorate_wire::v1 as wire;
 pub use rules::Rules;
-pub use settlement::Settlement;
+pub use rules::settlement::{self, ChainRules, Chains, Settlement};
 pub use verifier::{Domain, PublicKey, Verifier};

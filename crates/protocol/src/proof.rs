@@ -18,10 +18,9 @@ use prost::Message;
 
 use crate::choice::{Choice, Value};
 use crate::detector::{Conviction, DetectorError, convict};
-use crate::evm::Safe;
 use crate::ids::{ClusterId, NodeId, RulesDigest, TxId};
+use crate::rules::settlement::Chains;
 use crate::rules::{Rules, RulesError, digest_of};
-use crate::settlement::Settlement;
 use crate::statement::{
     AbortBody, AccusationBody, Body, Decision, DecisionBody, ObservationBody, Signed,
     StatementError, Vote, VoteBody, open,
@@ -134,6 +133,7 @@ pub fn verify(
     bytes: &[u8],
     cluster_id: &ClusterId,
     least_epoch: Option<u64>,
+    chains: Chains,
     verifier: &dyn Verifier,
 ) -> Result<Verified, ProofError> {
     let kind = decode(bytes)?;
@@ -143,7 +143,8 @@ pub fn verify(
         Kind::Evidence(proof) => &proof.rules,
         Kind::Accusation(proof) => &proof.rules,
     };
-    let Some(rules) = verify_rules(required(chain, "rules")?, cluster_id, verifier)?.pop() else {
+    let Some(rules) = verify_rules(required(chain, "rules")?, cluster_id, chains, verifier)?.pop()
+    else {
         return incomplete("it contains no rules document");
     };
     if let Some(least) = least_epoch.filter(|least| rules.epoch() < *least) {
@@ -187,12 +188,13 @@ pub fn verify(
 pub fn verify_rules(
     chain: &wire::RulesChain,
     cluster_id: &ClusterId,
+    chains: Chains,
     verifier: &dyn Verifier,
 ) -> Result<Vec<Arc<Rules>>, ProofError> {
     let Some((genesis, later)) = chain.links.split_first() else {
         return incomplete("it contains no rules document");
     };
-    let mut last = Arc::new(verify_genesis(genesis, cluster_id, verifier)?);
+    let mut last = Arc::new(verify_genesis(genesis, cluster_id, chains, verifier)?);
     let mut all = vec![last.clone()];
     for link in later {
         last = Arc::new(verify_successor(&last, link, verifier)?);
@@ -204,12 +206,13 @@ pub fn verify_rules(
 fn verify_genesis(
     link: &wire::RulesLink,
     cluster_id: &ClusterId,
+    chains: Chains,
     verifier: &dyn Verifier,
 ) -> Result<Rules, ProofError> {
     // Compare the digest first, so that a document of another cluster is never parsed.
     let found = ClusterId(digest_of(&link.document).0);
     let genesis = if found == *cluster_id {
-        Rules::genesis(&link.document, verifier)
+        Rules::genesis(&link.document, chains, verifier)
     } else {
         let pinned = *cluster_id;
         Err(RulesError::OtherCluster { found, pinned })
@@ -343,21 +346,10 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
         let Some(digest) = rules_digest(value) else {
             return incomplete("the value of a change of rules must be the digest of a document");
         };
-        // The handover's calls can only be checked against the document, which the marker names.
-        let hands_over = |safe: &Safe, it: &wire::Reservation| {
-            it.account == rules.chain().account
-                && it.payload.starts_with(&safe.handover(next, &digest.0, &[]))
-        };
-        return match (rules.settlement(), reservation) {
-            (Settlement::Ledger | Settlement::Certificate, None) => Ok(()),
-            (Settlement::Ledger | Settlement::Certificate, Some(_)) => {
-                incomplete("a change of rules on the ledger needs no reservation")
-            }
-            (Settlement::Ethereum(safe), Some(it)) if hands_over(safe, it) => Ok(()),
-            (Settlement::Ethereum(_), _) => {
-                incomplete("a change of rules on Ethereum must hand over the paying account")
-            }
-        };
+        return rules
+            .settlement()
+            .check_handover(next, &digest, reservation.as_ref())
+            .or_else(incomplete);
     }
     let Some(reservation) = reservation else {
         return incomplete("the decisions name no reservation");

@@ -4,8 +4,8 @@
 use litemap::LiteMap;
 
 use crate::choice::Value;
-use crate::evm::CallError;
 use crate::ids::{NodeId, TxId};
+use crate::rules::settlement::UnusableValue;
 use crate::wire::RequestAct;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -127,7 +127,7 @@ pub enum RequestError {
     NotUpgraded,
     /// The chain cannot use the value.
     #[error(transparent)]
-    Value(#[from] CallError),
+    Value(#[from] UnusableValue),
     /// The value leaves no room for the payment marker of a later try.
     #[error(
         "the call is too long for a request, because a later try must add the id to it: use a \

@@ -6,25 +6,25 @@
 mod change;
 mod read;
 mod settings;
+pub mod settlement;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
 
+use self::settlement::{Chains, Settlement};
+use crate::chain_key::ChainAddress;
 use crate::choice::Value;
-use crate::evm::{ChainAddress, Creation, Safe};
 use crate::ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
-use crate::settlement::Settlement;
+use crate::payment::{Action, Asset, Kind};
 use crate::verifier::{Domain, PublicKey, Verifier};
-use crate::wire::{self, ChainKind, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
+use crate::wire::{self, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
 
 pub use change::{Change, MAX_CHANGES};
-use read::{read_chain, read_members};
+pub use read::chain_of;
+use read::{derived_account, read_chain, read_members};
 pub use settings::Settings;
-
-/// The gas that the rules can promise to each payee.
-pub const CALL_GAS: std::ops::RangeInclusive<u64> = 100_000..=10_000_000;
 
 /// The most members that a cluster may have.
 pub const MAX_MEMBERS: usize = 200;
@@ -83,12 +83,14 @@ pub enum RulesError {
     },
 }
 
-fn wrong<T>(field: &'static str, reason: impl Into<String>) -> Result<T, RulesError> {
+/// Refuses a field of a rules document.
+pub fn wrong<T>(field: &'static str, reason: impl Into<String>) -> Result<T, RulesError> {
     let reason = reason.into();
     Err(RulesError::Field { field, reason })
 }
 
-fn within(field: &'static str, found: u64, least: u64, most: u64) -> Result<u64, RulesError> {
+/// Returns the number in a field if it is within these bounds, and otherwise refuses the field.
+pub fn within(field: &'static str, found: u64, least: u64, most: u64) -> Result<u64, RulesError> {
     if (least..=most).contains(&found) {
         return Ok(found);
     }
@@ -185,7 +187,8 @@ pub struct Rules {
     settle_window_ms: u64,
     clock_skew_ms: u64,
     chain: wire::ChainTarget,
-    settlement: Settlement,
+    settlement: Arc<dyn Settlement>,
+    chains: Chains,
 }
 
 /// Comparing digests is enough, because a digest covers the document and all earlier ones.
@@ -202,20 +205,22 @@ impl Rules {
     ///
     /// # Errors
     /// [`RulesError`], the first that applies.
-    pub fn genesis(document: &[u8], verifier: &dyn Verifier) -> Result<Self, RulesError> {
-        let rules = Self::read(document, None, verifier)?;
+    pub fn genesis(
+        document: &[u8],
+        chains: Chains,
+        verifier: &dyn Verifier,
+    ) -> Result<Self, RulesError> {
+        let rules = Self::read(document, None, chains, verifier)?;
         within("epoch", rules.epoch, 1, 1)?;
         // The creator of an account can hide extra owners in it, so only the derived address is
         // accepted.
-        if let (Some(safe), Some(creation)) = (rules.safe(), rules.account()) {
-            let account = creation.address();
-            if safe.account != account {
-                let why = format!(
-                    "must be the address that is derived from the rest of the document: {}",
-                    account.to_lower()
-                );
-                return wrong("chain.account", why);
-            }
+        if let Some(account) = derived_account(&rules.decoded(), chains)
+            && account != rules.chain.account
+        {
+            let why = format!(
+                "must be the address that is derived from the rest of the document: {account}"
+            );
+            return wrong("chain.account", why);
         }
         Ok(rules)
     }
@@ -226,7 +231,7 @@ impl Rules {
     /// # Errors
     /// [`RulesError`], the first that applies.
     pub fn successor(&self, document: &[u8], verifier: &dyn Verifier) -> Result<Self, RulesError> {
-        let next = Self::read(document, Some(self.cluster_id), verifier)?;
+        let next = Self::read(document, Some(self.cluster_id), self.chains, verifier)?;
         within("epoch", next.epoch, self.epoch + 1, self.epoch + 1)?;
         if next.predecessor != Some(self.digest) {
             return wrong(
@@ -237,11 +242,9 @@ impl Rules {
         if next.cluster_name != self.cluster_name {
             return wrong("cluster_name", "must not change");
         }
-        let pays = |rules: &Self| {
-            let safe = rules.safe().map(|safe| (safe.chain_id, safe.account));
-            (rules.chain.kind, safe)
-        };
-        if pays(&next) != pays(self) {
+        let (old, new) = (&self.chain, &next.chain);
+        let moves = (&old.chain_id, &old.account) != (&new.chain_id, &new.account);
+        if old.kind != new.kind || moves && self.settlement.has_owners() {
             return wrong("chain", "the chain and the paying account must not change");
         }
         let previous = Some(Arc::new(self.clone()));
@@ -302,6 +305,7 @@ impl Rules {
     fn read(
         document: &[u8],
         cluster_id: Option<ClusterId>,
+        chains: Chains,
         verifier: &dyn Verifier,
     ) -> Result<Self, RulesError> {
         if document.len() > MAX_DOCUMENT_LEN {
@@ -331,7 +335,7 @@ impl Rules {
             return wrong("silence", "unknown or unspecified");
         }
         let digest = digest_of(document);
-        let (chain, settlement) = read_chain(wire.chain.as_ref(), &members)?;
+        let (chain, settlement) = read_chain(wire.chain.as_ref(), &members, chains)?;
         Ok(Self {
             cluster_id: cluster_id.unwrap_or(ClusterId(digest.0)),
             digest,
@@ -351,6 +355,7 @@ impl Rules {
             clock_skew_ms: within("clock_skew_ms", wire.clock_skew_ms, 100, 300_000)?,
             chain,
             settlement,
+            chains,
             cluster_name: wire.cluster_name,
         })
     }
@@ -453,38 +458,49 @@ impl Rules {
     }
 
     /// How decided values take effect.
-    pub fn settlement(&self) -> &Settlement {
-        &self.settlement
+    pub fn settlement(&self) -> &dyn Settlement {
+        &*self.settlement
     }
 
-    /// The Safe, for code that works on Ethereum alone. `None` does not say which other kind of
-    /// chain this is, so code that serves every chain uses [`Rules::settlement`].
-    pub fn safe(&self) -> Option<&Safe> {
-        match &self.settlement {
-            Settlement::Ethereum(safe) => Some(safe),
-            Settlement::Ledger | Settlement::Certificate => None,
+    /// The kinds of chain with which these rules were read.
+    pub fn chains(&self) -> Chains {
+        self.chains
+    }
+
+    /// What a value pays or calls, if this cluster votes on payments and can carry the value out.
+    pub fn payment(&self, value: &Value) -> Option<Action> {
+        let action = self.settlement.payments()?.decode(value)?;
+        self.settlement.check(value).is_ok().then_some(action)
+    }
+
+    /// Decodes a value of any kind, as a policy sees it.
+    pub fn action(&self, tx_id: &TxId, value: &Value) -> Action {
+        match value {
+            _ if tx_id.is_rules() => Action::plain(Kind::Rules),
+            Value::Number(number) => Action {
+                asset: Some(Asset::Number),
+                units: (*number).into(),
+                ..Action::plain(Kind::Number)
+            },
+            Value::Data(_) => {
+                let decoded = self.settlement.payments().and_then(|it| it.decode(value));
+                decoded.unwrap_or(Action::plain(Kind::Bytes))
+            }
         }
-    }
-
-    /// The creation parameters of the paying account, or `None` if the trustees do not own one.
-    pub fn account(&self) -> Option<Creation> {
-        self.safe()?;
-        let genesis = self.previous().map_or(self, |previous| previous.first());
-        Creation::of(&RulesDocument::decode(genesis.document()).ok()?)
     }
 
     /// A human-readable form of a value. A call is described by what it does. This text is part of
     /// a ballot's stored reason, so it must not change between versions.
     pub fn words(&self, value: &Value) -> String {
-        self.settlement.words(value)
+        self.settlement
+            .words(value)
+            .unwrap_or_else(|| value.to_string())
     }
 
     /// The exact bytes that are sent for a decided value. They are empty for a value that the chain
     /// cannot use, but votes for such a value are refused.
     pub fn payload(&self, tx_id: &TxId, value: &Value) -> Vec<u8> {
-        let destination = &self.chain().destination;
-        self.settlement
-            .payload(self.cluster_id(), destination, tx_id, value)
+        self.settlement.payload(self, tx_id, value)
     }
 
     /// A summary of these rules for clients.
@@ -503,11 +519,8 @@ impl Rules {
 
 /// Derives the paying account from the rest of a genesis and writes it into the document, if the
 /// trustees own the account.
-pub fn name_account(document: &mut RulesDocument) {
-    let account = Creation::of(document).map(|creation| creation.address().to_lower());
-    if let (Some(account), Some(chain)) = (account, &mut document.chain)
-        && chain.kind() == ChainKind::Ethereum
-    {
-        chain.account = account;
+pub fn name_account(document: &mut RulesDocument, chains: Chains) {
+    if let Some(account) = derived_account(document, chains) {
+        document.chain.get_or_insert_default().account = account;
     }
 }

@@ -6,9 +6,9 @@
 use prost::Message;
 use prost::bytes::Bytes;
 
-use crate::evm::CallError;
 use crate::ids::{ClusterId, NodeId, RulesDigest, TxId};
 use crate::rules::Rules;
+use crate::rules::settlement::UnusableValue;
 use crate::verifier::{Domain, Verifier};
 use crate::wire::SignedStatement;
 use fields::Fields;
@@ -83,7 +83,7 @@ pub enum StatementError {
     BadSignature(NodeId),
     /// The value cannot be used on the chain that the rules name.
     #[error("this value cannot be sent to the chain: {0}")]
-    NoPayload(#[from] CallError),
+    NoPayload(#[from] UnusableValue),
     /// The chain approval is missing or invalid, or is attached to a statement that needs none.
     #[error(
         "the chain approval of {0} is missing, invalid, or attached to a statement that needs none"

@@ -1,7 +1,7 @@
 //! The interface for signature verification. The pure crates use the [`Verifier`] trait and do not
 //! link a signature algorithm.
 
-use crate::evm::ChainAddress;
+use crate::chain_key::ChainAddress;
 use crate::ids::PeerId;
 use crate::wire::SignatureScheme;
 

@@ -2,7 +2,8 @@
 //! vectors were made with ethers 5.4 and the Safe contracts, which also executed them.
 
 use proptest::prelude::*;
-use quorate_protocol::evm::{
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{
     Amount, AmountError, Call, CallError, ChainAddress, ChainAddressError, Creation, Mark, Safe,
     Template,
 };
@@ -11,6 +12,7 @@ use quorate_protocol::rules::RulesError;
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, StatementError, VoteBody, open};
 use quorate_protocol::wire::{self, OperatorActKind, PayloadEncoding, Reservation};
 use quorate_protocol::{Rules, Value};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 use serde_json::Value as Json;
 
@@ -206,7 +208,7 @@ fn a_certificate_holds_only_with_every_approval() {
     let verify = |decisions: wire::DecisionProof| {
         let whole = proof::certificate(rules.proof(), decisions);
         let bytes = prost::Message::encode_to_vec(&whole);
-        proof::verify(&bytes, &rules.cluster_id(), None, &FakeVerifier)
+        proof::verify(&bytes, &rules.cluster_id(), None, CHAINS, &FakeVerifier)
             .map(|verified| verified.fact)
     };
     let Ok(Fact::Decided { reservation, .. }) = verify(good.clone()) else {
@@ -243,11 +245,12 @@ fn a_certificate_holds_only_with_every_approval() {
 fn votes_are_for_what_the_account_can_do() {
     let cluster = cluster();
     let account = cluster.rules().safe().unwrap().account;
-    let courier = quorate_protocol::evm::contracts::COURIER.address;
+    let courier = quorate_ethereum_rules::contracts::COURIER.address;
     let refused = |value: Value| {
+        let cause = cluster.rules().safe().unwrap().call(&value).unwrap_err();
         let vote = cluster.vote_unchecked(0, &tx("a"), value, NOW);
         match open::<VoteBody>(&vote, cluster.rules(), &FakeVerifier) {
-            Err(StatementError::NoPayload(error)) => error,
+            Err(StatementError::NoPayload(error)) if error.0 == cause.to_string() => cause,
             other => panic!("{other:?}"),
         }
     };
@@ -301,7 +304,7 @@ fn a_genesis_names_the_account_that_follows_from_it() {
     let changed = |change: fn(&mut wire::RulesDocument)| {
         let mut document = document.clone();
         change(&mut document);
-        Rules::genesis(&document.encode_to_vec(), &FakeVerifier)
+        Rules::genesis(&document.encode_to_vec(), CHAINS, &FakeVerifier)
     };
     assert!(changed(|_| ()).is_ok());
     let refused = |result: Result<Rules, RulesError>, field: &str| match result {
@@ -332,7 +335,7 @@ fn a_genesis_names_the_account_that_follows_from_it() {
         .unwrap()
         .members;
     refused(
-        Rules::genesis(&document.encode_to_vec(), &FakeVerifier),
+        Rules::genesis(&document.encode_to_vec(), CHAINS, &FakeVerifier),
         "members",
     );
 }

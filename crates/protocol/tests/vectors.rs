@@ -2,7 +2,7 @@
 //! those vectors, and clients in other languages test against them. A change that fails here
 //! invalidates every existing signature.
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{
@@ -14,6 +14,7 @@ use quorate_protocol::wire::{
     AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, RequestAct, Reservation,
 };
 use quorate_protocol::{Address, Choice, Domain, NodeId, PublicKey, Rules, TxId, Value, Verifier};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{NOW, data, number, tx};
 use serde_json::Value as Json;
 
@@ -55,7 +56,7 @@ fn hex(bytes: &[u8]) -> String {
 
 fn rules() -> Rules {
     let document = bytes(&vectors()["rules"], "document");
-    Rules::genesis(&document, &AnySignature).unwrap()
+    Rules::genesis(&document, CHAINS, &AnySignature).unwrap()
 }
 
 #[test]
@@ -327,7 +328,9 @@ fn every_proof() {
     let id = rules().cluster_id();
     let mut facts = vectors["proofs"].as_array().unwrap().iter().map(|vector| {
         let proof = bytes(vector, "proof");
-        verify(&proof, &id, Some(1), &AnySignature).unwrap().fact
+        verify(&proof, &id, Some(1), CHAINS, &AnySignature)
+            .unwrap()
+            .fact
     });
     let Some(Fact::Decided { tx_id, value, .. }) = facts.next() else {
         panic!("no certificate")

@@ -1,9 +1,11 @@
 //! Configuration errors. Each one names where the faulty setting is and what to write
 //! instead.
 
+use std::fmt;
+
 use quorate_crypto::FileError;
 
-use crate::{Key, SettingLocation};
+use crate::Key;
 
 /// Why the configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +87,37 @@ impl ConfigError {
             section: key.section(),
             key: key.field(),
             variable: key.variable(),
+        }
+    }
+}
+
+/// Where a setting was given.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SettingLocation {
+    /// In a file, at this line and column, both from 1.
+    File {
+        /// The file's path.
+        path: String,
+        /// The line.
+        line: usize,
+        /// The column, in characters.
+        column: usize,
+    },
+    /// In an environment variable of this name.
+    Environment(String),
+    /// On the command line.
+    Flag(String),
+    /// Nowhere: it is missing.
+    Missing(String),
+}
+
+impl fmt::Display for SettingLocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File { path, line, column } => write!(f, "{path}:{line}:{column}"),
+            Self::Environment(name) => write!(f, "environment {name}"),
+            Self::Flag(name) => write!(f, "flag for {name}"),
+            Self::Missing(name) => write!(f, "{name}"),
         }
     }
 }

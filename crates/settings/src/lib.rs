@@ -23,9 +23,8 @@ use serde::de::value::MapDeserializer;
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::Value;
 
-pub use error::ConfigError;
+pub use error::{ConfigError, SettingLocation};
 pub use key::{Key, Kind};
-pub use source::SettingLocation;
 
 /// The merged settings, each with its location. Methods name a key as `section.key`.
 #[derive(Clone, Default)]

@@ -2,43 +2,12 @@
 //! overrides an earlier one. Each setting keeps its location, so that an error can name it.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde_json::Value;
 use toml::de::{DeTable, DeValue};
 
+use crate::error::SettingLocation;
 use crate::{ConfigError, Key, Kind, Settings};
-
-/// Where a setting was given.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SettingLocation {
-    /// In a file, at this line and column, both from 1.
-    File {
-        /// The file's path.
-        path: String,
-        /// The line.
-        line: usize,
-        /// The column, in characters.
-        column: usize,
-    },
-    /// In an environment variable of this name.
-    Environment(String),
-    /// On the command line.
-    Flag(String),
-    /// Nowhere: it is missing.
-    Missing(String),
-}
-
-impl fmt::Display for SettingLocation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File { path, line, column } => write!(f, "{path}:{line}:{column}"),
-            Self::Environment(name) => write!(f, "environment {name}"),
-            Self::Flag(name) => write!(f, "flag for {name}"),
-            Self::Missing(name) => write!(f, "{name}"),
-        }
-    }
-}
 
 impl Settings {
     /// Merges a file's name and text, the environment, and flags (pairs of `section.key` and text).

@@ -5,7 +5,7 @@ use std::fmt;
 use async_trait::async_trait;
 use quorate_crypto::{EthereumKey, SigningKey};
 use quorate_protocol::PublicKey;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 
 /// The [`Signer::place`] of a key that was read from a file.
 pub const KEY_FILE: &str = "a key file";

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::{Method, Request};
 use quorate_http::{Answer, Http};
-use quorate_protocol::evm::keccak;
+use quorate_protocol::chain_key::keccak;
 use reqsign_core::Env;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use k256::ecdsa::{Signature, VerifyingKey};
 use quorate_crypto::verify::{address_of, signer_of};
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 
 /// The address of the uncompressed point at the end of `encoded`. Signers wrap the point in
 /// different DER structures, and it is the last part of each. A point of another curve is refused.

@@ -18,7 +18,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::{Request, StatusCode};
 use quorate_http::{Endpoint, Http};
 use quorate_protocol::PublicKey;
-use quorate_protocol::evm::keccak;
+use quorate_protocol::chain_key::keccak;
 use quorate_protocol::wire::SignatureScheme;
 use reqsign_aws_v4::{Credential, RequestSigner};
 use reqsign_core::Env;

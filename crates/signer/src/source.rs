@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_crypto::{EthereumKey, EthereumKeyError, KeyError, SigningKey};
 use quorate_protocol::PublicKey;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 use reqsign_core::OsEnv;
 
 use crate::key::answer_of;

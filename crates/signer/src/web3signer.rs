@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::{StatusCode, Uri};
 use quorate_http::{Answer, ClientCertificate, Endpoint, Http};
-use quorate_protocol::evm::{ChainAddress, keccak};
+use quorate_protocol::chain_key::{ChainAddress, keccak};
 use serde_json::json;
 use tokio::sync::OnceCell;
 

@@ -9,7 +9,8 @@ use std::time::Instant;
 use quorate_engine::policy::{Policy, Rule, Scope, Verdict};
 use quorate_engine::signals::Habits;
 use quorate_engine::{Event, Mandate, Wait};
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
+use quorate_protocol::payment::Address;
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, Options, data, tx};
 
@@ -20,6 +21,8 @@ fn main() {
     let mut rng = fastrand::Rng::with_seed(1);
     let mut address = move || ChainAddress(std::array::from_fn(|_| rng.u8(..)));
     let payees: Arc<BTreeSet<_>> = Arc::new((0..10_000).map(|_| address()).collect());
+    let list = payees.iter().map(|it| Address::canonical(&it.to_string()));
+    let list: Arc<BTreeSet<_>> = Arc::new(list.collect());
     let any = Rule {
         name: "any".into(),
         verdict: Verdict::Allow,
@@ -27,7 +30,7 @@ fn main() {
     };
     let listed = Rule {
         scope: Scope {
-            payees: Some(vec![payees.clone()]),
+            payees: Some(vec![list.clone()]),
             ..Scope::default()
         },
         ..any.clone()
@@ -50,7 +53,7 @@ fn main() {
     world.run(1_000);
     // Returns the microseconds for one vote, from its arrival until the engine has had it signed.
     let mut measure = |policy: Option<&Policy>| {
-        let known = Arc::new(payees.iter().copied().collect());
+        let known = Arc::new(list.iter().cloned().collect());
         world.feed(
             0,
             Event::Mandate(Mandate {

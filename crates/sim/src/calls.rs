@@ -1,7 +1,8 @@
 //! Turns a plan's votes into Ethereum calls. Each ballot pays its own payee, so the payments to a
 //! payee show how often that ballot was paid.
 
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use crate::tx::Tx;

@@ -60,9 +60,13 @@ fn name(literal: &str) -> Option<&str> {
 
 fn in_source() -> Events {
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(root().join("crates")).unwrap() {
-        sources(&entry.unwrap().path().join("src"), &mut files);
-    }
+    sources(&root().join("crates"), &mut files);
+    files.retain(|it| {
+        it.strip_prefix(root())
+            .unwrap()
+            .iter()
+            .any(|part| part == "src")
+    });
     let mut events = Events::new();
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();

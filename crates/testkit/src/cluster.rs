@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use prost::Message;
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::rules::{self, RulesError};
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, KeyRole, ObservationBody,
@@ -15,6 +16,7 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
 
+use crate::CHAINS;
 use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
 
 /// A time to start tests at: milliseconds since the Unix epoch, in November 2026.
@@ -197,7 +199,7 @@ impl Cluster {
     /// When there are no such rules.
     pub fn try_with(n: usize, t: usize, options: Options) -> Result<Self, RulesError> {
         let (keys, document) = document(n, t, &options, 1, Vec::new());
-        let rules = Arc::new(Rules::genesis(&document, &FakeVerifier)?);
+        let rules = Arc::new(Rules::genesis(&document, CHAINS, &FakeVerifier)?);
         Ok(Self { rules, keys })
     }
 
@@ -540,7 +542,7 @@ fn document(
         chain: Some(options.chain.clone()),
     };
     if epoch == 1 {
-        rules::name_account(&mut document);
+        rules::name_account(&mut document, CHAINS);
     }
     (keys, document.encode_to_vec())
 }

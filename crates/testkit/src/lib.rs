@@ -18,3 +18,10 @@ pub mod servers;
 pub use cluster::{Cluster, NOW, Options, data, number, tx};
 pub use log::messages_of;
 pub use scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
+
+/// The chains that tests and the simulator have models for.
+pub const CHAINS: quorate_protocol::Chains = &[
+    &quorate_ledger_rules::LedgerRules::NoChain,
+    &quorate_ledger_rules::LedgerRules::Ledger,
+    &quorate_ethereum_rules::EthereumRules,
+];

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
 /// How many signatures each thread remembers: every node of a cluster in one process

@@ -1,7 +1,7 @@
 //! Checks that the test Ethereum node has the expected contracts, and mines and undoes blocks on
 //! demand.
 
-use quorate_protocol::evm::{ChainAddress, contracts, keccak};
+use quorate_ethereum_rules::{ChainAddress, contracts, keccak};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
 use serde_json::json;
 

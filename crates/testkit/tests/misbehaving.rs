@@ -1,6 +1,6 @@
 //! Checks that the proxy endpoint misbehaves as instructed, and is otherwise as strict as geth.
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, Misbehaving, Refusal, Sending, Wallet,
 };

@@ -16,6 +16,8 @@ import (
 var (
 	clusterNameForm = regexp.MustCompile(`^[a-z0-9-]{1,63}$`)
 	nodeIDForm      = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+	symbolForm      = regexp.MustCompile(`^[A-Z]{1,8}$`)
+	balanceForm     = regexp.MustCompile(`^(0|[1-9][0-9]{0,35})$`)
 )
 
 // rules is the validated document of one epoch.
@@ -100,8 +102,28 @@ func (r *rules) checkSettings() error {
 	)
 }
 
+func checkAssets(chain *pb.ChainTarget) error {
+	assets, seen := chain.GetLedgerAssets(), map[string]bool{}
+	err := within("the number of assets", len(assets), 0, 16)
+	for _, asset := range assets {
+		err = cmp.Or(
+			err,
+			check(chain.Kind == pb.ChainKind_CHAIN_KIND_LEDGER, "only the ledger has assets"),
+			check(!seen[asset.Symbol], "an asset is named twice"),
+			check(symbolForm.MatchString(asset.Symbol), "an asset's symbol is not valid"),
+			check(balanceForm.MatchString(asset.Balance), "a balance is not valid"),
+			within("decimals", asset.Decimals, 0, 18),
+		)
+		seen[asset.Symbol] = true
+	}
+	return err
+}
+
 func (r *rules) readChain() (err error) {
 	chain := r.Chain
+	if err = checkAssets(chain); err != nil {
+		return err
+	}
 	switch chain.GetKind() {
 	case pb.ChainKind_CHAIN_KIND_ETHEREUM:
 		r.safe, err = newSafe(chain)

@@ -644,7 +644,10 @@ type ChainTarget struct {
 	CallGas uint64 `protobuf:"varint,8,opt,name=call_gas,json=callGas,proto3" json:"call_gas,omitempty"`
 	// Under PAYLOAD_ENCODING_EVM_TEMPLATE, the function that receives the number, such as
 	// "updatePrice(uint256)".
-	Function      string `protobuf:"bytes,9,opt,name=function,proto3" json:"function,omitempty"`
+	Function string `protobuf:"bytes,9,opt,name=function,proto3" json:"function,omitempty"`
+	// On the development ledger, up to 16 assets that the account can pay. The first is the native
+	// asset. Without assets, the ledger records only plain numbers and bytes.
+	LedgerAssets  []*LedgerAsset `protobuf:"bytes,10,rep,name=ledger_assets,json=ledgerAssets,proto3" json:"ledger_assets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -742,6 +745,78 @@ func (x *ChainTarget) GetFunction() string {
 	return ""
 }
 
+func (x *ChainTarget) GetLedgerAssets() []*LedgerAsset {
+	if x != nil {
+		return x.LedgerAssets
+	}
+	return nil
+}
+
+// An asset of the development ledger.
+type LedgerAsset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A unique symbol of 1 to 8 capital letters, such as "USD".
+	Symbol string `protobuf:"bytes,1,opt,name=symbol,proto3" json:"symbol,omitempty"`
+	// The number of digits after the decimal point, from 0 to 18.
+	Decimals uint32 `protobuf:"varint,2,opt,name=decimals,proto3" json:"decimals,omitempty"`
+	// The account's opening balance in the asset's smallest unit, as 1 to 36 decimal digits
+	// without leading zeros.
+	Balance       string `protobuf:"bytes,3,opt,name=balance,proto3" json:"balance,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LedgerAsset) Reset() {
+	*x = LedgerAsset{}
+	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LedgerAsset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LedgerAsset) ProtoMessage() {}
+
+func (x *LedgerAsset) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LedgerAsset.ProtoReflect.Descriptor instead.
+func (*LedgerAsset) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LedgerAsset) GetSymbol() string {
+	if x != nil {
+		return x.Symbol
+	}
+	return ""
+}
+
+func (x *LedgerAsset) GetDecimals() uint32 {
+	if x != nil {
+		return x.Decimals
+	}
+	return 0
+}
+
+func (x *LedgerAsset) GetBalance() string {
+	if x != nil {
+		return x.Balance
+	}
+	return ""
+}
+
 // The members, threshold and policies of one epoch. The document's digest is the BLAKE3-256
 // of "quorate.rules.v1\0" followed by its canonical bytes. Every signed statement contains
 // that digest, and the digest of epoch 1 is the cluster id.
@@ -777,7 +852,7 @@ type RulesDocument struct {
 
 func (x *RulesDocument) Reset() {
 	*x = RulesDocument{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	mi := &file_quorate_v1_rules_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +864,7 @@ func (x *RulesDocument) String() string {
 func (*RulesDocument) ProtoMessage() {}
 
 func (x *RulesDocument) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	mi := &file_quorate_v1_rules_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +877,7 @@ func (x *RulesDocument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulesDocument.ProtoReflect.Descriptor instead.
 func (*RulesDocument) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RulesDocument) GetClusterName() string {
@@ -910,7 +985,7 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\fR\x02to\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\fR\x06amount\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05again\x18\x04 \x01(\tR\x05again\"\xc6\x02\n" +
+	"\x05again\x18\x04 \x01(\tR\x05again\"\x84\x03\n" +
 	"\vChainTarget\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ChainKindR\x04kind\x12\x19\n" +
 	"\bchain_id\x18\x02 \x01(\tR\achainId\x12\x18\n" +
@@ -921,7 +996,13 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"firstNonce\x12$\n" +
 	"\rconfirmations\x18\a \x01(\rR\rconfirmations\x12\x19\n" +
 	"\bcall_gas\x18\b \x01(\x04R\acallGas\x12\x1a\n" +
-	"\bfunction\x18\t \x01(\tR\bfunction\"\xd1\x03\n" +
+	"\bfunction\x18\t \x01(\tR\bfunction\x12<\n" +
+	"\rledger_assets\x18\n" +
+	" \x03(\v2\x17.quorate.v1.LedgerAssetR\fledgerAssets\"[\n" +
+	"\vLedgerAsset\x12\x16\n" +
+	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
+	"\bdecimals\x18\x02 \x01(\rR\bdecimals\x12\x18\n" +
+	"\abalance\x18\x03 \x01(\tR\abalance\"\xd1\x03\n" +
 	"\rRulesDocument\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
@@ -975,7 +1056,7 @@ func file_quorate_v1_rules_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_rules_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_quorate_v1_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_quorate_v1_rules_proto_goTypes = []any{
 	(SignatureScheme)(0),       // 0: quorate.v1.SignatureScheme
 	(DissentPolicy)(0),         // 1: quorate.v1.DissentPolicy
@@ -987,23 +1068,25 @@ var file_quorate_v1_rules_proto_goTypes = []any{
 	(*Payload)(nil),            // 7: quorate.v1.Payload
 	(*EvmCall)(nil),            // 8: quorate.v1.EvmCall
 	(*ChainTarget)(nil),        // 9: quorate.v1.ChainTarget
-	(*RulesDocument)(nil),      // 10: quorate.v1.RulesDocument
-	(*Choice)(nil),             // 11: quorate.v1.Choice
+	(*LedgerAsset)(nil),        // 10: quorate.v1.LedgerAsset
+	(*RulesDocument)(nil),      // 11: quorate.v1.RulesDocument
+	(*Choice)(nil),             // 12: quorate.v1.Choice
 }
 var file_quorate_v1_rules_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.MemberRecord.scheme:type_name -> quorate.v1.SignatureScheme
-	11, // 1: quorate.v1.Payload.value:type_name -> quorate.v1.Choice
+	12, // 1: quorate.v1.Payload.value:type_name -> quorate.v1.Choice
 	3,  // 2: quorate.v1.ChainTarget.kind:type_name -> quorate.v1.ChainKind
 	4,  // 3: quorate.v1.ChainTarget.encoding:type_name -> quorate.v1.PayloadEncoding
-	6,  // 4: quorate.v1.RulesDocument.members:type_name -> quorate.v1.SignedMemberRecord
-	1,  // 5: quorate.v1.RulesDocument.dissent:type_name -> quorate.v1.DissentPolicy
-	2,  // 6: quorate.v1.RulesDocument.silence:type_name -> quorate.v1.SilencePolicy
-	9,  // 7: quorate.v1.RulesDocument.chain:type_name -> quorate.v1.ChainTarget
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 4: quorate.v1.ChainTarget.ledger_assets:type_name -> quorate.v1.LedgerAsset
+	6,  // 5: quorate.v1.RulesDocument.members:type_name -> quorate.v1.SignedMemberRecord
+	1,  // 6: quorate.v1.RulesDocument.dissent:type_name -> quorate.v1.DissentPolicy
+	2,  // 7: quorate.v1.RulesDocument.silence:type_name -> quorate.v1.SilencePolicy
+	9,  // 8: quorate.v1.RulesDocument.chain:type_name -> quorate.v1.ChainTarget
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_rules_proto_init() }
@@ -1018,7 +1101,7 @@ func file_quorate_v1_rules_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_rules_proto_rawDesc), len(file_quorate_v1_rules_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::evm::ChainTransaction;
+use quorate_protocol::settlement::ChainTransaction;
 use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};

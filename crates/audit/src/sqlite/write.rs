@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::Message;
-use quorate_protocol::evm::ChainTransaction;
+use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_protocol::{NodeId, PeerId, TxId};

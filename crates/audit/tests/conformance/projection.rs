@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_chains::CHAINS;
 use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::wire::{BallotState, BoardEntry, ChainOutcome};
 use quorate_protocol::{Choice, TxId, Value};
@@ -257,7 +258,7 @@ async fn a_ballot_is_followed_to_its_confirmation(place: &dyn AuditFixture) {
     assert_eq!(decision.total_votes, 5);
     let proof = decision.certificate.expect("a certificate");
     let cluster_id = script.cluster.rules().cluster_id();
-    let verified = verify(&proof, &cluster_id, None, &FakeVerifier).expect("it verifies");
+    let verified = verify(&proof, &cluster_id, None, CHAINS, &FakeVerifier).expect("it verifies");
     let Fact::Decided {
         tx_id,
         value: decided,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::detector::proof_digest;
-use quorate_protocol::evm::ChainTransaction;
+use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::state::{LogState, Outcome};
 use quorate_protocol::wire::{
     AccusationKind, BallotState, BoardEntry, BoardOp, ChainOutcome, DissentPolicy, OperatorActKind,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_chains::CHAINS;
 use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::wire::{AccusationKind, Accusations, Silence, ViolationType, ban_proof};
 use quorate_testkit::{FakeVerifier, number, tx};
@@ -52,7 +53,7 @@ async fn proven_violations_can_be_checked_by_a_third_party(place: &dyn AuditFixt
     let proof = hex::decode(row.evidence["proof"].as_str().unwrap()).unwrap();
     let cluster_id = script.cluster.rules().cluster_id();
     // The conviction itself is the consensus crate's; here the bytes must be a proof.
-    match verify(&proof, &cluster_id, None, &FakeVerifier) {
+    match verify(&proof, &cluster_id, None, CHAINS, &FakeVerifier) {
         Ok(verified) => assert!(matches!(verified.fact, Fact::Lied(_))),
         Err(error) => panic!("the evidence does not verify: {error}"),
     }
@@ -122,7 +123,7 @@ async fn accusations_and_the_ban_they_make(place: &dyn AuditFixture) {
     assert_eq!(rows[0].evidence["accusations"].as_array().unwrap().len(), 4);
     let proof = hex::decode(rows[0].evidence["proof"].as_str().unwrap()).unwrap();
     let cluster_id = script.cluster.rules().cluster_id();
-    let verified = verify(&proof, &cluster_id, None, &FakeVerifier).expect("it verifies");
+    let verified = verify(&proof, &cluster_id, None, CHAINS, &FakeVerifier).expect("it verifies");
     assert!(matches!(verified.fact, Fact::Accused { node_id, .. } if node_id == accused));
 }
 

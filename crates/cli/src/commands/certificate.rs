@@ -12,11 +12,11 @@ use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest}
 use serde_json::json;
 
 use crate::args::TxArg;
-use crate::calls::{RpcArgs, Sendable, verified};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, message_json};
 use crate::remote::RemoteArgs;
+use quorate_ethereum_commands::calls::{RpcArgs, Sendable, verified};
 
 const EXAMPLES: &str = "\
 Examples:

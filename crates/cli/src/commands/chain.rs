@@ -1,14 +1,13 @@
-//! `quorate chain check` tests whether a node's Ethereum endpoints, the network and the paying
+//! `quorate chain check` tests whether a node's endpoints, the network and the paying
 //! account can process a payment. `quorate chain repair` recovers from broken finality.
 
 mod repair;
-mod repair_file;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use quorate_chain::ethereum::{Finding, check_chain};
+use quorate_chain::Finding;
 use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 use quorate_protocol::Rules;
@@ -56,9 +55,8 @@ pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
         ChainCommand::Check { config } => config,
         ChainCommand::Repair(args) => return repair::run(args, out).await,
     };
-    let (config, rules) = paying(&config)?;
-    let options = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
-    let found = check_chain(&options).await.map_err(Failure::usage)?;
+    let (config, rules) = configured(&config)?;
+    let found = check(&config, &rules).await?;
     findings(found).report(out, true)
 }
 
@@ -75,20 +73,18 @@ pub(super) fn findings(found: Vec<Finding>) -> Findings {
     findings
 }
 
-/// Loads the configuration and the rules of a node whose cluster pays on Ethereum.
-///
-/// # Errors
-/// Fails if either cannot be read, or if the cluster pays on the embedded ledger.
-pub(super) fn paying(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
+/// Loads a node's configuration and its rules.
+pub(crate) fn configured(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
     let config = load(path)?;
     let rules = configured_rules(&config).map_err(Failure::usage)?;
-    if rules.safe().is_none() {
-        return Err(Failure::usage(format!(
-            "this cluster pays {}, and has no account on Ethereum",
-            rules.settlement().place()
-        )));
-    }
     Ok((config, rules))
+}
+
+/// Tests everything that a payment needs.
+pub(super) async fn check(config: &Config, rules: &Arc<Rules>) -> Outcome<Vec<Finding>> {
+    let setup = with_wallet(config, rules).await.map_err(Failure::usage)?;
+    let found = config.chain.provider(rules).check(setup).await;
+    found.map_err(Failure::usage)
 }
 
 fn load(path: &Path) -> Outcome<Config> {

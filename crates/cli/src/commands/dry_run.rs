@@ -8,13 +8,13 @@ use std::process::Stdio;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use quorate_chain::ethereum::{Endpoint, Finding, check_chain};
+use quorate_chain::Finding;
 use quorate_crypto::file;
-use quorate_node::with_wallet;
+use quorate_http::Endpoint;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use super::chain::{findings, paying};
+use super::chain::{check, configured, findings};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::absolute;
 use crate::output::Out;
@@ -268,11 +268,10 @@ impl Run {
 
     /// Repeats `chain check` until it finds the account, and shows what it found.
     async fn until_the_account_is_final(&self) -> Outcome {
-        let (config, rules) = paying(&self.dir.join("alice.toml"))?;
-        let options = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
+        let (config, rules) = configured(&self.dir.join("alice.toml"))?;
         let began = Instant::now();
         loop {
-            let found = check_chain(&options).await.map_err(Failure::usage)?;
+            let found = check(&config, &rules).await?;
             let is_final = |it: &Finding| it.what == "account" && it.is.is_ok();
             let is_final = found.iter().any(is_final);
             if is_final || began.elapsed() > self.patience() {

@@ -1,7 +1,7 @@
 //! `quorate info` shows a node's identity, health and queues.
 
 use clap::Args;
-use quorate_protocol::evm::Amount;
+use quorate_invoice::amount::ether;
 use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse};
 use serde_json::json;
 
@@ -161,7 +161,7 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
         plain("approves as", or_none(&chain.approver)),
     ];
     if let Some(wallet) = &chain.wallet {
-        let has = Amount(u128::from(wallet.balance_gwei) * 1_000_000_000);
+        let has = ether(u128::from(wallet.balance_gwei) * 1_000_000_000);
         let text = format!(
             "{}, {has}: enough gas for {} payments",
             wallet.address, wallet.payments

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use quorate_chain::ChainKey;
+use quorate_chains::LedgerKey;
 use quorate_crypto::{EthereumKey, key};
 use quorate_signer::{Curve, KeySource};
 use serde_json::json;
@@ -107,7 +107,7 @@ pub(crate) async fn run(args: KeygenArgs, out: Out) -> Outcome {
         output.display()
     );
     if args.kind == Kind::Chain {
-        ChainKey::generate()
+        LedgerKey::generate()
             .and_then(|key| key.write_new(&output))
             .map_err(Failure::failed)?;
         out.json_pretty(&json!({ "file": output, "kind": "chain" }));

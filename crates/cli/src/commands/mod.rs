@@ -33,7 +33,6 @@ pub(crate) mod requests;
 pub(crate) mod restore;
 pub(crate) mod rules;
 pub(crate) mod run;
-pub(crate) mod safe;
 pub(crate) mod send;
 pub(crate) mod setup;
 pub(crate) mod status;

@@ -7,9 +7,12 @@ mod unpaid;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_chains::genesis::read_rules;
+use quorate_chains::payment_format;
 use quorate_crypto::file;
 use quorate_engine::policy::{Action, Case, Kind, Policy, Verdict};
 use quorate_node::policy::{Loaded, TEMPLATE, load};
+use quorate_protocol::Rules;
 use serde_json::json;
 
 use super::requests::count;
@@ -45,7 +48,14 @@ enum Command {
     },
     /// Check a policy file, and name the line and the cause of a mistake. This needs no node
     #[command(after_help = EXAMPLES)]
-    Check(FileArgs),
+    Check {
+        #[command(flatten)]
+        file: FileArgs,
+
+        /// The cluster's rules, which say how addresses and assets are written [default: as on Ethereum]
+        #[arg(long, value_name = "FILE")]
+        rules: Option<PathBuf>,
+    },
     Explain(explain::ExplainArgs),
     Replay(replay::ReplayArgs),
     Unpaid(unpaid::UnpaidArgs),
@@ -63,7 +73,7 @@ struct FileArgs {
 }
 
 impl FileArgs {
-    fn load(&self) -> Outcome<Loaded> {
+    fn load(&self, rules: Option<&Rules>) -> Outcome<Loaded> {
         let book = match &self.address_book {
             Some(path) if !path.exists() => {
                 return Err(Failure::usage(format!(
@@ -80,12 +90,16 @@ impl FileArgs {
                 book.display()
             )
         });
-        let mut loaded = load(&self.file, &book).map_err(|error| {
-            let hint = missing
-                .as_deref()
-                .filter(|_| error.cause.contains("address book"));
-            Failure::named("BAD_POLICY", &error)
-                .hint(hint.unwrap_or("docs/policy.md describes every key"))
+        let mut loaded = load(&self.file, &book, payment_format(rules)).map_err(|error| {
+            let is_of_book = error.cause.contains("address book");
+            let hint = missing.as_deref().filter(|_| is_of_book);
+            let mut hint = hint
+                .unwrap_or("docs/policy.md describes every key")
+                .to_owned();
+            if is_of_book && rules.is_none() {
+                hint += ". If the cluster does not pay on Ethereum, name its rules with --rules";
+            }
+            Failure::named("BAD_POLICY", &error).hint(hint)
         })?;
         loaded.warnings.extend(missing);
         Ok(loaded)
@@ -94,13 +108,7 @@ impl FileArgs {
 
 /// Warns if no client could vote for a change of the rules now.
 fn about_rules(policy: &Policy) -> Option<String> {
-    let action = &Action {
-        kind: Kind::Rules,
-        asset: None,
-        payee: None,
-        units: 0,
-        call: None,
-    };
+    let action = &Action::plain(Kind::Rules);
     let ruling = policy.rule_direct(&Case {
         action,
         clients: None,
@@ -131,8 +139,12 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
             ));
             Ok(())
         }
-        Command::Check(args) => {
-            let mut loaded = args.load()?;
+        Command::Check { file: args, rules } => {
+            let read = |path: PathBuf| {
+                read_rules(&path)
+                    .map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
+            };
+            let mut loaded = args.load(rules.map(read).transpose()?.as_deref())?;
             loaded.warnings.extend(about_rules(&loaded.policy));
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
             out.json_pretty(&json!({

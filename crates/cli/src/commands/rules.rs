@@ -10,9 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use quorate_crypto::genesis::read_rules;
-use quorate_protocol::Settlement;
-use quorate_protocol::evm::{ChainAddress, Safe};
+use quorate_chains::genesis::read_rules;
 use quorate_protocol::{ClusterId, Rules};
 use serde_json::{Value, json};
 
@@ -151,19 +149,20 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     };
     config_file::set(config, &settings)?;
     let config = config.display();
-    out.line(match rules.safe().filter(|_| rules.epoch() == 1) {
-        None => format!("pinned in {config}. Next: quorate run --config {config}"),
-        Some(safe) => format!(
-            "pinned in {config}. Next, one trustee creates the account (it is safe to repeat \
+    out.line(
+        match rules.settlement().account().filter(|_| rules.epoch() == 1) {
+            None => format!("pinned in {config}. Next: quorate run --config {config}"),
+            Some(account) => format!(
+                "pinned in {config}. Next, one trustee creates the account (it is safe to repeat \
              this):\n  \
              quorate safe create --config {config}\n\
              Then each trustee starts its node, and checks the account and the chain:\n  \
              quorate run --config {config}\n  \
              quorate chain check --config {config}\n\
-             Only when the check passes for every trustee, send money to {}",
-            safe.account
-        ),
-    });
+             Only when the check passes for every trustee, send money to {account}"
+            ),
+        },
+    );
     Ok(())
 }
 
@@ -219,21 +218,16 @@ pub(super) fn print_text(out: Out, rules: &Rules) {
         rules.settle_window_ms(),
         rules.clock_skew_ms()
     ));
-    match rules.settlement() {
-        Settlement::Ethereum(safe) => print_safe(out, rules, safe),
-        Settlement::Certificate => {
-            out.line("chain       none: a ballot is CONFIRMED when it has its certificate");
-        }
-        Settlement::Ledger => {
-            let chain = rules.chain();
-            out.line(format!(
-                "chain       {}, account {}, first nonce {}, final at depth {}",
-                chain.chain_id, chain.account, chain.first_nonce, chain.confirmations
-            ));
-        }
+    for (label, line) in rules.settlement().summary(rules) {
+        out.line(format!("{label:<12}{line}"));
     }
     let mut headings = vec!["trustee", "peer id", "vote key", "node key"];
-    headings.extend(rules.safe().map(|_| "chain key's address"));
+    headings.extend(
+        rules
+            .settlement()
+            .has_owners()
+            .then_some("chain key's address"),
+    );
     let mut table = out.table(&headings);
     for member in rules.members() {
         let mut row = vec![
@@ -247,29 +241,6 @@ pub(super) fn print_text(out: Out, rules: &Rules) {
         table.add_row(row);
     }
     out.line(table);
-}
-
-/// Where the trustees pay on Ethereum, and what can be voted for.
-fn print_safe(out: Out, rules: &Rules, safe: &Safe) {
-    out.line(format!("chain       Ethereum, chain id {}", safe.chain_id));
-    out.line(format!(
-        "account     {}, a Safe that the trustees own: {} of {} must approve each payment",
-        out.bold(safe.account),
-        rules.threshold(),
-        rules.total()
-    ));
-    let chain = rules.chain();
-    let what = match chain.destination.parse::<ChainAddress>() {
-        Ok(contract) => format!(
-            "numbers, which are passed to {} of {contract}",
-            chain.function
-        ),
-        Err(_) => "payments and calls".to_owned(),
-    };
-    out.line(format!(
-        "votes       for {what}; each call gets {} gas",
-        safe.call_gas
-    ));
 }
 
 fn rules_json(rules: &Rules) -> Value {
@@ -299,11 +270,7 @@ fn rules_json(rules: &Rules) -> Value {
         "settle_window_ms": rules.settle_window_ms(),
         "clock_skew_ms": rules.clock_skew_ms(),
         "chain": message_json("ChainTarget", rules.chain()),
-        // On Ethereum the address has its checksum, as wallets expect.
-        "account": rules.safe().map_or_else(
-            || rules.chain().account.clone(),
-            |safe| safe.account.to_string(),
-        ),
+        "account": rules.settlement().account().unwrap_or(rules.chain().account.clone()),
         "members": members,
     })
 }

@@ -12,8 +12,8 @@ use tonic::Code;
 
 use super::requests::{payments_json, print_request};
 use crate::args::TxArg;
-use crate::attempts::Failed;
-use crate::client::{Client, current};
+use crate::attempts::{Failed, with_markers};
+use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json, print_ballot};
 use crate::remote::RemoteArgs;
@@ -99,11 +99,9 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
 
 /// Names the attempt that repeats a failed payment, so that nobody pays it under a third id.
 async fn print_sequel(client: &Client, tx_id: &str, out: Out) -> Outcome {
-    if current(&client.rules().await?)?
-        .settlement()
-        .shares_markers()
+    if let Some(rules) = with_markers(client).await?
         && let Ok(tx_id) = TxId::new(tx_id)
-        && let Some(failed) = Failed::find(client, &tx_id).await?
+        && let Some(failed) = Failed::find(client, &rules, &tx_id).await?
     {
         out.line(failed.sequel(client, &tx_id.user_id()).await?.1);
     }

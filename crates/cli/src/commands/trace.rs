@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_audit::AuditStore;
 use quorate_audit::rows::Filter;
-use quorate_crypto::genesis::read_genesis;
+use quorate_chains::genesis::read_genesis;
 use quorate_node::Config;
 use quorate_node::offline::audit::open_record;
 use quorate_protocol::words::{accusation_word, violation_word};

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use prost::Message;
+use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::words::{abort_word, violation_word};
@@ -11,10 +12,10 @@ use quorate_protocol::{ClusterId, rules::digest_of};
 use quorate_wire::v1::{Proof, RulesChain, proof::Kind};
 use serde_json::{Value, json};
 
-use crate::calls::{RpcArgs, Sendable};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files;
 use crate::output::{Out, Tone, message_json, message_json_as, short_hex};
+use quorate_ethereum_commands::calls::{RpcArgs, Sendable};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -66,20 +67,26 @@ pub(crate) async fn run(args: VerifyArgs, out: Out) -> Outcome {
         Some(pinned) => pinned,
         None => claimed_cluster(&bytes)?,
     };
-    let verified =
-        proof::verify(&bytes, &cluster_id, args.min_epoch, &Ed25519Verifier).map_err(|e| {
-            let hint = match e {
-                proof::ProofError::OldEpoch { .. } => {
-                    "ask the node of a current trustee about this ballot, because keys that have \
+    let verified = proof::verify(
+        &bytes,
+        &cluster_id,
+        args.min_epoch,
+        CHAINS,
+        &Ed25519Verifier,
+    )
+    .map_err(|e| {
+        let hint = match e {
+            proof::ProofError::OldEpoch { .. } => {
+                "ask the node of a current trustee about this ballot, because keys that have \
                      since been removed could have signed this proof"
-                }
-                _ => {
-                    "compare the cluster id with the one that you trust. If it is right, the \
+            }
+            _ => {
+                "compare the cluster id with the one that you trust. If it is right, the \
                      file was modified or is incomplete"
-                }
-            };
-            Failure::failed(format!("{} is not a valid proof: {e}", args.file.display())).hint(hint)
-        })?;
+            }
+        };
+        Failure::failed(format!("{} is not a valid proof: {e}", args.file.display())).hint(hint)
+    })?;
     let pinned = args.cluster_id.is_some();
     let sendable = match args.transaction {
         true => {
@@ -177,10 +184,8 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
                 None => String::new(),
             };
             let voters = names(voters);
-            let text = match verified.rules.safe() {
-                Some(_) => verified.rules.words(value),
-                None => value_text(value),
-            };
+            let text = verified.rules.settlement().words(value);
+            let text = text.unwrap_or_else(|| value_text(value));
             let sentence = format!(
                 "{tx_id} was decided for {text}{place}, by the votes of {}",
                 voters.join(", ")

@@ -9,12 +9,12 @@ use quorate_wire::v1::{self, SubmitRequest, SubmitResponse, WaitFor};
 use serde_json::json;
 
 use crate::args::parse_tx_id;
-use crate::calls::{self, CallArgs};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Out, Tone, choice_text, encoding_of, message_json, print_ballot, state_word};
 use crate::remote::{RemoteArgs, Target};
+use quorate_ethereum_commands::calls::{self, CallArgs};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -155,7 +155,11 @@ fn keys(config: &Config, rules: Option<&Rules>, findings: &mut Findings) {
     }
     let others = [
         Some(&config.mtls.node_key_path),
-        config.ledger.key_path.as_ref(),
+        config
+            .chain
+            .providers
+            .values()
+            .find_map(|it| it.keys().own_file),
     ];
     for path in others.into_iter().flatten() {
         secret(path, findings);

@@ -6,8 +6,8 @@ use quorate_protocol::TxId;
 use quorate_wire::v1::{BallotState, ListRequest};
 
 use super::Findings;
-use crate::attempts::Failed;
-use crate::client::{Client, current};
+use crate::attempts::{Failed, with_markers};
+use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{clock, clock_ms};
 use crate::remote::Target;
@@ -31,9 +31,7 @@ pub(super) async fn examine(target: &Target, findings: &mut Findings) {
 
 async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
     let client = Client::connect(target)?;
-    let shares_markers = current(&client.rules().await?)?
-        .settlement()
-        .shares_markers();
+    let rules = with_markers(&client).await?;
     let request = ListRequest {
         states: vec![BallotState::Failed.into()],
         page_size: MOST,
@@ -48,9 +46,10 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
         let Some(tx_id) = tx_id.map(|it| it.user_id()) else {
             continue;
         };
-        let advice = if !shares_markers {
+        let advice = if rules.is_none() {
             "follow QuorateSubmissionFailed in docs/alerts.md, unless somebody has repeated it already".to_owned()
-        } else if let Some(failed) = Failed::find(&client, &tx_id).await?
+        } else if let Some(rules) = &rules
+            && let Some(failed) = Failed::find(&client, rules, &tx_id).await?
             && named.insert(failed.first.clone())
             && let (false, advice) = failed.sequel(&client, &tx_id).await?
         {

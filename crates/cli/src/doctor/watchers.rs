@@ -4,6 +4,7 @@ use std::path::Path;
 
 use quorate_node::Config;
 use quorate_node::policy::{Sight, load};
+use quorate_node::run::rules::pinned_rules;
 
 use super::Findings;
 
@@ -11,10 +12,12 @@ const ADVICE: &str = "follow \"When a watcher stops\" in docs/bridge.md";
 
 pub(crate) async fn examine(config: &Path, findings: &mut Findings) {
     // The checks of the machine report a configuration that cannot be read.
-    let Ok(Config { node, .. }) = Config::load(Some(config), &[]) else {
+    let Ok(config) = Config::load(Some(config), &[]) else {
         return;
     };
-    let watchers = match load(&node.policy.path, &node.address_book) {
+    let (node, rules) = (&config.node, pinned_rules(&config).ok());
+    let format = quorate_chains::payment_format(rules.as_deref());
+    let watchers = match load(&node.policy.path, &node.address_book, format) {
         Ok(loaded) => loaded.watchers,
         Err(_) if !node.policy.path.exists() => return,
         Err(error) => {

@@ -1,7 +1,7 @@
 //! Gives tests access to the Ethereum node that `quorate dev --chain anvil` starts.
 
-use quorate_chain::ethereum::Endpoints;
-use quorate_chain::ethereum::encoding::Quantity;
+use quorate_chain_ethereum::Endpoints;
+use quorate_chain_ethereum::encoding::Quantity;
 use serde_json::{Value, json};
 
 use super::Dev;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_crypto::file;
-use quorate_protocol::evm::{ChainAddress, abi};
+use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Profile};
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, free_listener, free_port, stop_listening,
 };

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_crypto::file;
-use quorate_protocol::evm::{Amount, Call, ChainAddress, abi};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, abi};
 use quorate_testkit::servers::Misbehaving;
 
 use super::cluster::{Cluster, ETHER, PBFT, start_anvil};

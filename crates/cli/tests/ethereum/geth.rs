@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Database, Fork, Geth, Postgres};
 use serde_json::{Value, json};
 

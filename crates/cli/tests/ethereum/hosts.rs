@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::process::Stdio;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Anvil, Etcd, free_listener, free_port, stop_listening};
 use serde_json::Value;
 

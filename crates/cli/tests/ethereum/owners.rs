@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use crate::common::{Home, Run};
 use quorate_crypto::EthereumKey;
 use quorate_crypto::member::read_member;
-use quorate_protocol::evm::contracts::FACTORY;
+use quorate_ethereum_rules::contracts::FACTORY;
 use quorate_testkit::servers::{Anvil, AnvilOptions};
 use serde_json::{Value, json};
 

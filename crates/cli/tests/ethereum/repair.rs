@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_chain::{Chain as _, ChainKey, Ledger, LedgerOptions};
+use quorate_chain::Chain as _;
+use quorate_chain_ledger::{ChainKey, Ledger, LedgerOptions};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
-use quorate_protocol::evm::contracts::COURIER;
-use quorate_protocol::evm::{Mark, abi};
+use quorate_ethereum_rules::contracts::COURIER;
+use quorate_ethereum_rules::{Mark, abi};
 use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
@@ -124,7 +125,7 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
 fn refuses_edited_files(home: &Home) {
     let read = |name: &str| std::fs::read(home.path().join(name)).expect("a file");
     let file: Value = serde_json::from_slice(&read("repair.json")).expect("JSON");
-    let genesis = quorate_crypto::genesis::read_rules(&home.path().join("genesis.rules"));
+    let genesis = quorate_chains::genesis::read_rules(&home.path().join("genesis.rules"));
     let genesis = hex::encode(prost::Message::encode_to_vec(
         &genesis.expect("rules").proof(),
     ));
@@ -268,7 +269,7 @@ fn a_lost_ledger_gets_the_payments_of_trustees_that_have_left() {
 #[tokio::main(flavor = "current_thread")]
 async fn use_nonce(home: &Home, nonce: u64) {
     let rules =
-        quorate_crypto::genesis::read_rules(&home.path().join("genesis.rules")).expect("rules");
+        quorate_chains::genesis::read_rules(&home.path().join("genesis.rules")).expect("rules");
     let key = ChainKey::read(&home.path().join("chain.key")).expect("a key");
     let options = LedgerOptions::for_target(rules.chain(), Some(key));
     let ledger = Ledger::open(home.path().join("shared/ledger.db"), options).expect("a ledger");

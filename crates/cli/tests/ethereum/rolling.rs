@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use quorate_engine::PROTOCOL_VERSION;
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Etcd, Misbehaving, Postgres};
 use serde_json::{Value, json};
 

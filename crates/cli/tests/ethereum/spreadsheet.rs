@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Fork, Geth};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 
 use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
 use crate::common::{Home, run, until, until_status};

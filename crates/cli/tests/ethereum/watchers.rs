@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_crypto::file;
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::TxId;
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;

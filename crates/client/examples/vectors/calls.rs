@@ -3,7 +3,7 @@
 
 use alloy_dyn_abi::DynSolType as Type;
 use fastrand::Rng;
-use quorate_protocol::evm::{Amount, Call, ChainAddress, abi};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, abi};
 use serde_json::{Value, json};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";

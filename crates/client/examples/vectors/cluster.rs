@@ -3,8 +3,10 @@
 use std::rc::Rc;
 
 use prost::Message;
+use quorate_chains::CHAINS;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey};
-use quorate_protocol::evm::{Amount, Call, ChainAddress, keccak};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, keccak};
 use quorate_protocol::rules::{digest_of, name_account};
 use quorate_protocol::wire::{
     self, ChainKind, PayloadEncoding, Proof, RulesDocument, SignedStatement,
@@ -127,12 +129,12 @@ impl Cluster {
             chain.confirmations = (kind == ChainKind::Ledger).into();
         }
         change(&mut document);
-        name_account(&mut document);
+        name_account(&mut document, CHAINS);
         Self::of(document.encode_to_vec())
     }
 
     pub(crate) fn of(document: Vec<u8>) -> Self {
-        let rules = Rules::genesis(&document, &Ed25519Verifier).ok();
+        let rules = Rules::genesis(&document, CHAINS, &Ed25519Verifier).ok();
         let links = vec![wire::RulesLink {
             document,
             ..Default::default()

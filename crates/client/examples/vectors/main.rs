@@ -19,7 +19,13 @@ use serde_json::Value;
 
 fn main() -> Result<()> {
     let args: Vec<_> = std::env::args().skip(1).collect();
-    let fixed = [proofs::cases(), rules::cases(), signatures::cases()].concat();
+    let fixed = [
+        proofs::cases(),
+        rules::cases(),
+        signatures::cases(),
+        rules::assets(),
+    ]
+    .concat();
     let (dir, proofs, calls) = match args.as_slice() {
         [dir] => (dir, fixed, calls::fixed()),
         [dir, seed] => {

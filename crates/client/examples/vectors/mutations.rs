@@ -5,7 +5,7 @@
 
 use fastrand::Rng;
 use prost::encoding::{decode_varint, encode_varint};
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::wire::{ChainKind, PbftPhase, Proof, RulesDocument};
 use quorate_protocol::{Domain, Value};
 

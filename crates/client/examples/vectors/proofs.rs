@@ -1,7 +1,8 @@
 //! Valid and invalid proofs of each kind, under the rules of a genesis.
 
 use prost::Message as _;
-use quorate_protocol::evm::{ChainAddress, contracts::COURIER};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{ChainAddress, contracts::COURIER};
 use quorate_protocol::wire::{
     AbortStatement, ChainKind, DecisionStatement, PayloadEncoding, PbftPhase, PbftVoteStatement,
     Proof, VoteStatement,

@@ -1,10 +1,11 @@
 //! Valid and invalid rules documents, and changes of rules.
 
-use quorate_protocol::evm::{ChainAddress, Safe, abi};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{ChainAddress, Safe, abi};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::wire::{
-    ChainKind, ChainOutcome, DecisionStatement, DissentPolicy, MemberRecord, ObservationStatement,
-    PayloadEncoding, RulesDocument, SignedMemberRecord, SilencePolicy,
+    ChainKind, ChainOutcome, DecisionStatement, DissentPolicy, LedgerAsset, MemberRecord,
+    ObservationStatement, PayloadEncoding, RulesDocument, SignedMemberRecord, SilencePolicy,
 };
 use quorate_protocol::{Domain, TxId, Value, proof};
 
@@ -287,4 +288,33 @@ fn moved(change: fn(&mut Safe)) -> Cluster {
     link.justification =
         Some(first.decide(&TxId::rules(2, 1), &proof::rules_value(digest), payload));
     next
+}
+
+/// The assets of the development ledger.
+pub(crate) fn assets() -> Vec<Case> {
+    let on = |kind, symbol: &str, decimals, balance: &str| {
+        let asset = |(symbol, decimals, balance): (&str, u32, &str)| LedgerAsset {
+            symbol: symbol.into(),
+            decimals,
+            balance: balance.into(),
+        };
+        let assets = [("USD", 2, "100000"), (symbol, decimals, balance)].map(asset);
+        Cluster::new(kind, |it| target(it).ledger_assets = assets.to_vec())
+    };
+    let (ledger, most) = (ChainKind::Ledger, "9".repeat(36));
+    let payment = Value::Data((*b"pay 120.50 USD to dev:acme").into());
+    let paid = on(ledger, "EIGHTLET", 18, &most).certificate(&payment);
+    vec![
+        case("a payment on a ledger with assets", "decided 1", paid),
+        bad("an asset that is named twice", on(ledger, "USD", 2, "0")),
+        bad("a symbol with a line end", on(ledger, "EUR\n", 2, "0")),
+        bad("an asset with 19 decimals", on(ledger, "EUR", 19, "0")),
+        bad("a balance with a leading zero", on(ledger, "EUR", 2, "01")),
+        bad(
+            "a balance of 37 digits",
+            on(ledger, "EUR", 2, &(most + "9")),
+        ),
+        bad("assets without a chain", on(ChainKind::None, "EUR", 2, "0")),
+        bad("assets on Ethereum", on(ChainKind::Ethereum, "EUR", 2, "0")),
+    ]
 }

@@ -4,8 +4,8 @@ use curve25519_dalek::constants::EIGHT_TORSION;
 use curve25519_dalek::scalar::clamp_integer;
 use curve25519_dalek::{EdwardsPoint, Scalar};
 use ml_dsa::MlDsa87;
+use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::Domain;
-use quorate_protocol::evm::ChainAddress;
 use quorate_protocol::wire::{
     ChainKind, MemberRecord, Proof, SignatureScheme, SignedStatement, proof::Kind,
 };

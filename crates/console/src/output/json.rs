@@ -188,9 +188,9 @@ mod tests {
 
     #[test]
     fn a_value_that_pays_says_so_where_values_are_calls() {
-        let call = quorate_protocol::evm::Call {
-            to: quorate_protocol::evm::ChainAddress([7; 20]),
-            amount: quorate_protocol::evm::Amount(17),
+        let call = quorate_ethereum_rules::Call {
+            to: quorate_ethereum_rules::ChainAddress([7; 20]),
+            amount: quorate_ethereum_rules::Amount(17),
             data: Vec::new(),
             again: None,
         };

@@ -4,7 +4,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_protocol::Value;
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::evm::Call;
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::{self, Ballot, BallotState, PayloadEncoding, PeerNode, Standing};
 
@@ -45,10 +44,8 @@ pub fn encoding_of(ballot: &Ballot) -> PayloadEncoding {
 }
 
 /// What the bytes of a value do on the chain, whole, where they are a payment or a call.
-pub fn call_text(encoding: PayloadEncoding, data: &[u8]) -> Option<String> {
-    let is_call = encoding == PayloadEncoding::EvmCall;
-    let value = Value::data(data).ok().filter(|_| is_call)?;
-    Some(Call::read(&value).ok()?.to_string())
+pub(super) fn call_text(encoding: PayloadEncoding, data: &[u8]) -> Option<String> {
+    quorate_chains::words(encoding, &Value::data(data).ok()?)
 }
 
 /// A choice; a dash where there is none.
@@ -101,7 +98,7 @@ pub fn ago(ms: u64, now_ms: u64) -> String {
 }
 
 /// A duration in the largest unit that suits it, rounded down.
-pub fn span(ms: u64) -> String {
+pub(super) fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),

@@ -4,7 +4,7 @@
 
 use aes::Aes128;
 use ctr::cipher::{KeyIvInit, StreamCipher};
-use quorate_protocol::evm::{ChainAddress, Word, keccak};
+use quorate_protocol::chain_key::{ChainAddress, keccak};
 use serde_json::{Value, json};
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -149,7 +149,7 @@ fn derive(crypto: &Value, password: &[u8]) -> Result<Zeroizing<[u8; 32]>, Keysto
 }
 
 /// Tells a right password from a wrong one.
-fn mac(derived: &[u8; 32], ciphertext: &[u8]) -> Word {
+fn mac(derived: &[u8; 32], ciphertext: &[u8]) -> [u8; 32] {
     keccak(&[&derived[16..], ciphertext])
 }
 

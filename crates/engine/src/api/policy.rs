@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{Paused, PolicyRuling};
 use quorate_protocol::{TxId, Value};
 
@@ -48,8 +48,8 @@ pub enum Funding {
     },
     /// It has too little.
     Short {
-        /// The token, or `None` for ether.
-        token: Option<ChainAddress>,
+        /// The asset.
+        token: Token,
         /// What the request needs.
         units: u128,
         /// What the account has.

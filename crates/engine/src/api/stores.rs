@@ -1,7 +1,7 @@
 //! The engine's requests to the log store and the chain, and their answers.
 
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::delivery::Delivery;
+use quorate_protocol::settlement::Delivery;
 use quorate_protocol::wire;
 
 /// The result of writing a batch to the log.

@@ -93,7 +93,7 @@ impl Engine {
         if at > now.mono_ms {
             return Some(at);
         }
-        let ask = ChainAsk::Deliver(settlement.delivery(ballot)?);
+        let ask = ChainAsk::Deliver(ballot.delivery()?);
         let ticket = self.ask(now, Pending::Handover(tx_id.clone(), handed));
         self.out.push(Effect::Chain { ticket, ask });
         let again = now.mono_ms + ANSWER_MS;

@@ -8,17 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::{Asset, Kind, Token};
 use quorate_protocol::request::Release;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{TxId, Value};
 
 use super::{Engine, Holding, Timer};
 use crate::api::{Funding, Now};
-use crate::policy::{Action, Asset, Kind};
-
-/// A token's address, or `None` for ether.
-type Token = Option<ChainAddress>;
 
 /// What one released request needs.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,7 +41,7 @@ pub struct Claims {
 impl Claims {
     /// The assets whose balances are needed.
     pub fn tokens(&self) -> BTreeSet<Token> {
-        self.released.iter().map(|it| it.token).collect()
+        self.released.iter().map(|it| it.token.clone()).collect()
     }
 
     /// Shares the balances out. A request that does not fit takes nothing, so later ones can pass
@@ -56,8 +52,8 @@ impl Claims {
     ) -> BTreeMap<TxId, Funding> {
         let (mut taken, mut all) = (self.committed.clone(), BTreeMap::new());
         for claim in &self.released {
-            let (token, units) = (claim.token, claim.units);
-            let taken = taken.entry(token).or_default();
+            let (token, units) = (claim.token.clone(), claim.units);
+            let taken = taken.entry(token.clone()).or_default();
             let funding = match balances.get(&token).filter(|_| !claim.is_promised) {
                 Some(&Ok(balance)) if taken.saturating_add(units) > balance => Funding::Short {
                     token,
@@ -115,12 +111,11 @@ impl Engine {
         self.state.ballot(ballot).is_none_or(is_collecting) && self.own_recorded(ballot).is_none()
     }
 
-    /// What a value takes from the account: the ether of any call, or a token's `transfer`.
+    /// What a value takes from the account: the native asset of any call, or a payment of a token.
     fn spends(&self, value: &Value) -> Option<(Token, u128)> {
-        let action = Action::of_call(self.state.rules().safe()?.call(value).ok()?);
+        let action = self.state.rules().payment(value)?;
         let token = match (action.asset?, action.kind) {
-            (Asset::Ether, _) => None,
-            (Asset::Token(token), Kind::Payment) => Some(token),
+            (Asset::Money(token @ None), _) | (Asset::Money(token), Kind::Payment) => token,
             _ => return None,
         };
         (action.units > 0).then_some((token, action.units))

@@ -16,7 +16,7 @@ use super::clients::unavailable;
 use super::limits::Counted;
 use super::local::Journal;
 use crate::api::{Effect, Mandate, Now, PolicyRecords, Record, Reject, Ruled, Trust};
-use crate::policy::{Action, Case, Policy, Signal, Verdict};
+use crate::policy::{Case, Policy, Signal, Verdict};
 use crate::signals::Habits;
 
 /// How many refused votes are remembered, so that the node can abstain if their ballots start.
@@ -105,7 +105,7 @@ impl Engine {
         clients: Option<&[&str]>,
         rule: impl FnOnce(&Case<'_>) -> T,
     ) -> T {
-        let action = &Action::of(self.state.rules(), tx_id, value);
+        let action = &self.state.rules().action(tx_id, value);
         let signals = &|| self.gate.habits.signals(action, &self.gate.mandate.known);
         rule(&Case {
             action,

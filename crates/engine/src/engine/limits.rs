@@ -72,14 +72,14 @@ impl Engine {
         let value = Value::try_from(view.value.as_ref()?).ok()?;
         (view.state() == BallotState::Confirmed && reserved.nonce == nonce).then(|| Paid {
             tx_id: tx_id.user_id(),
-            action: Action::of(self.state.rules(), tx_id, &value),
+            action: self.state.rules().action(tx_id, &value),
             time_ms: view.since_ms,
         })
     }
 
     /// Reads the baseline of the anomaly signals, once the node has caught up with the log.
     pub(super) fn learn_habits(&mut self) {
-        if self.state.rules().settlement().shares_markers() {
+        if self.state.rules().settlement().payments().is_some() {
             let recent: Vec<_> = self.nonces().take(Habits::RECENT).collect();
             for nonce in recent.into_iter().rev() {
                 if let Some(paid) = self.paid_at(nonce) {
@@ -169,7 +169,7 @@ impl Engine {
             }
         }
         if let Some((segment, value)) = pending {
-            let action = Action::of(self.state.rules(), tx_id, value);
+            let action = self.state.rules().action(tx_id, value);
             for usage in &mut counted.usages {
                 usage.set_pending((segment, tx_id.clone()), usage.limit.counts(&action));
             }
@@ -181,7 +181,7 @@ impl Engine {
     /// Follows a ballot's change of state.
     pub(super) fn count_change(&mut self, now: Now, tx_id: &TxId, changed: &StateChanged) {
         let is_followed =
-            !self.limits().is_empty() || self.state.rules().settlement().shares_markers();
+            !self.limits().is_empty() || self.state.rules().settlement().payments().is_some();
         let is_payment = [changed.from(), changed.to()].contains(&BallotState::Submitted);
         if !is_followed || !is_payment || self.phase == Phase::Kept {
             return;
@@ -192,7 +192,7 @@ impl Engine {
         let (Some(value), Some(reserved)) = (&ballot.value, &ballot.reservation) else {
             return;
         };
-        let (action, nonce) = (Action::of(self.state.rules(), tx_id, value), reserved.nonce);
+        let (action, nonce) = (self.state.rules().action(tx_id, value), reserved.nonce);
         let is_paid = changed.to() == BallotState::Confirmed;
         if self
             .limits()

@@ -4,7 +4,6 @@
 //! A policy sees only an [`Action`], which is decoded from the bytes that would be signed. It never
 //! sees a memo.
 
-mod action;
 mod usage;
 
 use std::cell::LazyCell;
@@ -12,12 +11,15 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use quorate_protocol::evm::{Call, ChainAddress, Word};
+use quorate_protocol::payment::{Address, ContractCall};
 use quorate_protocol::wire::PolicyRuling;
 use quorate_protocol::words::duration;
 
-pub use action::{Action, Asset, Kind};
+pub use quorate_protocol::payment::{Action, Asset, Kind};
 pub use usage::Usage;
+
+/// One encoded argument of a contract call. A number is big-endian.
+pub type Word = [u8; 32];
 
 /// Something unusual about a value, on which a rule can depend.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,7 +47,7 @@ pub struct Scope {
     /// The asset.
     pub asset: Option<Asset>,
     /// The payee must be in one of these sets. Rules share the sets of named lists.
-    pub payees: Option<Vec<Arc<BTreeSet<ChainAddress>>>>,
+    pub payees: Option<Vec<Arc<BTreeSet<Address>>>>,
     /// The amount must be more than this, in the asset's smallest unit.
     pub above: Option<u128>,
     /// The amount must be at most this.
@@ -66,7 +68,7 @@ pub struct Rule {
     /// One of the clients that ask must have one of these names.
     pub clients: Option<BTreeSet<String>>,
     /// The contract that is called.
-    pub contract: Option<ChainAddress>,
+    pub contract: Option<Address>,
     /// The function that is called.
     pub function: Option<Function>,
     /// The value must show one of these anomaly signals.
@@ -164,8 +166,9 @@ pub struct Ruling<'a> {
 
 impl Scope {
     fn mismatch(&self, action: &Action) -> Option<&'static str> {
-        let is_listed = |lists: &Vec<Arc<BTreeSet<_>>>| {
-            (action.payee).is_some_and(|payee| lists.iter().any(|list| list.contains(&payee)))
+        let is_listed = |lists: &Vec<Arc<BTreeSet<Address>>>| {
+            let payee = action.payee.as_ref();
+            payee.is_some_and(|payee| lists.iter().any(|list| list.contains(payee)))
         };
         if self.asset.is_some() && self.asset != action.asset {
             Some("it is for another asset")
@@ -181,7 +184,7 @@ impl Scope {
 
 impl Function {
     /// Whether the arguments meet the conditions. Returns `None` if they are not encoded exactly.
-    fn accepts(&self, call: &Call) -> Option<bool> {
+    fn accepts(&self, call: &ContractCall) -> Option<bool> {
         let bytes = call
             .data
             .get(4..)
@@ -220,7 +223,7 @@ impl Rule {
             .is_some_and(|until_ms| case.now_ms >= until_ms)
         {
             Some("it has ended")
-        } else if self.contract.is_some() && self.contract != call.map(|it| it.to) {
+        } else if self.contract.is_some() && self.contract.as_ref() != call.map(|it| &it.to) {
             Some("it is for another contract")
         } else if !self.function.as_ref().is_none_or(is_called) {
             Some("it is for another function")
@@ -247,7 +250,8 @@ impl Limit {
     /// token's contract could move any amount, so it counts as more than every limit.
     pub fn counts(&self, action: &Action) -> Option<u128> {
         let call = action.call.as_ref().filter(|it| !it.data.is_empty());
-        let is_of_token = call.is_some_and(|it| self.scope.asset == Some(Asset::Token(it.to)));
+        let is_of_token =
+            call.is_some_and(|it| self.scope.asset == Some(Asset::Money(Some(it.to.clone()))));
         match is_of_token && action.asset != self.scope.asset {
             true => Some(u128::MAX),
             false => self
@@ -274,7 +278,7 @@ impl Policy {
             .find(|it| it.counts(action) > Some(it.most));
         let is_for_calls =
             rule.kind == Some(Kind::Call) || rule.function.is_some() || rule.contract.is_some();
-        let takes_marker = action.call.as_ref().is_some_and(|it| it.again.is_some());
+        let takes_marker = action.again.is_some();
         let verdict = match (&rule.verdict, exceeded) {
             (Verdict::Refuse, _) => &rule.verdict,
             _ if rule.accepts_arguments(action).is_none() => {
@@ -282,7 +286,7 @@ impl Policy {
                 return Ruling::refusal("rule", &rule.name, why);
             }
             _ if is_for_calls
-                && action.asset == Some(Asset::Ether)
+                && action.asset == Some(Asset::Money(None))
                 && rule.scope.asset.is_none() =>
             {
                 let why = "matches this call, but does not allow ether to be sent with it";

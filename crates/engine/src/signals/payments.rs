@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_protocol::TxId;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::Address;
 
 use crate::policy::{Action, Asset, Kind, Signal};
 
@@ -19,18 +19,20 @@ pub const PAYMENT_SIGNALS: [&str; 5] = [
 /// An asset has a usual amount once it was paid so often.
 const LEAST_PAYMENTS: usize = 20;
 
-/// The first three and the last four hexadecimal digits of an address. Wallets show little more,
-/// so a thief generates an address in which they are the same.
-fn looks(ChainAddress(bytes): &ChainAddress) -> u32 {
-    u32::from_be_bytes([bytes[0], bytes[1] >> 4, bytes[18], bytes[19]])
+/// The first five and the last four characters of an address, in lower case. Wallets show little
+/// more, so a thief generates an address in which they are the same.
+fn looks(address: &Address) -> u128 {
+    let text = address.as_str().bytes();
+    let ends = text.clone().take(5).chain(text.rev().take(4));
+    ends.fold(0, |all, it| all << 8 | u128::from(it.to_ascii_lowercase()))
 }
 
 /// The addresses that a trustee has written into its address book or its policy.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Known(BTreeSet<(u32, ChainAddress)>);
+pub struct Known(BTreeSet<(u128, Address)>);
 
-impl FromIterator<ChainAddress> for Known {
-    fn from_iter<I: IntoIterator<Item = ChainAddress>>(all: I) -> Self {
+impl FromIterator<Address> for Known {
+    fn from_iter<I: IntoIterator<Item = Address>>(all: I) -> Self {
         Self(all.into_iter().map(|it| (looks(&it), it)).collect())
     }
 }
@@ -38,15 +40,15 @@ impl FromIterator<ChainAddress> for Known {
 /// The cluster's recent confirmed calls.
 #[derive(Clone, Debug, Default)]
 pub struct Habits {
-    /// The calls, oldest first.
-    calls: VecDeque<(TxId, Action)>,
+    /// The calls, oldest first, each with the [`looks`] of its payee.
+    calls: VecDeque<(TxId, Action, u128)>,
     /// Their amounts in each asset, in ascending order.
     amounts: BTreeMap<Asset, Vec<u128>>,
 }
 
-fn function(action: &Action) -> Option<(ChainAddress, &[u8])> {
+fn function(action: &Action) -> Option<(&Address, &[u8])> {
     let call = action.call.as_ref()?;
-    Some((call.to, call.data.get(..4)?))
+    Some((&call.to, call.data.get(..4)?))
 }
 
 impl Habits {
@@ -58,24 +60,24 @@ impl Habits {
 
     /// Adds a confirmed payment to the baseline.
     pub fn note(&mut self, tx_id: TxId, action: Action) {
-        if action.call.is_none() {
+        let Some(like) = action.payee.as_ref().map(looks) else {
             return;
-        }
-        if let Some(asset) = action.asset.filter(|_| action.units > 0) {
+        };
+        if let Some(asset) = action.asset.clone().filter(|_| action.units > 0) {
             let amounts = self.amounts.entry(asset).or_default();
             amounts.insert(
                 amounts.partition_point(|it| *it < action.units),
                 action.units,
             );
         }
-        self.calls.push_back((tx_id, action));
+        self.calls.push_back((tx_id, action, like));
         if self.calls.len() > Self::RECENT {
             self.forget_oldest();
         }
     }
 
     fn forget_oldest(&mut self) -> Option<()> {
-        let (_, oldest) = self.calls.pop_front()?;
+        let (_, oldest, _) = self.calls.pop_front()?;
         let amounts = self.amounts.get_mut(&oldest.asset?)?;
         amounts.remove(amounts.binary_search(&oldest.units).ok()?);
         self.amounts.retain(|_, it| !it.is_empty());
@@ -84,7 +86,7 @@ impl Habits {
 
     /// The amount divided by the 95th percentile of its asset's amounts, and how many those are.
     pub fn excess(&self, action: &Action) -> Option<(f64, usize)> {
-        let amounts = self.amounts.get(&action.asset?)?;
+        let amounts = self.amounts.get(action.asset.as_ref()?)?;
         let count = Some(amounts.len()).filter(|count| *count >= LEAST_PAYMENTS)?;
         Some((
             action.units as f64 / amounts[count * 95 / 100] as f64,
@@ -94,7 +96,7 @@ impl Habits {
 
     /// What is unusual about a call.
     pub fn signals(&self, action: &Action, known: &Known) -> Vec<Signal> {
-        let (Some(payee), Some(call)) = (action.payee, &action.call) else {
+        let Some(payee) = &action.payee else {
             return Vec::new();
         };
         let (mut signals, count) = (Vec::new(), self.calls.len());
@@ -103,29 +105,26 @@ impl Habits {
             0 | 1 => "no earlier payment".to_owned(),
             _ => format!("none of the last {count} payments"),
         };
-        let like = looks(&payee);
-        let similar = self
-            .calls
-            .iter()
-            .filter(|(_, it)| it.payee.as_ref().map(looks) == Some(like));
+        let like = looks(payee);
+        let similar = self.calls.iter().filter(|(_, _, it)| *it == like);
         let (same, others): (Vec<_>, Vec<_>) =
-            similar.partition(|(_, it)| it.payee == action.payee);
+            similar.partition(|(_, it, _)| it.payee == action.payee);
         if same.is_empty() {
             add("FIRST_PAYMENT", format!("{} went to {payee}", none()));
         }
-        let written = known
-            .0
-            .range((like, ChainAddress::ZERO)..=(like, ChainAddress([0xff; 20])));
-        let written = written.map(|(_, it)| *it).find(|it| *it != payee);
-        if let Some(other) = written.or_else(|| others.first()?.1.payee) {
+        let written = known.0.range((like, Address::canonical(""))..);
+        let mut written = written.map_while(|(looks, it)| (*looks == like).then_some(it));
+        let written = written.find(|it| *it != payee);
+        if let Some(other) = written.or_else(|| others.first()?.1.payee.as_ref()) {
             let message = format!("{payee} begins and ends like {other}, but is another address");
             add("LOOKALIKE_PAYEE", message);
         }
         if action.kind != Kind::Payment
+            && let Some(call) = &action.call
             && !self
                 .calls
                 .iter()
-                .any(|(_, it)| function(it) == function(action))
+                .any(|(_, it, _)| function(it) == function(action))
         {
             let message = format!("{} called this function of {}", none(), call.to);
             add("FIRST_FUNCTION", message);
@@ -138,11 +137,10 @@ impl Habits {
             );
             add("UNUSUAL_AMOUNT", message);
         }
-        let repeated = same.iter().rfind(|(_, it)| {
-            let mut earlier = it.call.iter();
-            earlier.any(|it| (it.amount, it.to, &it.data) == (call.amount, call.to, &call.data))
+        let repeated = same.iter().rfind(|(_, it, _)| {
+            (&it.asset, it.units, &it.call) == (&action.asset, action.units, &action.call)
         });
-        if let Some((tx_id, _)) = repeated {
+        if let Some((tx_id, ..)) = repeated {
             add(
                 "SAME_CALL",
                 format!("the same payment was already made as {tx_id}"),
@@ -154,23 +152,22 @@ impl Habits {
 
 #[cfg(test)]
 mod tests {
-    use quorate_protocol::evm::{Amount, Call};
+    use quorate_protocol::payment::Transfer;
 
     use super::*;
 
     #[test]
     fn the_usual_amount_follows_the_recent_payments_only() {
-        let pay = |wei| {
-            Action::of_call(Call {
-                to: ChainAddress([1; 20]),
-                amount: Amount(wei),
-                data: Vec::new(),
-                again: None,
+        let pay = |units| {
+            Action::from(Transfer {
+                payee: Address::canonical("acme"),
+                token: None,
+                units,
             })
         };
         let mut habits = Habits::default();
-        for (wei, times) in [(1_000, 1.0), (10, 100.0)] {
-            (0..Habits::RECENT).for_each(|_| habits.note("paid".parse().unwrap(), pay(wei)));
+        for (units, times) in [(1_000, 1.0), (10, 100.0)] {
+            (0..Habits::RECENT).for_each(|_| habits.note("paid".parse().unwrap(), pay(units)));
             assert_eq!(habits.excess(&pay(1_000)), Some((times, Habits::RECENT)));
         }
     }

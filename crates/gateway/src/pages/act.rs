@@ -8,7 +8,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::evm::Call;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::submit_request::Vote;
@@ -58,7 +57,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn read(self, typed: &str) -> Result<Choice, Problem> {
+    pub(super) fn read(self, view: &View, typed: &str) -> Result<Choice, Problem> {
         let text = typed.trim();
         let data = match self {
             Self::Abstention => return Ok(Choice::Abstention),
@@ -76,18 +75,17 @@ impl Kind {
                 Problem::invalid(format!("the value is not hexadecimal: {error}"))
             })?,
             Self::Payment => {
+                let form =
+                    "write a payment as an amount with its asset, the word to, and an address";
                 let (amount, to) = text
                     .split_once(" to ")
-                    .ok_or_else(|| Problem::invalid("a payment is written as: 0.1ether to 0x…"))?;
-                let amount = amount.trim().parse().map_err(Problem::invalid)?;
-                let to = to.trim().parse().map_err(Problem::invalid)?;
-                Call {
-                    to,
-                    amount,
-                    data: Vec::new(),
-                    again: None,
-                }
-                .to_value()
+                    .ok_or_else(|| Problem::invalid(form))?;
+                let format = view
+                    .payments
+                    .clone()
+                    .unwrap_or_else(|| quorate_chains::payment_format(None));
+                let value = format.parse(amount.trim(), to.trim());
+                return Ok(value.map_err(Problem::invalid)?.into());
             }
         };
         Ok(Value::data(&data).map_err(Problem::invalid)?.into())
@@ -110,6 +108,12 @@ pub(super) struct Filled {
 }
 
 pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
+    let native = view
+        .payments
+        .iter()
+        .flat_map(|it| it.assets())
+        .map(|it| it.symbol)
+        .next();
     let main = html! {
         p { "You vote for the trustee " strong { (view.rules.node_id) } ". Nothing is signed before you confirm it on the next page." }
         p { "A direct vote is final, and the other trustees must cast the same vote within minutes. To give them days, make a " a href="./new" { "request" } " instead." }
@@ -119,8 +123,8 @@ pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
             label {
                 "Kind"
                 select name="kind" {
-                    @if view.pays() {
-                        option value="payment" { "a payment: 0.1ether to 0x…" }
+                    @if let Some(symbol) = native {
+                        option value="payment" { "a payment: 0.10 " (symbol) " to ADDRESS" }
                     } @else {
                         option value="number" { "a number" }
                         option value="text" { "text" }
@@ -186,7 +190,7 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
             let back = ballot
                 .as_ref()
                 .map_or("./".to_owned(), |_| ballot_url(tx_id));
-            let vote = kind.read(value)?;
+            let vote = kind.read(&view, value)?;
             // A late vote changes nothing, and its simulation would see the payment's own effects.
             let doubts = match ballot.as_ref().is_some_and(|it| it.submission.is_some()) {
                 true => Ok(Vec::new()),
@@ -309,7 +313,7 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
     let node = &view.node;
     let next = match act {
         Act::Vote { tx_id, kind, value } => {
-            let vote = Some(match kind.read(&value)? {
+            let vote = Some(match kind.read(&view, &value)? {
                 Choice::Value(Value::Number(number)) => Vote::Number(number),
                 Choice::Value(Value::Data(data)) => Vote::Data(data.into()),
                 Choice::Abstention => Vote::Abstention(Abstention {}),

@@ -32,7 +32,7 @@ pub(super) async fn page(view: View) -> Page {
     let main = html! {
         @for warning in &book.warnings { p .notice.bad { "Warning: " (warning) } }
         @if book.assets.is_empty() {
-            p .notice { "This cluster does not vote on Ethereum calls, so it has no balances and no address book." }
+            p .notice { "This cluster does not vote on payments, so it has no balances and no address book." }
         } @else {
             p .faint { "The balances were read at " (moment(view.rules.server_time_ms)) ". " a href="./balances" { "Read them again" } }
             div #assets .bare { (table(["Asset", "Balance", "Token address"], assets)) }

@@ -95,7 +95,7 @@ pub(super) async fn page(
                                 (copy(&real, "hash"))
                             }
                         }
-                        @if matches!(encoding, PayloadEncoding::EvmCall | PayloadEncoding::EvmTemplate) {
+                        @if encoding != PayloadEncoding::QuorateV1 {
                             dt { "Safe's own hash" }
                             dd {
                                 @if submission.chain_tx_hash.is_empty() { "block " (submission.block_number) ", " }

@@ -1,7 +1,7 @@
 //! The health page: the node's alerts, its stores, and the account on the chain.
 
 use maud::{Markup, html};
-use quorate_protocol::evm::Amount;
+use quorate_invoice::amount::ether;
 use quorate_protocol::wire::{
     Ballot, BallotState, ChainStatus, FiringAlert, InfoResponse, ListRequest, ListResponse,
 };
@@ -111,7 +111,7 @@ fn alert(alert: &FiringAlert) -> (&'static str, [Markup; 4]) {
 fn account(chain: &ChainStatus) -> Markup {
     html! {
         dt { "Account" } dd { code { (chain.account) } " on chain " (chain.chain_id) }
-        dt { "Balance" } dd { @match chain.balance_wei.parse() { Ok(wei) => (Amount(wei)), Err(_) => "not known" } }
+        dt { "Balance" } dd { @match chain.balance_wei.parse() { Ok(wei) => (ether(wei)), Err(_) => "not known" } }
         dt { "Next nonce" } dd { (chain.next_nonce) }
         dt { "Blocks" }
         dd { (chain.latest_block) " is the latest, " (chain.final_block) " is final; finality takes " (span(chain.finality_ms)) }
@@ -120,7 +120,7 @@ fn account(chain: &ChainStatus) -> Markup {
         dd {
             @match &chain.wallet {
                 Some(wallet) => {
-                    code { (wallet.address) } " has " (Amount(u128::from(wallet.balance_gwei) * WEI_IN_GWEI))
+                    code { (wallet.address) } " has " (ether(u128::from(wallet.balance_gwei) * WEI_IN_GWEI))
                     ", enough for " (wallet.payments) " payments"
                 }
                 None => "none, so other nodes send the payments",

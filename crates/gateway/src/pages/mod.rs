@@ -32,9 +32,12 @@ use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::{get, post};
 use maud::{DOCTYPE, Markup, html};
 use prost::Message;
+use quorate_chains::CHAINS;
+use quorate_protocol::payment::PaymentFormat;
+use quorate_protocol::rules::chain_of;
 use quorate_protocol::wire::{
     Ballot, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse, InfoRequest,
-    InfoResponse, PayloadEncoding, Payment, RulesSummary, StatusRequest, StatusResponse,
+    InfoResponse, Payment, RulesDocument, RulesSummary, StatusRequest, StatusResponse,
 };
 
 use crate::access::Site;
@@ -103,6 +106,13 @@ fn field<'a>(pairs: &'a Pairs, name: &str) -> &'a str {
     found.map_or("", |(_, value)| value)
 }
 
+/// How the cluster writes payments. That cannot change after the genesis.
+fn payments_of(rules: &GetRulesResponse) -> Option<Arc<dyn PaymentFormat>> {
+    let genesis = &rules.rules.as_ref()?.links.first()?.document;
+    let target = RulesDocument::decode(&**genesis).ok()?.chain?;
+    chain_of(&target, CHAINS)?.read(&target).ok()?.payments()
+}
+
 /// The data that every page needs, gathered while one page is rendered.
 struct View {
     node: Arc<Node>,
@@ -114,6 +124,7 @@ struct View {
     /// False for pages that confirm an action or answer a form, because they must not change.
     is_live: bool,
     rules: GetRulesResponse,
+    payments: Option<Arc<dyn PaymentFormat>>,
     policy: GetPolicyResponse,
     /// Present only for operators.
     info: Option<InfoResponse>,
@@ -136,6 +147,7 @@ impl<S: Sync> FromRequestParts<S> for View {
             age,
             path: format!(".{}", parts.uri.path()),
             is_live: parts.method.is_safe() && parts.uri.path() != "/act",
+            payments: payments_of(&rules),
             rules,
             policy: GetPolicyResponse::default(),
             info: None,
@@ -178,9 +190,9 @@ impl View {
         self.rules.summary.clone().unwrap_or_default()
     }
 
-    /// Whether the cluster's values are Ethereum calls, which have payees and assets.
+    /// Whether the cluster's values are payments, which have payees and assets.
     fn pays(&self) -> bool {
-        self.summary().encoding() == PayloadEncoding::EvmCall
+        self.payments.is_some()
     }
 
     /// What a payment's value does. Plain bytes are shown whole, and as text if they are text.

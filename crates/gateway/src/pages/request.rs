@@ -73,7 +73,7 @@ async fn show(mut view: View, typed: &Typed, error: Option<String>) -> Page {
 
 pub(super) async fn submit(view: View, Form(typed): Form<Typed>) -> Page {
     let intent = Intent::read("request", &typed.days)?;
-    let what = match typed.kind.map(|kind| kind.read(&typed.value)) {
+    let what = match typed.kind.map(|kind| kind.read(&view, &typed.value)) {
         Some(Ok(choice)) => What::Value((&choice).into()),
         Some(Err(problem)) => return show(view, &typed, Some(problem.message)).await,
         None => What::Order(PaymentOrder {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::wire::{self, BallotState, RulesProposal};
@@ -15,7 +16,13 @@ use super::words::{copyable, state};
 fn known(view: &View) -> Vec<Arc<Rules>> {
     let verified = || {
         let cluster_id = ClusterId::try_from(&*view.rules.cluster_id).ok()?;
-        verify_rules(view.rules.rules.as_ref()?, &cluster_id, &Ed25519Verifier).ok()
+        verify_rules(
+            view.rules.rules.as_ref()?,
+            &cluster_id,
+            CHAINS,
+            &Ed25519Verifier,
+        )
+        .ok()
     };
     let mut all = verified().unwrap_or_default();
     if let Some(now) = all.last().cloned() {

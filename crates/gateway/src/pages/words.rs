@@ -3,7 +3,6 @@
 use maud::{Markup, html};
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::evm::Call;
 use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
 pub(super) use quorate_protocol::words::span;
 use quorate_protocol::{Choice, Value};
@@ -37,9 +36,9 @@ pub(super) fn choice(encoding: PayloadEncoding, choice: Option<&wire::Choice>) -
         Some(Ok(Choice::Abstention)) => return "abstention".to_owned(),
         _ => return "–".to_owned(),
     };
-    match (&value, Call::read(&value)) {
+    match (&value, quorate_chains::words(encoding, &value)) {
         (Value::Number(number), _) => number.to_string(),
-        (_, Ok(call)) if encoding == PayloadEncoding::EvmCall => call.to_string(),
+        (_, Some(words)) => words,
         // Other characters can hide, turn the line round, or look like these.
         (Value::Data(data), _) if data.iter().all(|byte| (b' '..=b'~').contains(byte)) => {
             format!("“{}”", String::from_utf8_lossy(data))

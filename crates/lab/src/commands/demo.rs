@@ -1,4 +1,4 @@
-//! `quorate demo` runs eight scenarios on local clusters and checks the result of each.
+//! `quorate demo` runs nine scenarios on local clusters and checks the result of each.
 
 use std::path::PathBuf;
 
@@ -12,6 +12,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate demo
   quorate demo --scenario 2                  run only the double-vote scenario
+  quorate demo --scenario 9                  pay a spreadsheet of invoices, and stop a theft
   quorate demo --keep proofs/                save the certificates and the evidence
   quorate demo --json | jq .holds
 
@@ -19,12 +20,12 @@ Each scenario starts five real nodes with their own keys, TLS certificates and m
 connections. Their files are in a temporary directory that is removed afterwards. The exit code
 is 0 only if every check passes.";
 
-/// Run eight scenarios on a cluster of five trustees, and check each result
+/// Run nine scenarios on a cluster of five trustees, and check each result
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DemoArgs {
     /// Run only this scenario (can be repeated)
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=8))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     scenario: Vec<u8>,
 
     /// Save the decision certificates, abort proofs and evidence in this directory

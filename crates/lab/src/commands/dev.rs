@@ -12,8 +12,8 @@ use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::local::{
-    ACME, Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, check_not_running,
-    clean,
+    ACME, Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, THIEF,
+    check_not_running, clean,
 };
 use crate::output::{Out, Tone, clock, clock_ms};
 use crate::playground::{Act, Control, Playground};
@@ -25,6 +25,7 @@ use crate::ui::{JaegerArg, Ui};
 const EXAMPLES: &str = "\
 Examples:
   quorate dev
+  quorate dev --payments                              pay sample invoices in USD and EUR
   quorate dev --nodes 7 --threshold 5 --base-port 9101
   quorate dev --vote-timeout 5 --data-dir /tmp/try    short deadlines, to see a silent trustee
   quorate dev --processes --ready-file ready.json     run each node as a separate process
@@ -99,6 +100,11 @@ struct StartArgs {
     #[arg(long, value_enum, value_name = "CHAIN")]
     chain: Option<Software>,
 
+    /// Give a new cluster USD and EUR on the embedded ledger, address books, policies and a sample
+    /// spreadsheet of invoices
+    #[arg(long, conflicts_with = "chain")]
+    payments: bool,
+
     /// Hard fork of a new geth chain [default: amsterdam]
     #[arg(long, value_enum, value_name = "FORK", requires = "chain")]
     fork: Option<Fork>,
@@ -155,6 +161,7 @@ impl StartArgs {
             ("--ready-file", self.ready_file.is_some()),
             ("--etcd", self.etcd.is_some()),
             ("--chain", self.chain.is_some()),
+            ("--payments", self.payments),
             ("--processes", self.processes),
             ("--clean", self.clean),
             ("--seed", self.seed.is_some()),
@@ -204,6 +211,7 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
         etcd: args.etcd.clone(),
         rpc_url: None,
         software: args.chain,
+        payments: args.payments,
     };
     if args.fork.is_some() && args.chain != Some(Software::Geth) {
         return Err(Failure::usage("--fork applies only to --chain geth"));
@@ -362,9 +370,7 @@ fn remove(file: &Path) -> Outcome {
 fn write_contexts(cluster: &Cluster) -> Outcome<PathBuf> {
     let path = Contexts::path()?;
     let mut contexts = Contexts::load(&path)?;
-    let local = cluster.node_ids().into_iter();
-    let local = local.map(|id| (id.to_string(), cluster.context(&id)));
-    contexts.take_in(local.collect())?;
+    contexts.take_in(cluster.contexts())?;
     contexts.save(&path)?;
     Ok(path)
 }
@@ -432,6 +438,9 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
         "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
         out.bold(&ui.link)
     ));
+    if cluster.has_ledger_assets() {
+        print_payment_steps(cluster, &voters, out);
+    }
     out.line("\nTry these commands in another terminal:");
     out.line("  quorate inbox");
     if !cluster.continued() {
@@ -488,6 +497,23 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
         ));
     }
     out.line("\nPress Ctrl-C to stop the cluster.");
+}
+
+fn print_payment_steps(cluster: &Cluster, approvers: &[&str], out: Out) {
+    let file = quoted(&cluster.layout().invoices());
+    out.line("\nPay a spreadsheet of invoices from another terminal. Each trustee reviews it:");
+    out.line(format!("  quorate request --file {file}"));
+    for node in approvers {
+        out.line(format!("  quorate approve --file {file} --node {node}"));
+    }
+    out.line("\nTry to steal. Each trustee's data/policy.toml refuses unknown payees:");
+    out.line(format!(
+        "  quorate request urgent-1 --pay {THIEF} --amount \"50000 USD\""
+    ));
+    out.line("  quorate status urgent-1");
+    out.line("\nExport what was paid, and see the balances:");
+    out.line("  quorate export -o paid.csv");
+    out.line("  quorate addresses");
 }
 
 /// Quotes a path for a shell, if it needs quoting.

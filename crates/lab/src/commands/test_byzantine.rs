@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_crypto::genesis::read_genesis;
+use quorate_chains::genesis::read_genesis;
 use quorate_protocol::words::violation_word;
 use quorate_protocol::{NodeId, TxId};
 use quorate_wire::v1::{Ballot, GetCertificateResponse};

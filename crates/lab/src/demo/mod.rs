@@ -1,10 +1,11 @@
-//! The eight scenarios of `quorate demo`. Each runs on a new cluster of five trustees with a
+//! The nine scenarios of `quorate demo`. Each runs on a new cluster of five trustees with a
 //! threshold of four, over real mutual TLS connections, and prints a table of its checks.
 
 mod approvals;
 mod check;
 mod crash;
 mod honest;
+mod invoices;
 mod liars;
 mod theatre;
 
@@ -22,7 +23,7 @@ use crate::output::{Out, Tone};
 use crate::signals;
 
 /// The scenarios, in the order in which they run.
-const SCENARIOS: [(u8, &str); 8] = [
+const SCENARIOS: [(u8, &str); 9] = [
     (
         1,
         "Four trustees vote for the same value, and it is submitted exactly once",
@@ -54,6 +55,10 @@ const SCENARIOS: [(u8, &str); 8] = [
     (
         8,
         "A payment is requested: one trustee declines, four approve, and it is paid once",
+    ),
+    (
+        9,
+        "A spreadsheet of invoices is reviewed, paid and exported, and a policy stops a theft",
     ),
 ];
 
@@ -124,7 +129,7 @@ pub(crate) async fn run(chosen: &[u8], keep: Option<&Path>, log_level: &str, out
     if let Some(keep) = keep {
         out.line(format!("proofs saved in {}", keep.display()));
     }
-    out.line("Next, run `quorate dev` to start a cluster that you can vote on.");
+    out.line("Next, run `quorate dev --payments` to pay the invoices yourself.");
     Ok(())
 }
 
@@ -138,7 +143,8 @@ async fn show(number: u8, title: &'static str, theatre: &Theatre) -> Report {
         5 => liars::silence(&mut report, theatre).await,
         6 => crash::after_sending(&mut report, theatre).await,
         7 => honest::second_value(&mut report, theatre).await,
-        _ => approvals::declined_and_paid(&mut report, theatre).await,
+        8 => approvals::declined_and_paid(&mut report, theatre).await,
+        _ => invoices::paid_and_exported(&mut report, theatre).await,
     };
     if let Err(failure) = shown {
         report.broke_off(&failure);

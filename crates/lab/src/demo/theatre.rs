@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use quorate_audit::rows::Filter;
 use quorate_audit::{AuditStore, SqliteAudit};
-use quorate_chain::{Chain, Ledger, LedgerOptions};
+use quorate_chain::Chain;
+use quorate_chain_ledger::{Ledger, LedgerOptions};
+use quorate_chains::CHAINS;
 use quorate_console::waiting::until_some;
 use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::proof::{self, Fact};
@@ -98,9 +100,15 @@ impl Theatre {
 
 /// Verifies a proof file as a third party would.
 fn verified(file: &Path, cluster_id: ClusterId) -> Outcome<Fact> {
-    proof::verify(&files::read(file)?, &cluster_id, None, &Ed25519Verifier)
-        .map(|verified| verified.fact)
-        .map_err(|e| Failure::failed(format!("{} is not a valid proof: {e}", file.display())))
+    proof::verify(
+        &files::read(file)?,
+        &cluster_id,
+        None,
+        CHAINS,
+        &Ed25519Verifier,
+    )
+    .map(|verified| verified.fact)
+    .map_err(|e| Failure::failed(format!("{} is not a valid proof: {e}", file.display())))
 }
 
 /// The last trustee: it plays the liar.

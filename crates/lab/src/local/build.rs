@@ -5,9 +5,10 @@ use std::fs::{File, TryLockError};
 use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use quorate_chain::ChainKey;
-use quorate_crypto::genesis::{GenesisParams, init_rules, read_genesis};
+use quorate_chain_ledger::ChainKey;
+use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
 use quorate_crypto::{EthereumKey, SigningKey, file, make_member_record};
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::identity::PersonRole;
@@ -16,6 +17,7 @@ use quorate_tls::pki::{self, InitCa, Issue, Request, SignRequest, Validity};
 use super::chain::Software;
 use super::ethereum;
 use super::layout::{Layout, node_ids};
+use super::payments;
 use crate::failure::{Failure, Outcome};
 use crate::files::write_atomically;
 
@@ -48,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) rpc_url: Option<String>,
     /// The software that answers there.
     pub(crate) software: Option<Software>,
+    /// Gives a new cluster assets on the embedded ledger, and sample files.
+    pub(crate) payments: bool,
 }
 
 impl Plan {
@@ -66,6 +70,7 @@ impl Plan {
             etcd: None,
             rpc_url: None,
             software: None,
+            payments: false,
         }
     }
 }
@@ -175,6 +180,17 @@ fn lock(layout: &Layout) -> Outcome<File> {
 
 /// A cluster cannot change its rules by a flag.
 fn same_cluster(plan: &Plan, rules: &Rules) -> Outcome {
+    if plan.payments && rules.chain().ledger_assets.is_empty() {
+        return Err(Failure::usage(format!(
+            "the cluster in {} was created without --payments; a flag cannot change its \
+             signed rules",
+            plan.dir.display()
+        ))
+        .hint(
+            "continue it with `quorate dev`, use another --data-dir, or delete it and all its \
+             decisions with `quorate dev --payments --clean`",
+        ));
+    }
     let count = |asked: Option<usize>| asked.map(|count| count as u64);
     let found = [
         ("nodes", rules.total() as u64, count(plan.nodes)),
@@ -379,6 +395,10 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     params.settle_window_ms = plan.settle_window_ms.unwrap_or(params.settle_window_ms);
     if let Some(software) = plan.software {
         params.chain = ethereum::target(software);
+    }
+    if plan.payments {
+        params.chain.ledger_assets = payments::assets();
+        payments::write_samples(layout, &node_ids(count))?;
     }
     init_rules(&params, &members, &layout.genesis()).map_err(|e| cannot(&e))
 }

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use quorate_chain::ethereum::encoding::{Quantity, quantity};
-use quorate_chain::ethereum::{Endpoints, RpcError};
-use quorate_protocol::evm::{Amount, ChainAddress};
+use quorate_chain_ethereum::encoding::{Quantity, quantity};
+use quorate_chain_ethereum::{Endpoints, RpcError};
+use quorate_ethereum_rules::{Amount, ChainAddress};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -5,8 +5,10 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_chains::CHAINS;
 use quorate_console::waiting::until_some;
 use quorate_crypto::Ed25519Verifier;
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_node::{Config, Faults, Hurt, Loop, Network, Node, NodeHandle, Parts, Stopped};
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::{NodeId, Rules};
@@ -237,7 +239,8 @@ impl Cluster {
             let has_left = async || {
                 let rules = self.client(node_id).ok()?.rules().await.ok()?.rules?;
                 let rules =
-                    verify_rules(&rules, &self.rules.cluster_id(), &Ed25519Verifier).ok()?;
+                    verify_rules(&rules, &self.rules.cluster_id(), CHAINS, &Ed25519Verifier)
+                        .ok()?;
                 (!rules.last()?.keeps(&self.rules, node_id)).then_some(())
             };
             Ok(if serving { Some(()) } else { has_left().await })
@@ -301,6 +304,17 @@ impl Cluster {
             rpc_url: self.built.rpc_url.clone(),
             cluster_id: Some(self.rules.cluster_id().to_string()),
         }
+    }
+
+    /// One context for each node, named after the node.
+    pub(crate) fn contexts(&self) -> Vec<(String, Context)> {
+        let named = |id: &NodeId| (id.to_string(), self.context(id));
+        self.node_ids().iter().map(named).collect()
+    }
+
+    /// Whether the cluster pays assets on the embedded ledger.
+    pub(crate) fn has_ledger_assets(&self) -> bool {
+        !self.rules.chain().ledger_assets.is_empty()
     }
 
     fn ports(&self, node_id: &NodeId) -> Option<Ports> {

@@ -5,10 +5,11 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 
-use quorate_chain::ethereum::{Options, create_account};
+use quorate_chain_ethereum::{Options, create_account};
 use quorate_crypto::EthereumKey;
+use quorate_ethereum_rules::Amount;
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::Rules;
-use quorate_protocol::evm::Amount;
 use quorate_wire::v1::{ChainKind, ChainTarget, PayloadEncoding};
 
 use super::chain::{Faucet, Software};

@@ -69,6 +69,11 @@ impl Layout {
         self.shared().join("ledger.db")
     }
 
+    /// The sample spreadsheet of a cluster with payments.
+    pub(crate) fn invoices(&self) -> PathBuf {
+        self.shared().join("invoices.csv")
+    }
+
     /// The key that writes to the ledger.
     pub(crate) fn chain_key(&self) -> PathBuf {
         self.root.join("chain.key")

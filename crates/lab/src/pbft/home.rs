@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_crypto::{
-    GenesisParams, SigningKey, file, init_rules, make_member_record, read_genesis,
-};
+use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
+use quorate_crypto::{SigningKey, file, make_member_record};
 use quorate_grpc::v1::note_service_client::NoteServiceClient;
 use quorate_protocol::wire::{GetReplicaRequest, GetReplicaResponse, SignatureScheme};
 use quorate_protocol::{NodeId, Rules};

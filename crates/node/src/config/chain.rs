@@ -2,38 +2,19 @@
 //! another chain than the one that the rules name.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use quorate_protocol::{Rules, Settlement};
+use quorate_chain::{ChainClient, ChainProvider, NoChain};
+use quorate_protocol::Rules;
+use quorate_protocol::wire::ChainKind;
 use quorate_settings::{ConfigError, Key, Settings};
 use serde::Deserialize;
 
 use super::keys::KEYS;
-use super::{EthereumSettings, LedgerSettings};
 
-/// What the node knows about the settings of one chain.
-pub(super) struct ChainKeys {
-    pub(super) keys: &'static [Key],
-    payer_keys: &'static [&'static str],
-    purpose: &'static str,
-    advice: Option<&'static str>,
-}
-
-const LEDGER: ChainKeys = ChainKeys {
-    keys: LedgerSettings::KEYS,
-    payer_keys: &LedgerSettings::PAYER_KEYS,
-    purpose: LedgerSettings::PURPOSE,
-    advice: None,
-};
-
-const ETHEREUM: ChainKeys = ChainKeys {
-    keys: EthereumSettings::KEYS,
-    payer_keys: &EthereumSettings::PAYER_KEYS,
-    purpose: EthereumSettings::PURPOSE,
-    advice: Some(EthereumSettings::ADVICE),
-};
-
-pub(super) fn chains() -> impl Iterator<Item = ChainKeys> {
-    [LEDGER, ETHEREUM].into_iter()
+pub(super) fn chains() -> impl Iterator<Item = &'static ChainClient> {
+    quorate_chains::clients().map(|(_, client)| client)
 }
 
 /// `[chain]`: whether and when this node submits decided values.
@@ -43,13 +24,19 @@ pub struct ChainSection {
     pub submit: bool,
     /// See [`ChainSection::audits_first`]. The default depends on the chain.
     audit_first: Option<bool>,
-    /// All settings, from which the chain that the rules name reads its own keys.
+    /// All settings, with their locations.
     #[serde(skip)]
     pub settings: Settings,
+    /// What each chain has read from them. Only the rules say which chain applies.
+    #[serde(skip)]
+    pub providers: BTreeMap<ChainKind, Arc<dyn ChainProvider>>,
 }
 
 impl ChainSection {
     pub(super) fn read(mut settings: Settings) -> Result<Self, ConfigError> {
+        let providers = quorate_chains::clients()
+            .map(|(kind, it)| Ok((kind, (it.read)(&settings)?)))
+            .collect::<Result<_, ConfigError>>()?;
         let can_pay = chains().any(|it| it.payer_keys.iter().any(|key| settings.is_set(key)));
         settings.set_default("chain.submit", can_pay);
         let read: Self = settings.section(KEYS, "chain")?;
@@ -61,25 +48,32 @@ impl ChainSection {
                 return Err(ConfigError::missing(key));
             }
         }
-        Ok(Self { settings, ..read })
+        Ok(Self {
+            settings,
+            providers,
+            ..read
+        })
+    }
+
+    /// The settings of the chain that the rules name.
+    pub fn provider(&self, rules: &Rules) -> &dyn ChainProvider {
+        let found = self.providers.get(&rules.chain().kind());
+        found.map_or(&NoChain, |it| &**it)
     }
 
     /// Whether a payment waits until the audit store has its row.
     pub(crate) fn audits_first(&self, rules: &Rules) -> bool {
-        self.audit_first.unwrap_or(match rules.settlement() {
-            Settlement::Ledger => true,
-            Settlement::Ethereum(_) | Settlement::Certificate => false,
-        })
+        self.audit_first
+            .unwrap_or(rules.settlement().is_immediate())
     }
 
-    /// Fails if a chain's key is set that the chain of the rules does not own too.
+    /// Fails if a chain's key is set that the chain of the rules does not own too, or if
+    /// that chain lacks a key.
     pub(super) fn check(&self, rules: &Rules) -> Result<(), ConfigError> {
-        let ruled = match rules.settlement() {
-            Settlement::Ledger => Some(LEDGER),
-            Settlement::Ethereum(_) => Some(ETHEREUM),
-            Settlement::Certificate => None,
-        };
-        let (own, advice) = ruled.map(|it| (it.keys, it.advice)).unwrap_or_default();
+        let ruled = quorate_chains::clients().find(|(kind, _)| *kind == rules.chain().kind());
+        let (own, advice) = ruled
+            .map(|(_, it)| (it.keys, it.advice))
+            .unwrap_or_default();
         let is_foreign = |name| self.settings.is_set(name) && own.iter().all(|it| it.name != name);
         for chain in chains() {
             if let Some(key) = chain.keys.iter().find(|key| is_foreign(key.name)) {
@@ -89,6 +83,6 @@ impl ChainSection {
                 return Err(self.settings.invalid(key.name, reason));
             }
         }
-        Ok(())
+        self.provider(rules).check_complete()
     }
 }

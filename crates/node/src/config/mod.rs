@@ -6,10 +6,8 @@
 
 mod chain;
 mod etcd;
-mod ethereum;
 mod explain;
 mod keys;
-mod ledger;
 mod notify;
 mod paths;
 pub(crate) mod peer_address;
@@ -32,10 +30,8 @@ use serde::Deserialize;
 
 pub use chain::ChainSection;
 pub use etcd::EtcdSection;
-pub use ethereum::EthereumSettings;
 pub use explain::{Explained, Origin, Setting};
 pub use keys::keys;
-pub use ledger::LedgerSettings;
 pub use peer_address::PeerAddress;
 pub use quorate_settings::{ConfigError, SettingLocation};
 pub use telemetry::TelemetrySection;
@@ -213,10 +209,6 @@ pub struct Config {
     pub consensus: ConsensusSection,
     /// `[chain]`
     pub chain: ChainSection,
-    /// The keys of the embedded ledger.
-    pub ledger: LedgerSettings,
-    /// The keys for payments on Ethereum.
-    pub ethereum: EthereumSettings,
     /// `[logging]`
     pub logging: LogSettings,
     /// `[telemetry]`
@@ -316,12 +308,7 @@ impl Config {
                 peer_id.to_string(),
                 member.peer_id.to_string(),
             ),
-            _ => {
-                self.chain.check(rules)?;
-                rules
-                    .safe()
-                    .map_or(Ok(()), |_| self.ethereum.check_complete())
-            }
+            _ => self.chain.check(rules),
         }
     }
 }

@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::keys::KEYS;
 use super::{
-    ChainSection, Config, EtcdSection, EthereumSettings, KeysSection, LedgerSettings, NodeSection,
-    PeerAddress, Secret, StorageSection, StoreKind,
+    ChainSection, Config, EtcdSection, KeysSection, NodeSection, PeerAddress, Secret,
+    StorageSection, StoreKind,
 };
 
 pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
@@ -44,8 +44,6 @@ pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
         logging: logging(&settings)?,
         telemetry: settings.section(KEYS, "telemetry")?,
         notify: super::notify::read(&settings)?,
-        ledger: LedgerSettings::read(&settings)?,
-        ethereum: EthereumSettings::read(&settings)?,
         chain: ChainSection::read(settings)?,
     })
 }

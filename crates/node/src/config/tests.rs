@@ -1,5 +1,6 @@
 //! Tests how the configuration is read, and the errors for invalid settings.
 
+use quorate_chain_ethereum::EthereumSettings;
 use quorate_telemetry::Format;
 
 use super::*;
@@ -61,7 +62,14 @@ fn the_default_file_names_every_key_and_shows_the_defaults() {
     assert_eq!(set.node.listen_addr, unset.node.listen_addr);
     assert_eq!(set.node.data_dir, unset.node.data_dir);
     assert_eq!(set.logging, unset.logging);
-    assert!(set.chain.submit && set.ledger.key_path.is_some());
+    assert!(
+        set.chain.submit
+            && set
+                .chain
+                .providers
+                .values()
+                .any(|it| it.keys().own_file.is_some())
+    );
     assert!(
         !unset.chain.submit,
         "without a key nothing can be submitted"
@@ -458,7 +466,7 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
         ("QUORATE_KEYS_CHAIN_PASSWORD_PATH", "chain.pass"),
     ]);
     let config = config.unwrap();
-    let chain = &config.ethereum;
+    let chain = &EthereumSettings::read(&config.chain.settings).unwrap();
     let hosts: Vec<_> = chain.endpoints.iter().map(|e| e.to_string()).collect();
     assert_eq!(hosts, ["rpc.example", "127.0.0.1:8545"]);
     assert_eq!(chain.ca_path.as_deref(), Some(Path::new("rpc-ca.crt")));
@@ -511,8 +519,17 @@ fn two_ways_to_say_the_same_are_one_too_many() {
         ("QUORATE_CHAIN_WALLET", address),
     ]);
     let signers = signers.unwrap();
-    assert!(signers.ethereum.chain_key.is_some() && signers.chain.submit);
-    let wallet = signers.ethereum.wallet_address.unwrap();
+    assert!(
+        EthereumSettings::read(&signers.chain.settings)
+            .unwrap()
+            .chain_key
+            .is_some()
+            && signers.chain.submit
+    );
+    let wallet = EthereumSettings::read(&signers.chain.settings)
+        .unwrap()
+        .wallet_address
+        .unwrap();
     assert_eq!(wallet.to_string(), address);
     for (pairs, why) in [
         (

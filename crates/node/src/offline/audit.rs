@@ -10,7 +10,6 @@ use quorate_audit::{AuditStore, Lineage, VerifyError};
 use quorate_chain::Chain;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
-use quorate_protocol::Settlement;
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::{LogState, RETENTION_MS};
 use quorate_protocol::wire::{BoardEntry, Reservation};
@@ -21,7 +20,7 @@ use crate::offline::reconcile::Reserved;
 use crate::offline::reconcile::chain::compare;
 use crate::record::journal::{Journal, Reached, SegmentReader};
 use crate::record::replica::ReplicaCopy;
-use crate::run::chains::{ledger, look_at_chain};
+use crate::run::chains::look_at_chain;
 use crate::run::follower::Earlier;
 use crate::run::parts::StartError;
 use crate::run::rules::pinned_rules;
@@ -87,10 +86,8 @@ pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
         let (genesis, lineage) = rules_of(&config)?;
         let (store, audit, _) = open_stores(&config, &genesis, lineage.clone(), Purpose::Look)?;
         // Opening a ledger that is not there would make it.
-        let is_there = match genesis.settlement() {
-            Settlement::Ledger => ledger(&config).exists(),
-            Settlement::Ethereum(_) | Settlement::Certificate => true,
-        };
+        let file = config.chain.provider(&genesis).embedded_file();
+        let is_there = file.is_none_or(|it| config.storage.embedded_dir.join(it).exists());
         let chain = is_there.then(|| look_at_chain(&config, &genesis));
         let chain = chain.transpose()?;
         let log = Log::new(

@@ -1,6 +1,6 @@
 //! Gives `quorate chain repair` a node's copy of the replicated log, and repairs the ledger.
 
-use quorate_chain::{Chain, ChainError, Ledger};
+use quorate_chain::{Chain, ChainError};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_log::StoreError;
 use quorate_protocol::state::LogState;
@@ -8,7 +8,7 @@ use quorate_protocol::wire::Reservation;
 
 use crate::config::Config;
 use crate::offline::proofs::own_log;
-pub use crate::run::chains::open_ledger;
+
 use crate::run::parts::StartError;
 
 /// Replays the node's journal to its end. The node may be running.
@@ -25,7 +25,10 @@ pub async fn own_state(config: Config) -> Result<LogState, StartError> {
 ///
 /// # Errors
 /// [`ChainError::Unavailable`] if the ledger cannot be read.
-pub async fn ledger_gaps(ledger: &Ledger, state: &LogState) -> Result<Vec<Delivery>, ChainError> {
+pub async fn ledger_gaps(
+    ledger: &dyn Chain,
+    state: &LogState,
+) -> Result<Vec<Delivery>, ChainError> {
     let mut gaps = Vec::new();
     for nonce in state.reserved_nonces().rev() {
         let reservation = Reservation {

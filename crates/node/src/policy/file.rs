@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_engine::policy::Policy;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::{Address, PaymentFormat};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -50,7 +50,7 @@ pub struct Loaded {
     /// What is valid, but may not be what the author wants.
     pub warnings: Vec<String>,
     /// The addresses in the file and in the address book.
-    pub known: Vec<ChainAddress>,
+    pub known: Vec<Address>,
     /// The payees that it names, and that have been deleted from the address book.
     pub(super) deleted: BTreeSet<String>,
     pub(super) text: String,
@@ -94,10 +94,10 @@ struct File {
 /// The addresses of some payees.
 #[derive(Clone, Default)]
 struct Payees {
-    current: Arc<BTreeSet<ChainAddress>>,
+    current: Arc<BTreeSet<Address>>,
     /// What the address book had for them earlier. A policy still restricts payments to these
     /// addresses, but no longer allows any.
-    former: Arc<BTreeSet<ChainAddress>>,
+    former: Arc<BTreeSet<Address>>,
 }
 
 /// What the parts of a file refer to, and what has been found in them so far.
@@ -113,7 +113,7 @@ struct Reader<'a> {
     /// The names of the watchers and callbacks as clients.
     programs: BTreeSet<String>,
     names: BTreeSet<String>,
-    known: Vec<ChainAddress>,
+    known: Vec<Address>,
     files: Vec<PathBuf>,
 }
 
@@ -121,8 +121,12 @@ struct Reader<'a> {
 ///
 /// # Errors
 /// [`PolicyError`] for the first mistake.
-pub fn load(path: &Path, address_book: &Path) -> Result<Loaded, PolicyError> {
-    let book = AddressBook::new(address_book.to_owned(), None, Seen::new());
+pub fn load(
+    path: &Path,
+    address_book: &Path,
+    format: Arc<dyn PaymentFormat>,
+) -> Result<Loaded, PolicyError> {
+    let book = AddressBook::new(address_book.to_owned(), format, Seen::new());
     load_with(path, book.current(), None)
 }
 
@@ -163,8 +167,8 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
     }
     let known = book.addresses();
     let all = Payees {
-        current: Arc::new(known.iter().copied().collect()),
-        former: Arc::new(book.former_names().keys().copied().collect()),
+        current: Arc::new(known.iter().cloned().collect()),
+        former: Arc::new(book.former_names().keys().cloned().collect()),
     };
     let mut reader = Reader {
         book,

@@ -128,7 +128,7 @@ impl Keeper {
     fn mandate(&self, loaded: &Result<Option<Loaded>, String>) -> Mandate {
         let known = match loaded {
             Ok(Some(loaded)) => loaded.known.clone(),
-            _ => self.desk.book.current().unwrap_or_default().addresses(),
+            _ => self.desk.book.current_or_empty().addresses(),
         };
         let policy = loaded
             .as_ref()

@@ -12,7 +12,8 @@ pub(crate) mod program;
 mod watcher;
 
 pub use file::{Loaded, PolicyError, load};
-pub use watcher::{Deposit, Sight, Watcher};
+pub use quorate_chain::source::Sight;
+pub use watcher::{Deposit, Watcher};
 
 /// The commented starting point that `quorate policy init` writes.
 pub const TEMPLATE: &str = include_str!("../../config/policy.toml");

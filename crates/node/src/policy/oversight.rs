@@ -236,7 +236,7 @@ impl Oversight {
             .iter()
             .for_each(|entry| state.patterns.note(entry, rules));
         drop(state);
-        if !engine.is_in_service() || !rules.settlement().shares_markers() {
+        if !engine.is_in_service() || rules.settlement().payments().is_none() {
             return;
         }
         for event in entries.iter().flat_map(|entry| &entry.events) {

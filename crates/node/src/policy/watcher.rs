@@ -6,8 +6,8 @@
 //! a slow or failing one does not delay new deposits.
 
 mod cursor;
+mod ids;
 mod inspect;
-mod mapping;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +15,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use quorate_chain::ethereum::{Source, SourceError, SourceLogs, SourcePlace};
+use quorate_chain::source::{DepositSource, Sight, SourceError, SourceLogs, SourcePlace};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::cursor::CursorFile;
-pub use self::inspect::{Deposit, Sight};
-pub(super) use self::mapping::Mapping;
+pub(super) use self::ids::Ids;
+pub use self::inspect::Deposit;
 use super::program::{Desk, Later};
 
 /// How many receipts are asked for at once, and how many events are collected before they are paid.
@@ -40,6 +40,7 @@ const RECENT: Duration = Duration::from_secs(24 * 3_600);
 /// A source chain that has no new final block for so long is reported.
 const STALE: Duration = Duration::from_secs(3_600);
 
+type Source = Box<dyn DepositSource>;
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// What must be set aside, and why.
@@ -50,7 +51,7 @@ pub struct Watcher {
     /// Its name as a client, which is `watcher:NAME`.
     pub name: String,
     pub(super) source: Source,
-    pub(super) mapping: Mapping,
+    pub(super) ids: Ids,
     pub(super) every: Duration,
 }
 
@@ -69,7 +70,7 @@ enum Job {
 
 struct Running {
     name: String,
-    mapping: Mapping,
+    ids: Ids,
     every: Duration,
     desk: Desk,
     cursor: CursorFile,
@@ -103,7 +104,7 @@ impl Watcher {
         let running = Running {
             cursor: CursorFile::of(&self, &desk.data_dir),
             name: self.name,
-            mapping: self.mapping,
+            ids: self.ids,
             every: self.every,
             desk,
             source: watch::Sender::new(None),
@@ -194,20 +195,15 @@ impl Running {
             ));
         }
         let trouble = (!troubles.is_empty()).then(|| troubles.join("; and "));
-        let block = cursor.read.map_or(0, |it| it.number.0);
+        let block = cursor.read.map_or(0, |it| it.number);
         self.desk.oversight.doubt(&self.name, doubts.iter());
         self.desk.oversight.program(&self.name, block, trouble);
     }
 
     /// Finds the last final block, and returns the first block that has not been read.
     async fn refresh(&self, source: &mut Source) -> Result<u64, Failure> {
-        if self
-            .desk
-            .rules
-            .get()
-            .safe()
-            .is_some_and(|safe| safe.template.is_some())
-        {
+        let rules = self.desk.rules.get();
+        if rules.settlement().account().is_some() && rules.settlement().payments().is_none() {
             return Err("this cluster votes on numbers, so it cannot pay an event".into());
         }
         let read = self.cursor.read().await?.read;
@@ -217,7 +213,7 @@ impl Running {
         }
         source.refresh(read).await?;
         self.memory().absent = inspect::absent(source).collect();
-        Ok(read.map_or(self.mapping.from_block, |it| it.number.0.saturating_add(1)))
+        Ok(read.map_or(self.ids.from_block, |it| it.number.saturating_add(1)))
     }
 
     /// Reads on. Returns whether more blocks are to be read.
@@ -225,7 +221,7 @@ impl Running {
         let (logs, block) = source.step(from..=u64::MAX).await?;
         self.take(source, logs).await?;
         self.cursor.update(|it| it.read = Some(block)).await?;
-        Ok(block.number.0 < source.last())
+        Ok(block.number < source.last())
     }
 
     /// Pays each listed transaction that is new, or sets it aside.
@@ -238,7 +234,7 @@ impl Running {
             let before = unfinished.len();
             for (place, result) in some.iter().zip(join_all(asked).await) {
                 // An event that cannot be paid is worth another attempt, so that its alert has an id.
-                let is_payable = logs[place].iter().all(|it| self.mapping.value(it).is_ok());
+                let is_payable = logs[place].iter().all(|it| it.value.is_ok());
                 match result {
                     Ok(more) => events.extend(more),
                     Err(SourceError::TooFew(_))
@@ -251,7 +247,7 @@ impl Running {
             taken.extend_from_slice(some);
             // If the endpoints answer nothing any more, the remaining transactions are not at fault.
             let outage = match unfinished.len() > before {
-                true => source.block(source.last()).await.err(),
+                true => source.ping().await.err(),
                 false => None,
             };
             if events.len() >= EVENTS || some.last() == places.last() || outage.is_some() {
@@ -325,14 +321,11 @@ impl Running {
     async fn relist(&self, source: &mut Source) -> Result<(), Failure> {
         while self.source.borrow().is_some() {
             let cursor = self.cursor.read().await?;
-            let Some(read) = cursor.read.map(|it| it.number.0) else {
+            let Some(read) = cursor.read.map(|it| it.number) else {
                 break;
             };
             let (mark, since) = *self.memory().mark.get_or_insert((read, Instant::now()));
-            let (from, to) = (
-                cursor.relist_from.max(self.mapping.from_block),
-                mark.min(read),
-            );
+            let (from, to) = (cursor.relist_from.max(self.ids.from_block), mark.min(read));
             if from > to {
                 self.memory().mark = None;
             }
@@ -352,7 +345,7 @@ impl Running {
             }
             let (logs, block) = source.step(from..=to).await?;
             self.take(source, logs).await?;
-            let next = block.number.0.saturating_add(1);
+            let next = block.number.saturating_add(1);
             self.cursor.update(|it| it.relist_from = next).await?;
             self.memory().listed.retain(|it| it.block >= next);
         }
@@ -363,7 +356,7 @@ impl Running {
         let payable = self.cursor.read().await?.payable;
         let is_fresh = matches!(self.memory().sight, Some((_, at, then)) if then == payable && at.elapsed() < self.every * ROUNDS);
         if !is_fresh {
-            let sight = inspect::sight(source, &self.mapping, payable).await?;
+            let sight = source.sight(payable).await?;
             self.memory().sight = Some((sight, Instant::now(), payable));
         }
         Ok(())

@@ -199,7 +199,7 @@ mod tests {
     /// A feed of ten entries: the first six are in the file only, the others in memory only.
     fn feed() -> (tempfile::TempDir, Feed) {
         let directory = tempfile::tempdir().unwrap();
-        let kept = Arc::new(Replica::open(directory.path()).unwrap());
+        let kept = Arc::new(Replica::open(directory.path(), None).unwrap());
         let mut feed = Feed::new(ClusterId([7; 32]), kept.clone());
         feed.recent = 2;
         feed.push((1..=6).map(entry).collect());
@@ -245,7 +245,7 @@ mod tests {
             .map(|at| (Arc::new(entry(at)), feed.digest(at).unwrap()))
             .collect();
         Arc::make_mut(&mut forged[1].0).time_ms = 9;
-        let file = Replica::open(directory.path()).unwrap();
+        let file = Replica::open(directory.path(), None).unwrap();
         file.give_up_after(0, 0).unwrap();
         file.keep(&forged).unwrap();
         assert!(matches!(feed.read(1, 3).await, Err(FeedError::Differs(2))));

@@ -239,7 +239,7 @@ impl Notifier {
                 let tx_id = TxId::new(&request.tx_id).ok()?;
                 let value = Value::try_from(request.value.as_ref()?).ok()?;
                 // A broken address book has its own warning, and must not hold notifications up.
-                let book = self.book.current().unwrap_or_default();
+                let book = self.book.current_or_empty();
                 Some(book.describe(&self.rules.get(), &tx_id, &value))
             };
             let place = (format!("{}-{index}", entry.revision), entry.time_ms);

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_log::StoreError;
+use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::wire::{BoardEntry, BoardOp};
 use quorate_protocol::{TxId, log};
 use rusqlite::config::DbConfig;
@@ -90,6 +91,8 @@ pub(crate) struct Replica {
     reader: Mutex<Connection>,
     path: PathBuf,
     failure: OnceLock<String>,
+    /// Decodes decided values for the search for duplicates.
+    format: Option<Arc<dyn PaymentFormat>>,
     /// Up to this revision there is every entry, with its events.
     whole: watch::Sender<u64>,
 }
@@ -97,9 +100,12 @@ pub(crate) struct Replica {
 impl Replica {
     /// Opens the file in a data directory whose journal is held open, and makes it if
     /// there is none.
-    pub(crate) fn open(data_dir: &Path) -> Result<Self, JournalError> {
+    pub(crate) fn open(
+        data_dir: &Path,
+        format: Option<Arc<dyn PaymentFormat>>,
+    ) -> Result<Self, JournalError> {
         let path = data_dir.join("log.db");
-        Self::open_file(&path).map_err(|error| match error {
+        Self::open_file(&path, format).map_err(|error| match error {
             JournalError::Sql(_) | JournalError::Corrupt(_) => JournalError::Replica {
                 path,
                 reason: error
@@ -110,7 +116,10 @@ impl Replica {
         })
     }
 
-    fn open_file(path: &Path) -> Result<Self, JournalError> {
+    fn open_file(
+        path: &Path,
+        format: Option<Arc<dyn PaymentFormat>>,
+    ) -> Result<Self, JournalError> {
         let mut connection = Connection::open(path)?;
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "NORMAL")?;
@@ -130,6 +139,7 @@ impl Replica {
         // Else SQLite plans a statement anew for each value that is bound to it.
         reader.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         Ok(Self {
+            format,
             connection: Mutex::new(connection),
             reader: Mutex::new(reader),
             path: path.to_owned(),
@@ -238,7 +248,7 @@ impl Replica {
                     insert.execute(params![revision, time_ms, log::operation(entry)])?;
                 }
                 for event in &entry.events {
-                    history::note(&transaction, event)?;
+                    history::note(&transaction, self.format.as_deref(), event)?;
                 }
                 let block = column(entry.revision.saturating_sub(1) / BLOCK);
                 let named = entry.events.iter().filter(|event| !event.tx_id.is_empty());
@@ -463,14 +473,14 @@ mod tests {
     #[test]
     fn what_was_kept_is_there_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         assert_eq!(kept.begins().unwrap(), None);
         kept.keep(&some(1..=3)).unwrap();
         // What it has stays as it is.
         kept.keep(&[entry(3, "other"), entry(4, "tx")]).unwrap();
         kept.begin_after(2).unwrap();
         drop(kept);
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         assert_eq!(kept.begins().unwrap(), Some(2));
         let expected: Vec<_> = some(3..=4).iter().map(|e| (*e.0).clone()).collect();
         assert_eq!(kept.read(2, 3).unwrap(), expected);
@@ -494,7 +504,7 @@ mod tests {
         let copy = ReplicaCopy::in_dir(dir.path());
         assert_eq!(copy.begins().await, Ok(None));
         assert_eq!(copy.entries(0, 9).await.unwrap().len(), 5);
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         assert_eq!(kept.whole(), 0);
         assert!(copy.derived(0, 9).await.unwrap().is_empty());
         kept.keep(&some(1..=5)).unwrap();
@@ -506,7 +516,7 @@ mod tests {
     #[tokio::test]
     async fn entries_that_segments_give_are_kept_in_pages_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         kept.begin_after(2).unwrap();
         let mut all = some(1..=1_000);
         all.iter_mut()
@@ -540,7 +550,7 @@ mod tests {
     #[test]
     fn blocks_without_a_transaction_are_skipped() {
         let dir = tempfile::tempdir().unwrap();
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         let whole = 5 * BLOCK + 7;
         let mut entries = some(1..=whole);
         // The last revision of one block, and the first of another.
@@ -572,7 +582,7 @@ mod tests {
         file.execute_batch(&STEPS[..3].concat()).unwrap();
         let third = "INSERT INTO snapshot VALUES (1, x'00'); PRAGMA user_version = 3";
         file.execute_batch(third).unwrap();
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         let snapshots = kept.select("SELECT id FROM snapshot", [], |_| Ok(()));
         assert!(snapshots.is_empty() && kept.failure().is_none());
     }
@@ -581,7 +591,7 @@ mod tests {
     fn a_broken_copy_is_told_from_the_journal() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("log.db"), [7; 4096]).unwrap();
-        let refused = Replica::open(dir.path()).err().unwrap().to_string();
+        let refused = Replica::open(dir.path(), None).err().unwrap().to_string();
         for words in ["log.db", "not a database", "Leave journal.db"] {
             assert!(refused.contains(words), "{refused}");
         }
@@ -590,7 +600,7 @@ mod tests {
     #[test]
     fn what_is_given_up_is_put_aside_and_the_other_course_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let kept = Replica::open(dir.path()).unwrap();
+        let kept = Replica::open(dir.path(), None).unwrap();
         kept.keep(&some(1..=5)).unwrap();
         kept.give_up_after(3, 99).unwrap();
         assert_eq!(kept.whole(), 3);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::ChainError;
 use quorate_engine::{Claims, Engine, Event};
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -48,11 +48,10 @@ impl Funds {
                 (known, since, next) = (claims, Instant::now(), Instant::now());
             }
             match &known {
-                None => self.payments.funded(&Default::default(), &BTreeMap::new()),
+                None => self.payments.funded(&self.book, &BTreeMap::new()),
                 Some(claims) if next <= Instant::now() => {
                     let funding = claims.allot(&self.balances(claims).await);
-                    self.payments
-                        .funded(&self.book.current().unwrap_or_default(), &funding);
+                    self.payments.funded(&self.book, &funding);
                     self.mailbox.event(Event::Funding(funding)).await?;
                     next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
                 }
@@ -65,12 +64,10 @@ impl Funds {
     }
 
     /// A contract without `balanceOf` is left out, because no wait would make it readable.
-    async fn balances(
-        &self,
-        claims: &Claims,
-    ) -> BTreeMap<Option<ChainAddress>, Result<u128, String>> {
+    async fn balances(&self, claims: &Claims) -> BTreeMap<Token, Result<u128, String>> {
         let read = stream::iter(claims.tokens()).map(|token| async move {
-            let balance = match timeout(ANSWER, self.payments.chain().balance(token)).await {
+            let balance = match timeout(ANSWER, self.payments.chain().balance(token.clone())).await
+            {
                 Ok(Err(ChainError::Settings(_))) => return None,
                 Ok(balance) => balance.map_err(|error| error.to_string()),
                 Err(_) => Err(format!(

@@ -1,6 +1,6 @@
 //! Opens the keys that a configuration names, and compares them with the rules.
 
-use quorate_chain::ethereum::check_keys;
+use quorate_chain::check_keys;
 use quorate_protocol::{NodeId, Rules};
 use quorate_signer::{AccountKey, KeySource, SignError};
 
@@ -19,12 +19,13 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
         .ok_or_else(|| StartError::NotAMember(own.clone()))?;
     let vote = |source: &KeySource| source.statement_key(&member.vote_key, state);
     let chain = |source: &KeySource| source.account_key(member.chain_address, state);
+    let approver = config.chain.provider(rules).keys().approver;
     let keys = Keys {
         vote: sources.vote.as_ref().map(vote).transpose()?,
         node: sources.node.statement_key(&member.node_key, state)?,
-        chain: config.ethereum.chain_key.as_ref().map(chain).transpose()?,
+        chain: approver.map(chain).transpose()?,
         wallet: if config.chain.submit {
-            open_wallet(config)?
+            open_wallet(config, rules)?
         } else {
             None
         },
@@ -33,11 +34,13 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
     Ok(keys)
 }
 
-pub(crate) fn open_wallet(config: &Config) -> Result<Option<AccountKey>, StartError> {
-    let open = |source: &KeySource| {
-        source.account_key(config.ethereum.wallet_address, &config.node.data_dir)
-    };
-    Ok(config.ethereum.wallet.as_ref().map(open).transpose()?)
+pub(crate) fn open_wallet(
+    config: &Config,
+    rules: &Rules,
+) -> Result<Option<AccountKey>, StartError> {
+    let keys = config.chain.provider(rules).keys();
+    let open = |source: &KeySource| source.account_key(keys.wallet_address, &config.node.data_dir);
+    Ok(keys.wallet.map(open).transpose()?)
 }
 
 /// Checks that these are the keys that the rules name for this trustee.

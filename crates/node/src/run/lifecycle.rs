@@ -61,7 +61,7 @@ impl Node {
                 journal.addresses()?,
                 journal.approvals()?,
             );
-            let kept = Arc::new(Replica::open(&dir)?);
+            let kept = Arc::new(Replica::open(&dir, genesis.settlement().payments())?);
             let holds = |head| journal.holds(head);
             let state = kept.restore(&genesis, holds)?;
             Ok::<_, StartError>((journal, durable, kept, state))

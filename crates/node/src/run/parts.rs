@@ -11,7 +11,7 @@ use quorate_chain::{Chain, ChainError};
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::state::StoreKind;
-use quorate_protocol::{Address, NodeId, Rules, Settlement};
+use quorate_protocol::{Address, NodeId, Rules};
 use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use quorate_tls::{OutwardTls, TlsError, TlsMaterial};
@@ -208,9 +208,10 @@ impl Parts {
         let verifier = Arc::new(CachedVerifier::default());
         let rules = configured_rules(config)?;
         let storage = &config.storage;
+        let provider = config.chain.provider(&rules);
         let embeds = storage.coordinator == StoreKind::Embedded
             || storage.postgres_url.is_none()
-            || matches!(rules.settlement(), Settlement::Ledger);
+            || provider.embedded_file().is_some();
         if embeds {
             prepare_shared_dir(storage)?;
         }
@@ -268,7 +269,7 @@ impl Parts {
             verifier,
             telemetry: config.telemetry.clone(),
             webhook: open_webhook(config)?,
-            explorer_url: config.ethereum.explorer_url.clone(),
+            explorer_url: provider.explorer_url(),
             log: None,
             faults: Faults::default(),
         })

@@ -4,8 +4,6 @@
 
 use std::sync::Arc;
 
-use quorate_chain::ChainKey;
-use quorate_chain::ethereum::Endpoints;
 use quorate_protocol::Rules;
 use quorate_tls::TlsMaterial;
 
@@ -28,7 +26,8 @@ pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Optio
     }
     let policy = &config.node.policy;
     if policy.is_required || policy.path.exists() {
-        let loaded = crate::policy::load(&policy.path, &config.node.address_book);
+        let format = quorate_chains::payment_format(Some(rules));
+        let loaded = crate::policy::load(&policy.path, &config.node.address_book, format);
         parts.push(("the policy's rules", loaded.err().map(StartError::from)));
     }
     parts
@@ -39,21 +38,8 @@ fn certificates(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
     check_identity(rules, &config.node.node_id, &tls)
 }
 
-fn chain(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
-    let chain = &config.ethereum;
-    if let Some(path) = config
-        .ledger
-        .key_path
-        .as_ref()
-        .filter(|_| config.chain.submit)
-    {
-        ChainKey::read(path)?;
-    }
-    if rules.safe().is_none() {
-        return Ok(());
-    }
-    Endpoints::new(chain.endpoints.clone(), chain.ca_path.as_deref())?;
-    Ok(())
+fn chain(config: &Config, rules: &Rules) -> Result<(), StartError> {
+    Ok(config.chain.provider(rules).rehearse(config.chain.submit)?)
 }
 
 fn stores(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_crypto::genesis::read_rules;
+use quorate_chains::genesis::read_rules;
 use quorate_protocol::Rules;
 
 use crate::config::Config;

@@ -9,12 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_chain::ethereum::{address_prefix, network_name};
-use quorate_invoice::quoted;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
 use serde::Deserialize;
-
-pub(crate) use describe::{Transfer, does_the_same};
 
 /// The largest address book, in bytes.
 const MOST_BYTES: u64 = 8 << 20;
@@ -22,31 +18,22 @@ const MOST_BYTES: u64 = 8 << 20;
 /// 10^38 is the largest power of ten that an amount can hold.
 const MOST_DECIMALS: u32 = 36;
 
-/// Ether or a token.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asset {
-    pub(crate) symbol: String,
-    /// `None` for ether.
-    pub(crate) token: Option<ChainAddress>,
-    pub(crate) decimals: u32,
-}
-
 /// The content of an address book. Names are compared without regard to letter case.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Book {
     /// By name in lower case.
-    payees: BTreeMap<String, ChainAddress>,
-    names: BTreeMap<ChainAddress, String>,
-    tokens: Vec<Asset>,
+    payees: BTreeMap<String, Address>,
+    names: BTreeMap<Address, String>,
+    assets: Vec<Denomination>,
     /// The addresses that a name in lower case had earlier, and the same the other way round.
-    former: BTreeMap<String, BTreeSet<ChainAddress>>,
-    former_names: BTreeMap<ChainAddress, String>,
-    /// The chain that the addresses are for, if that is known.
-    chain_id: Option<u64>,
+    former: BTreeMap<String, BTreeSet<Address>>,
+    former_names: BTreeMap<Address, String>,
+    /// How the chain writes addresses and payments.
+    pub(crate) format: Arc<dyn PaymentFormat>,
 }
 
 /// Every name of a payee with every address that it has had.
-pub(crate) type Seen = BTreeSet<(String, ChainAddress)>;
+pub(crate) type Seen = BTreeSet<(String, Address)>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -68,68 +55,58 @@ struct Token {
 ///
 /// # Errors
 /// Says what is wrong with the text.
-pub fn payees_in(text: &str, chain_id: u64) -> Result<BTreeMap<String, ChainAddress>, String> {
-    Ok(Book::read(text, Some(chain_id), &mut Seen::new())?.payees)
+pub fn payees_in(
+    text: &str,
+    format: Arc<dyn PaymentFormat>,
+) -> Result<BTreeMap<String, Address>, String> {
+    Ok(Book::read(text, format, &mut Seen::new())?.payees)
 }
 
 impl Book {
-    /// Reads an address, which may have this chain's prefix.
-    fn address(&self, text: &str) -> Result<ChainAddress, String> {
-        let (prefix, address) = text.trim().split_once(':').unzip();
-        if let Some((prefix, chain_id)) = prefix.zip(self.chain_id)
-            && !address_prefix(chain_id).is_some_and(|own| own.eq_ignore_ascii_case(prefix))
-        {
-            return Err(format!(
-                "the address has the prefix {}, but this cluster pays on {}. Ask its owner for an \
-                 address on that network, because money sent on the wrong one can be lost",
-                quoted(prefix),
-                network_name(chain_id)
-            ));
+    pub(crate) fn empty(format: Arc<dyn PaymentFormat>) -> Self {
+        Self {
+            payees: BTreeMap::new(),
+            names: BTreeMap::new(),
+            assets: format.assets(),
+            former: BTreeMap::new(),
+            former_names: BTreeMap::new(),
+            format,
         }
-        address
-            .unwrap_or(text.trim())
-            .parse::<ChainAddress>()
-            .map_err(|error| error.to_string())
     }
 
-    fn entry(&self, section: &str, name: &str, address: &str) -> Result<ChainAddress, String> {
+    fn entry(&self, section: &str, name: &str, address: &str) -> Result<Address, String> {
         let is_plain = quorate_protocol::statement::check_memo(name).is_ok();
-        if !is_plain
-            || name.is_empty()
-            || name.trim() != name
-            || name.to_lowercase().starts_with("0x")
-        {
+        let start = name.split_inclusive(':').next().unwrap_or_default();
+        if !is_plain || name.is_empty() || name.trim() != name || self.format.is_address(start) {
             return Err(format!(
                 "{section}: the name {name:?} must be one line without spaces around it, and cannot \
-             begin with 0x"
+             begin like an address"
             ));
         }
-        let address = self.address(address);
+        let address = self.format.address(address);
         address.map_err(|error| format!("{section}.{name}: {error}"))
     }
 
     /// Reads a book, and adds its payees to those that were seen before.
-    fn read(text: &str, chain_id: Option<u64>, seen: &mut Seen) -> Result<Self, String> {
+    fn read(text: &str, format: Arc<dyn PaymentFormat>, seen: &mut Seen) -> Result<Self, String> {
         let file: File = toml::from_str(text).map_err(|error| {
             let before = text.get(..error.span().map_or(0, |span| span.start));
             let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
             format!("line {line}: {}", error.message())
         })?;
-        let (mut book, mut listed) = (
-            Self {
-                chain_id,
-                ..Self::default()
-            },
-            Vec::new(),
-        );
+        let (mut book, mut listed) = (Self::empty(format), Vec::new());
         for (name, address) in file.payees {
             let address = book.entry("payees", &name, &address)?;
-            if book.payees.insert(name.to_lowercase(), address).is_some() {
+            if book
+                .payees
+                .insert(name.to_lowercase(), address.clone())
+                .is_some()
+            {
                 return Err(format!(
                     "payees.{name}: another name differs only in letter case"
                 ));
             }
-            listed.push((name.clone(), address));
+            listed.push((name.clone(), address.clone()));
             book.names.entry(address).or_insert(name);
         }
         for (symbol, token) in file.tokens {
@@ -144,8 +121,9 @@ impl Book {
                     "tokens.{symbol}: decimals must be 0 to {MOST_DECIMALS}"
                 ));
             }
-            book.tokens.push(Asset {
+            book.assets.push(Denomination {
                 symbol,
+                alias: None,
                 token: Some(address),
                 decimals: token.decimals,
             });
@@ -156,15 +134,15 @@ impl Book {
                 book.former
                     .entry(name.to_lowercase())
                     .or_default()
-                    .insert(*address);
-                book.former_names.insert(*address, name.clone());
+                    .insert(address.clone());
+                book.former_names.insert(address.clone(), name.clone());
             }
         }
         Ok(book)
     }
 
     /// The addresses that a name had earlier. A deleted payee has only those.
-    pub(crate) fn former(&self, name: &str) -> BTreeSet<ChainAddress> {
+    pub(crate) fn former(&self, name: &str) -> BTreeSet<Address> {
         self.former
             .get(&name.to_lowercase())
             .cloned()
@@ -172,62 +150,65 @@ impl Book {
     }
 
     /// The other addresses, current or former, of the payee that has or had this address.
-    pub(crate) fn other_addresses(&self, address: ChainAddress) -> BTreeSet<ChainAddress> {
+    pub(crate) fn other_addresses(&self, address: &Address) -> BTreeSet<Address> {
         let mut all = BTreeSet::new();
         for name in [&self.names, &self.former_names]
             .into_iter()
-            .filter_map(|it| it.get(&address))
+            .filter_map(|it| it.get(address))
         {
             all.extend(self.former(name));
-            all.extend(self.payees.get(&name.to_lowercase()));
+            all.extend(self.payees.get(&name.to_lowercase()).cloned());
         }
-        all.remove(&address);
+        all.remove(address);
         all
     }
 
     /// The former addresses of all payees, with their names.
-    pub(crate) fn former_names(&self) -> &BTreeMap<ChainAddress, String> {
+    pub(crate) fn former_names(&self) -> &BTreeMap<Address, String> {
         &self.former_names
     }
 
     /// The payees' names and addresses, sorted by name.
-    pub(crate) fn payees(&self) -> Vec<(&str, ChainAddress)> {
-        let mut all: Vec<_> = self.names.iter().map(|(it, name)| (&**name, *it)).collect();
+    pub(crate) fn payees(&self) -> Vec<(&str, Address)> {
+        let mut all: Vec<_> = self
+            .names
+            .iter()
+            .map(|(it, name)| (&**name, it.clone()))
+            .collect();
         all.sort_unstable();
         all
     }
 
     /// The payees' addresses.
-    pub(crate) fn addresses(&self) -> Vec<ChainAddress> {
-        self.names.keys().copied().collect()
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        self.names.keys().cloned().collect()
     }
 
-    /// Ether, and then the tokens.
-    pub(crate) fn assets(&self) -> impl Iterator<Item = Asset> {
-        std::iter::once(self.asset_of(None)).chain(self.tokens.iter().cloned())
+    /// The chain's own assets, and then the book's tokens.
+    pub(crate) fn assets(&self) -> impl Iterator<Item = Denomination> {
+        self.assets.iter().cloned()
     }
 
     /// The asset with this symbol or address.
-    pub(crate) fn asset(&self, text: &str) -> Option<Asset> {
-        let text = if text.eq_ignore_ascii_case("ether") {
-            "ETH"
-        } else {
-            text
-        };
-        let address = self.address(text).ok();
-        self.assets().find(|asset| {
-            asset.symbol.eq_ignore_ascii_case(text) || address.is_some() && asset.token == address
+    pub(crate) fn asset(&self, text: &str) -> Option<Denomination> {
+        let address = self.format.address(text).ok();
+        let is_named = |name: &str| name.eq_ignore_ascii_case(text);
+        self.assets().find(|it| {
+            is_named(&it.symbol)
+                || it.alias.is_some_and(is_named)
+                || address.is_some() && it.token == address
         })
     }
 
     /// A token that the book does not have is named by its address and counted in its smallest
     /// unit, because a contract can claim any symbol and any number of decimals.
-    pub(crate) fn asset_of(&self, token: Option<ChainAddress>) -> Asset {
-        let known = self.tokens.iter().find(|asset| asset.token == token);
-        known.cloned().unwrap_or_else(|| Asset {
-            symbol: token.map_or_else(|| "ETH".to_owned(), |token| token.to_string()),
-            token,
-            decimals: if token.is_some() { 0 } else { 18 },
+    pub(crate) fn asset_of(&self, token: &Option<Address>) -> Denomination {
+        let known = self.assets.iter().find(|asset| asset.token == *token);
+        known.cloned().unwrap_or_else(|| Denomination {
+            symbol: token.iter().map(Address::as_str).collect(),
+            alias: None,
+            token: token.clone(),
+            decimals: 0,
         })
     }
 }
@@ -235,11 +216,10 @@ impl Book {
 /// The file of the address book. A missing file is an empty book.
 pub(crate) struct AddressBook {
     path: PathBuf,
-    chain_id: Option<u64>,
+    format: Arc<dyn PaymentFormat>,
     last: Mutex<Last>,
 }
 
-#[derive(Default)]
 struct Last {
     /// The file's bytes as they were read last.
     bytes: Option<Vec<u8>>,
@@ -249,16 +229,13 @@ struct Last {
 
 impl AddressBook {
     /// `seen` is what the journal remembers of earlier versions of the file.
-    pub(crate) fn new(path: PathBuf, chain_id: Option<u64>, seen: Seen) -> Self {
+    pub(crate) fn new(path: PathBuf, format: Arc<dyn PaymentFormat>, seen: Seen) -> Self {
         let last = Mutex::new(Last {
             seen,
-            ..Last::default()
+            bytes: None,
+            book: Arc::new(Book::empty(format.clone())),
         });
-        Self {
-            path,
-            chain_id,
-            last,
-        }
+        Self { path, format, last }
     }
 
     /// What the journal must remember.
@@ -272,6 +249,12 @@ impl AddressBook {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The book, or an empty one if the file is broken. Health checks report that.
+    pub(crate) fn current_or_empty(&self) -> Arc<Book> {
+        self.current()
+            .unwrap_or_else(|_| Arc::new(Book::empty(self.format.clone())))
     }
 
     /// The book as the file has it now. A broken file is an error and does not leave the previous
@@ -290,7 +273,7 @@ impl AddressBook {
         if last.bytes.as_ref() != Some(&bytes) {
             let text = quorate_crypto::file::text(&bytes)
                 .ok_or_else(|| named("save it as UTF-8".into()))?;
-            let book = Book::read(&text, self.chain_id, &mut last.seen).map_err(named)?;
+            let book = Book::read(&text, self.format.clone(), &mut last.seen).map_err(named)?;
             (last.bytes, last.book) = (Some(bytes), Arc::new(book));
         }
         Ok(last.book.clone())

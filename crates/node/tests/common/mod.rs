@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_audit::AuditStore;
-use quorate_crypto::{EthereumKey, GenesisParams, SigningKey, init_rules, make_member_record};
+use quorate_chains::genesis::{GenesisParams, init_rules};
+use quorate_crypto::{EthereumKey, SigningKey, make_member_record};
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_node::config::PeerAddress;
 use quorate_node::peers::exchange::{RawError, RawSession, RawTarget, raw_session};
 use quorate_protocol::statement::{Body, VoteBody, bytes_to_sign};
@@ -142,7 +144,7 @@ impl Cluster {
             }
             members.push(files.member);
         }
-        quorate_chain::ChainKey::generate()
+        quorate_chain_ledger::ChainKey::generate()
             .unwrap()
             .write_new(&root.join("chain.key"))
             .unwrap();

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_crypto::EthereumKey;
-use quorate_protocol::evm::contracts::FACTORY;
-use quorate_protocol::evm::{Amount, Call, ChainAddress, keccak};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::contracts::FACTORY;
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, keccak};
 use quorate_protocol::wire::{SubmitRequest, WaitFor, submit_request};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving};
 

@@ -1,5 +1,5 @@
-//! Changes of rules between epochs. This module checks that a proposed change is allowed, lists the
-//! differences, and builds the handover of the paying account on Ethereum.
+//! Changes of rules between epochs. This module checks that a proposed change is allowed, and lists
+//! the differences.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,6 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use super::{Member, Rules, RulesError, Settings, wrong};
-use crate::evm::{ChainAddress, Owners};
 use crate::ids::NodeId;
 use crate::verifier::Verifier;
 use crate::wire::{RulesDocument, SignedMemberRecord};
@@ -62,7 +61,7 @@ impl Member {
 }
 
 impl Rules {
-    fn decoded(&self) -> RulesDocument {
+    pub(super) fn decoded(&self) -> RulesDocument {
         // It was decoded when it was read.
         RulesDocument::decode(self.document()).unwrap_or_default()
     }
@@ -177,28 +176,6 @@ impl Rules {
     /// The payload that hands the paying account from the previous epoch's owners to this epoch's.
     /// Returns `None` if the trustees do not own an account.
     pub fn handover(&self) -> Option<Vec<u8>> {
-        let safe = self.safe()?;
-        let calls = self
-            .previous()?
-            .owners()
-            .change(&self.addresses(), self.threshold);
-        Some(safe.handover(self.epoch, &self.digest.0, &calls))
-    }
-
-    /// The members' chain addresses, in the order in which the Safe stores them in this epoch.
-    pub fn owners(&self) -> Owners {
-        let earlier = self.previous().into_iter().flat_map(Self::history);
-        let earlier: Vec<&Self> = earlier.map(Arc::as_ref).collect();
-        let mut owners = Owners(earlier.last().unwrap_or(&self).addresses());
-        for rules in earlier.into_iter().rev().chain([self]) {
-            owners.change(&rules.addresses(), rules.threshold);
-        }
-        owners
-    }
-
-    fn addresses(&self) -> Vec<ChainAddress> {
-        self.members()
-            .filter_map(|member| member.chain_address)
-            .collect()
+        self.settlement.handover(self)
     }
 }

@@ -1,14 +1,13 @@
 //! Reads and validates the members and the chain settings of a rules document.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::CALL_GAS;
 use super::{MAX_MEMBERS, Member, RulesError, open_member, within, wrong};
-use crate::evm::{ChainAddress, Safe, Template};
 use crate::ids::NodeId;
-use crate::settlement::Settlement;
+use crate::rules::settlement::{ChainRules, Chains, Settlement};
 use crate::verifier::Verifier;
-use crate::wire::{self, ChainKind, PayloadEncoding, RulesDocument};
+use crate::wire::{self, RulesDocument};
 
 pub(super) fn read_members(
     wire: &RulesDocument,
@@ -57,86 +56,27 @@ fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), Rule
     Ok(())
 }
 
-fn read_safe(chain: &wire::ChainTarget) -> Result<Safe, RulesError> {
-    let chain_id = chain.chain_id.parse::<u64>().ok();
-    let chain_id = chain_id.filter(|id| id.to_string() == chain.chain_id && *id != 0);
-    let Some(chain_id) = chain_id else {
-        return wrong(
-            "chain.chain_id",
-            "must be a decimal number, such as 11155111",
-        );
-    };
-    let account = chain.account.parse::<ChainAddress>().ok();
-    let Some(account) = account.filter(|account| account.to_lower() == chain.account) else {
-        return wrong("chain.account", "must be an address in lower case");
-    };
-    within("chain.first_nonce", chain.first_nonce, 0, 0)?;
-    within("chain.confirmations", chain.confirmations.into(), 0, 0)?;
-    let template = match chain.encoding() {
-        PayloadEncoding::EvmCall if chain.destination.is_empty() && chain.function.is_empty() => {
-            None
-        }
-        PayloadEncoding::EvmCall => {
-            return wrong(
-                "chain.destination",
-                "must be empty, because each value names its own payee",
-            );
-        }
-        PayloadEncoding::EvmTemplate => {
-            let template = Template::new(&chain.destination, &chain.function);
-            Some(template.or_else(|why| wrong("chain", why))?)
-        }
-        _ => return wrong("chain.encoding", "is not supported on this chain"),
-    };
-    Ok(Safe {
-        chain_id,
-        account,
-        call_gas: within(
-            "chain.call_gas",
-            chain.call_gas,
-            *CALL_GAS.start(),
-            *CALL_GAS.end(),
-        )?,
-        template,
-    })
+/// The kind of chain that a rules document names, if it is one of these.
+pub fn chain_of(target: &wire::ChainTarget, chains: Chains) -> Option<&'static dyn ChainRules> {
+    chains.iter().copied().find(|it| it.kind() == target.kind())
+}
+
+pub(super) fn derived_account(genesis: &RulesDocument, chains: Chains) -> Option<String> {
+    chain_of(genesis.chain.as_ref()?, chains)?.derived_account(genesis)
 }
 
 pub(super) fn read_chain(
-    chain: Option<&wire::ChainTarget>,
+    target: Option<&wire::ChainTarget>,
     members: &BTreeMap<NodeId, Member>,
-) -> Result<(wire::ChainTarget, Settlement), RulesError> {
-    let Some(chain) = chain else {
+    chains: Chains,
+) -> Result<(wire::ChainTarget, Arc<dyn Settlement>), RulesError> {
+    let Some(target) = target else {
         return wrong("chain", "is missing");
     };
-    let (settlement, depths) = match chain.kind() {
-        ChainKind::Unspecified => return wrong("chain.kind", "unknown or unspecified"),
-        ChainKind::Ethereum => {
-            // Check the owners first, because the account is derived from them.
-            read_owners(members, true)?;
-            return Ok((chain.clone(), Settlement::Ethereum(read_safe(chain)?)));
-        }
-        ChainKind::Ledger => (Settlement::Ledger, (1, 1000)),
-        ChainKind::None => (Settlement::Certificate, (0, 0)),
+    let Some(chain) = chain_of(target, chains) else {
+        return wrong("chain.kind", "unknown or unspecified");
     };
-    if chain.encoding() != PayloadEncoding::QuorateV1
-        && chain.encoding() != PayloadEncoding::Unspecified
-    {
-        return wrong("chain.encoding", "is not supported on this chain");
-    }
-    within("chain.call_gas", chain.call_gas, 0, 0)?;
-    within("chain.function", chain.function.len() as u64, 0, 0)?;
-    if chain.encoding() == PayloadEncoding::Unspecified {
-        return wrong("chain.encoding", "unknown or unspecified");
-    }
-    within("chain.chain_id", chain.chain_id.len() as u64, 1, 64)?;
-    within("chain.account", chain.account.len() as u64, 1, 128)?;
-    within("chain.destination", chain.destination.len() as u64, 0, 128)?;
-    within(
-        "chain.confirmations",
-        chain.confirmations.into(),
-        depths.0,
-        depths.1,
-    )?;
-    read_owners(members, false)?;
-    Ok((chain.clone(), settlement))
+    // The owners come first, because the account may be derived from them.
+    read_owners(members, chain.needs_chain_keys())?;
+    Ok((target.clone(), chain.read(target)?))
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use super::{Change, Rules};
-use crate::evm::Safe;
 use crate::ids::NodeId;
 use crate::wire::{DecisionStatement, DissentPolicy, RulesDocument, SilencePolicy};
 
@@ -97,13 +96,7 @@ impl Rules {
             .fold(self.vote_lifetime_ms(), u64::max)
     }
 
-    /// The paying account as it was in the epoch that reserved `nonce`. The hash of a payment
-    /// depends on that epoch's `call_gas`.
-    pub fn safe_at(self: &Arc<Self>, nonce: u64) -> Option<&Safe> {
-        self.at_nonce(nonce).safe()
-    }
-
-    /// The epoch that reserved a nonce of the Safe. An epoch is taken to end with the handover that
+    /// The epoch that reserved a nonce. An epoch is taken to end with the handover that
     /// the next epoch's proof names.
     pub fn at_nonce(self: &Arc<Self>, nonce: u64) -> &Arc<Self> {
         let handover_nonce = |rules: &Self| {

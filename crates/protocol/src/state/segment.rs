@@ -10,7 +10,6 @@ use std::sync::Arc;
 use crate::ballot::{Ballot, abort_reason, is_final};
 use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Void, read, unpack};
-use crate::settlement::Settlement;
 use crate::state::clocks::Clocks;
 use crate::state::overdue::Share;
 use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
@@ -280,7 +279,7 @@ impl LogState {
         // Only earlier versions write batches that ask for a lease. Nothing uses the lease, but its
         // entries have revisions, so it must still be derived.
         let takes_lease = step.submits
-            && matches!(ballot.rules.settlement(), Settlement::Ledger)
+            && ballot.rules.settlement().is_immediate()
             && ballot.reservation.is_some();
         let tx_id = said.body.tx_id.clone();
         if !ballot.awaits_decision(&said.body) {

@@ -15,8 +15,8 @@ use super::holders::Holders;
 use super::requests::Requests;
 use super::{Ban, LogState, MemberState, Proposal};
 use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
+use crate::chain_key::ChainAddress;
 use crate::choice::Value;
-use crate::evm::ChainAddress;
 use crate::ids::{NodeId, RulesDigest, TxId};
 use crate::proof::verify_rules;
 use crate::request::{Answer, Release, Request, Requested};
@@ -170,9 +170,14 @@ impl Stored for WithRules {
     }
     fn take(input: &mut Input<'_>) -> Option<Self> {
         let chain = wire::RulesChain::take(input)?;
-        input.rules = verify_rules(&chain, &input.rules.cluster_id(), &Verified)
-            .ok()?
-            .pop()?;
+        input.rules = verify_rules(
+            &chain,
+            &input.rules.cluster_id(),
+            input.rules.chains(),
+            &Verified,
+        )
+        .ok()?
+        .pop()?;
         LogState::take(input).map(Self)
     }
 }

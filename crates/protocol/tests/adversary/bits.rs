@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use prost::Message;
 use quorate_protocol::proof::{self, verify};
 use quorate_protocol::wire::{DecisionProof, Proof};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
 use crate::kit::*;
@@ -12,7 +13,7 @@ use crate::kit::*;
 /// bit changed, one byte more or less anywhere, or cut short.
 fn nothing_near_it_passes(proof: &Proof, cluster: &Cluster) {
     let id = cluster.rules().cluster_id();
-    let passes = |bytes: &[u8]| verify(bytes, &id, None, &FakeVerifier).is_ok();
+    let passes = |bytes: &[u8]| verify(bytes, &id, None, CHAINS, &FakeVerifier).is_ok();
     let good = proof.encode_to_vec();
     assert!(passes(&good));
     let mut bytes = good.clone();
@@ -104,7 +105,7 @@ fn statements_of_one_kind_of_proof_are_worth_nothing_in_another() {
         for kind in 1..=16 {
             let mut bytes = good.clone();
             bytes[0] = kind << 3 | 2;
-            let passes = verify(&bytes, &id, None, &FakeVerifier).is_ok();
+            let passes = verify(&bytes, &id, None, CHAINS, &FakeVerifier).is_ok();
             assert_eq!(passes, bytes == good, "as kind {kind}");
         }
     }
@@ -174,7 +175,7 @@ proptest! {
     #[test]
     fn random_bytes_are_no_proof(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let id = quorate_protocol::ClusterId([1; 32]);
-        prop_assert!(verify(&bytes, &id, None, &FakeVerifier).is_err());
+        prop_assert!(verify(&bytes, &id, None, CHAINS, &FakeVerifier).is_err());
     }
 
     #[test]
@@ -189,7 +190,7 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] = byte;
         }
-        let passes = verify(&bytes, &id, None, &FakeVerifier).is_ok();
+        let passes = verify(&bytes, &id, None, CHAINS, &FakeVerifier).is_ok();
         prop_assert_eq!(passes, bytes == good);
     }
 }

@@ -5,6 +5,7 @@ use quorate_protocol::proof::{self, Fact, ProofError, verify, verify_decision_pr
 use quorate_protocol::statement::{KeyRole, StatementError};
 use quorate_protocol::wire::{self, DecisionProof, Proof, Reservation, SignedStatement};
 use quorate_protocol::{Choice, Domain, Rules, TxId, Value};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 
 use crate::kit::*;
@@ -306,7 +307,7 @@ fn self_made_rules() {
     let cluster = cluster();
     let id = cluster.rules().cluster_id();
     let own = own_document(&cluster, "mallory").encode_to_vec();
-    let rules = Rules::genesis(&own, &FakeVerifier).unwrap();
+    let rules = Rules::genesis(&own, CHAINS, &FakeVerifier).unwrap();
     let reservation = reservation(&rules, &tx("a"), &number(42), 7);
     let decision = own_decision(&rules, "mallory", &tx("a"), &number(42), Some(reservation));
     let proof = proof::certificate(rules.proof(), decision.clone());
@@ -315,6 +316,7 @@ fn self_made_rules() {
         &proof.encode_to_vec(),
         &rules.cluster_id(),
         None,
+        CHAINS,
         &FakeVerifier,
     )
     .unwrap();
@@ -385,7 +387,7 @@ fn not_a_proof() {
     let cluster = cluster();
     let id = cluster.rules().cluster_id();
     for bytes in [&b""[..], b"\0", b"hello", &[0xff; 64], &[0x2a, 0]] {
-        let result = verify(bytes, &id, None, &FakeVerifier);
+        let result = verify(bytes, &id, None, CHAINS, &FakeVerifier);
         assert!(
             matches!(result, Err(ProofError::Undecodable(_))),
             "{bytes:?}"

@@ -7,6 +7,7 @@ use prost::Message;
 use quorate_protocol::proof::{self, ProofError, Verified, rules_value, verify, verify_rules};
 use quorate_protocol::wire::{self, DecisionProof, RulesChain};
 use quorate_protocol::{ClusterId, Rules, TxId};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, Options, data, number, tx};
 
 use crate::kit::*;
@@ -19,7 +20,7 @@ fn two() -> (Cluster, Cluster) {
 }
 
 fn check_chain(chain: &RulesChain, cluster: &Cluster) -> Result<Vec<Arc<Rules>>, ProofError> {
-    verify_rules(chain, &cluster.rules().cluster_id(), &FakeVerifier)
+    verify_rules(chain, &cluster.rules().cluster_id(), CHAINS, &FakeVerifier)
 }
 
 /// The chain must be refused, by itself and around an otherwise good certificate.
@@ -87,7 +88,7 @@ fn least_epoch() {
     let old = certificate(&first, &tx("a")).encode_to_vec();
     let decision = good_decision(&second, &tx("a"), 1);
     let new = proof::certificate(two_epochs(&first, &second), decision).encode_to_vec();
-    let check = |bytes: &[u8], least| verify(bytes, &id, least, &FakeVerifier);
+    let check = |bytes: &[u8], least| verify(bytes, &id, least, CHAINS, &FakeVerifier);
     for least in [None, Some(0), Some(1)] {
         check(&old, least).unwrap();
         check(&new, least).unwrap();
@@ -111,7 +112,7 @@ fn least_epoch_holds_for_every_kind() {
         accusation_proof(&first),
     ] {
         let bytes = proof.encode_to_vec();
-        let check = |least| verify(&bytes, &id, Some(least), &FakeVerifier);
+        let check = |least| verify(&bytes, &id, Some(least), CHAINS, &FakeVerifier);
         assert!(matches!(check(1), Ok(Verified { .. })));
         assert_eq!(check(2), Err(ProofError::OldEpoch { found: 1, least: 2 }));
     }
@@ -126,7 +127,8 @@ fn an_empty_chain() {
 #[test]
 fn a_pinned_id_that_is_another() {
     let first = cluster();
-    let error = verify_rules(&chain(&first), &ClusterId([0; 32]), &FakeVerifier).unwrap_err();
+    let error =
+        verify_rules(&chain(&first), &ClusterId([0; 32]), CHAINS, &FakeVerifier).unwrap_err();
     assert!(matches!(error, ProofError::Rules { epoch: 1, .. }));
 }
 
@@ -348,5 +350,5 @@ fn a_chain_longer_than_needed_changes_the_rules() {
     let old = good_decision(&first, &tx("a"), 1);
     let proof = proof::certificate(two_epochs(&first, &second), old).encode_to_vec();
     let id = first.rules().cluster_id();
-    verify(&proof, &id, Some(2), &FakeVerifier).unwrap_err();
+    verify(&proof, &id, Some(2), CHAINS, &FakeVerifier).unwrap_err();
 }

@@ -9,6 +9,7 @@ use quorate_protocol::wire::{
     SignedStatement, misbehaviour,
 };
 use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, fake_key, fake_signature, number};
 
 /// Four members, of whom three decide: small enough to flip every bit.
@@ -117,7 +118,7 @@ pub(crate) fn accusation_proof(cluster: &Cluster) -> Proof {
 /// Checks a proof against the id of the cluster, whatever its epoch.
 pub(crate) fn check(proof: &Proof, cluster: &Cluster) -> Result<Verified, ProofError> {
     let id = cluster.rules().cluster_id();
-    verify(&proof.encode_to_vec(), &id, None, &FakeVerifier)
+    verify(&proof.encode_to_vec(), &id, None, CHAINS, &FakeVerifier)
 }
 
 /// Checks a decision in a certificate under the genesis.

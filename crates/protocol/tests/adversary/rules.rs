@@ -6,12 +6,13 @@ use quorate_protocol::wire::{
     ChainTarget, MemberRecord, RulesDocument, SignatureScheme, SignedMemberRecord,
 };
 use quorate_protocol::{Domain, NodeId, Rules};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, Options, data, fake_key, fake_signature, number, tx};
 
 use crate::kit::{cluster, document, record, sign_record};
 
 fn read(document: &RulesDocument) -> Result<Rules, RulesError> {
-    Rules::genesis(&document.encode_to_vec(), &FakeVerifier)
+    Rules::genesis(&document.encode_to_vec(), CHAINS, &FakeVerifier)
 }
 
 /// Changes a good genesis.
@@ -241,7 +242,7 @@ fn a_record_that_is_not_canonical() {
 fn a_document_that_is_not_canonical() {
     let good = cluster().rules().document().to_vec();
     let refuse = |bytes: Vec<u8>| {
-        let result = Rules::genesis(&bytes, &FakeVerifier);
+        let result = Rules::genesis(&bytes, CHAINS, &FakeVerifier);
         assert_eq!(result, Err(RulesError::NotCanonical));
     };
     refuse([&good[..], &[0xa0, 6, 1]].concat());
@@ -259,14 +260,14 @@ fn a_document_that_is_not_canonical() {
 #[test]
 fn not_a_document() {
     for bytes in [&b"\xff"[..], b"hello world", &[0x0a, 200, 1]] {
-        let result = Rules::genesis(bytes, &FakeVerifier);
+        let result = Rules::genesis(bytes, CHAINS, &FakeVerifier);
         assert!(
             matches!(result, Err(RulesError::Undecodable(_))),
             "{result:?}"
         );
     }
-    assert!(Rules::genesis(&[], &FakeVerifier).is_err());
-    let result = Rules::genesis(&vec![0; MAX_DOCUMENT_LEN + 1], &FakeVerifier);
+    assert!(Rules::genesis(&[], CHAINS, &FakeVerifier).is_err());
+    let result = Rules::genesis(&vec![0; MAX_DOCUMENT_LEN + 1], CHAINS, &FakeVerifier);
     assert_eq!(result, Err(RulesError::TooLarge(MAX_DOCUMENT_LEN + 1)));
 }
 

@@ -7,7 +7,7 @@ use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use quorate_protocol::PublicKey;
-use quorate_protocol::evm::keccak;
+use quorate_protocol::chain_key::keccak;
 use quorate_protocol::wire::SignatureScheme;
 
 use super::TokenUri;

@@ -5,8 +5,8 @@ use fastrand::Rng;
 use quorate_engine::Wait;
 use quorate_engine::policy::Action;
 use quorate_engine::signals::{Habits, Known, Patterns};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::Choice;
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
 use quorate_protocol::wire::{BallotState, DissentPolicy};
 use quorate_sim::plan::Act;
 use quorate_sim::world::hand::ByHand;
@@ -179,7 +179,7 @@ pub(crate) fn run(seed: u64) -> [Vec<Subject>; 2] {
             .for_each(|entry| patterns.note(entry, world.rules()));
         read = world.entries().len();
 
-        let action = Action::of_call(call.clone());
+        let action = Action::from(call.clone());
         if number >= WARM {
             let signals = habits
                 .signals(&action, &Known::default())

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_engine::{ChainAsk, Delivery, Effect};
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::statement::{OperatorActBody, VoteBody, parse};
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::wire::board_event::Event;

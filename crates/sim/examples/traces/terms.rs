@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_ethereum_rules::Call;
 use quorate_protocol::ballot::{Ballot, state_name};
-use quorate_protocol::evm::Call;
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::statement::{
     AbortBody, DecisionBody, Header, ObservationBody, ReportBody, RequestBody, VoteBody, parse,

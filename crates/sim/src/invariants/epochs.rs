@@ -9,6 +9,7 @@ use quorate_protocol::statement::{AbortBody, Body, DecisionBody, ObservationBody
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{BallotState, BoardEvent, SignedStatement};
+use quorate_testkit::CHAINS;
 use quorate_testkit::FakeVerifier;
 
 use super::{observers, verified};
@@ -94,7 +95,8 @@ impl Epochs {
                 if let Some(other) = self.submitted.first() {
                     return Err(format!("epoch {epoch} begins while {other} is SUBMITTED"));
                 }
-                let proven = verify_rules(&rules.proof(), &rules.cluster_id(), &FakeVerifier);
+                let proven =
+                    verify_rules(&rules.proof(), &rules.cluster_id(), CHAINS, &FakeVerifier);
                 proven.map_err(|error| format!("epoch {epoch} begins, and {error}"))?;
             }
             _ => {}

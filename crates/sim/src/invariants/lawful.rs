@@ -4,6 +4,7 @@
 use prost::Message;
 use quorate_protocol::proof;
 use quorate_protocol::wire::{RulesDocument, RulesLink};
+use quorate_testkit::CHAINS;
 use quorate_testkit::FakeVerifier;
 
 use crate::liars::LiarKind;
@@ -44,7 +45,7 @@ impl Invariant for Lawful {
             document: document.encode_to_vec(),
             justification: None,
         });
-        match proof::verify_rules(&chain, &rules.cluster_id(), &FakeVerifier) {
+        match proof::verify_rules(&chain, &rules.cluster_id(), CHAINS, &FakeVerifier) {
             Err(_) => Ok(()),
             Ok(_) => Err(
                 "rules with t = 1 pass verification although the trustees never decided them"

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::statement::VoteBody;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_ethereum_rules::Call;
 use quorate_protocol::Value;
-use quorate_protocol::evm::Call;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_ethereum_rules::Call;
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::evm::Call;
 use quorate_protocol::wire::{BallotState, ChainOutcome, DissentPolicy, Reservation};
 
 use super::{clocks, honest_store};

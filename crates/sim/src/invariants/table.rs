@@ -2,6 +2,7 @@
 //! top, and every vote and every ban re-evaluates the open ballots that it affects. Each move must
 //! be justified by its row, and every node's copy of the log's state must equal the store's.
 
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::statement::{ObservationBody, VoteBody};
 use quorate_protocol::wire::ban_proof::Kind;
 use quorate_protocol::wire::board_event::Event;

@@ -11,6 +11,7 @@ use quorate_protocol::statement::{Body, DecisionBody, VoteBody};
 use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
+use quorate_testkit::CHAINS;
 use quorate_testkit::FakeVerifier;
 
 use super::parsed::parse;
@@ -174,7 +175,7 @@ fn signers<B: Body + Clone + 'static>(
 
 fn offline(world: &World, proof: &[u8]) -> Result<Fact, String> {
     let cluster_id = world.rules().cluster_id();
-    let verified = proof::verify(proof, &cluster_id, None, &FakeVerifier);
+    let verified = proof::verify(proof, &cluster_id, None, CHAINS, &FakeVerifier);
     verified
         .map(|verified| verified.fact)
         .map_err(|error| error.to_string())

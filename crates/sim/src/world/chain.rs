@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 
 use super::blocks::{BLOCK_MS, Blocks};
 

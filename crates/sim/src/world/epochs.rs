@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Event, OperatorAct, PROTOCOL_VERSION};
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::ballot::{Ballot, is_aborted};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::state::WITH_SETTINGS;

@@ -16,7 +16,8 @@ use quorate_engine::{
     Alert, Answer, Effect, Engine, Event, Handed, Now, OperatorAct, PROTOCOL_MIN, PROTOCOL_VERSION,
     Reject, Submit, Wait,
 };
-use quorate_protocol::evm::{Safe, SafeTx};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{Safe, SafeTx};
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{BallotState, BoardEntry, BoardOp, ChainKind};
 use quorate_protocol::{Address, Choice, NodeId, TxId};

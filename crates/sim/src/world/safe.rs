@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Event, OperatorAct};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::repair::Repair;
+use quorate_ethereum_rules::{ChainAddress, SafeTx};
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::evm::{ChainAddress, SafeTx};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, parse};
 use quorate_protocol::{Domain, Rules, TxId};
 use quorate_testkit::{Cluster, fake_approval};
@@ -291,7 +293,7 @@ impl World {
                     hides: astray(Way::Hides),
                     lies: astray(Way::Lies),
                 };
-                let then = self.cluster.rules().safe_at(reservation.nonce);
+                let then = self.cluster.rules().at_nonce(reservation.nonce).safe();
                 let payment = then.map(|it| it.hash(&it.payment(&reservation)));
                 let answer =
                     safe.look((place, endpoint), &reservation, payment.unwrap_or_default());
@@ -326,7 +328,7 @@ impl World {
         let tx = match domain {
             Domain::Decision => parse::<DecisionBody>(statement).ok().and_then(|(_, body)| {
                 let reservation = body.reservation?;
-                let then = self.cluster.rules().safe_at(reservation.nonce)?;
+                let then = self.cluster.rules().at_nonce(reservation.nonce).safe()?;
                 Some(then.payment(&reservation))
             }),
             _ => parse::<OperatorActBody>(statement)
@@ -385,7 +387,7 @@ impl World {
             return;
         };
         let found = safe.account.state(state.rules());
-        let Some(repair) = state.repair(&found) else {
+        let Some(repair) = Repair::needed(state, &found) else {
             return;
         };
         for tx in repair.transactions(&found.owners, state.rules()) {

@@ -12,6 +12,7 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{Choice, TxId};
 use quorate_sim::liars::{Cue, LiarKind, Lie};
+use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
 use super::kit::{Actor, all_dice, batches, proposed, said, votes};
@@ -468,7 +469,7 @@ fn a_self_made_ruler_stands_under_a_document_that_nobody_decided() {
     };
     let bytes = prost::Message::encode_to_vec(&proof);
     let id = rules.cluster_id();
-    assert!(quorate_protocol::proof::verify(&bytes, &id, None, &FakeVerifier).is_err());
+    assert!(quorate_protocol::proof::verify(&bytes, &id, None, CHAINS, &FakeVerifier).is_err());
     // The log takes its one vote for a change of rules, and nothing else.
     let mut taken = Vec::new();
     for (op, now_ms) in proposed(&lies) {

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use quorate_protocol::evm::{ChainAddress, Word};
+use quorate_ethereum_rules::{ChainAddress, Word};
 use serde_json::{Value, json};
 
 use super::ground::{Ground, find_installed, find_tool};

@@ -6,7 +6,7 @@ use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_protocol::evm::ChainAddress;
+use quorate_ethereum_rules::ChainAddress;
 use serde_json::{Value, json};
 
 use super::anvil::{self, LAST_WORDS, PATIENCE, Refusal};

@@ -36,6 +36,7 @@ export class Rules {
     this.members = new Map(members.map((it) => [it.nodeId, it]));
     if (this.chain.kind === wire.ChainKind.ETHEREUM) this.safe = new Safe(this.chain, members);
     else checkPlainChain(this.chain);
+    checkAssets(this.chain);
 
     if (!previous) {
       check(this.epoch === 1n && !document.predecessor.length, "the document is not a genesis");
@@ -74,6 +75,16 @@ function checkSettings(document: wire.RulesDocument): void {
   within("vote_timeout_ms", document.voteTimeoutMs, 100, 86_400_000);
   within("settle_window_ms", document.settleWindowMs, 0, 60_000);
   within("clock_skew_ms", document.clockSkewMs, 100, 300_000);
+}
+
+function checkAssets({ kind, ledgerAssets: assets }: wire.ChainTarget): void {
+  within("the number of assets", assets.length, 0, kind === wire.ChainKind.LEDGER ? 16 : 0);
+  check(new Set(assets.map((it) => it.symbol)).size === assets.length, "an asset is named twice");
+  for (const asset of assets) {
+    check(/^[A-Z]{1,8}$/.test(asset.symbol), "an asset's symbol is not valid");
+    check(/^(0|[1-9][0-9]{0,35})$/.test(asset.balance), "a balance is not valid");
+    within("decimals", asset.decimals, 0, 18);
+  }
 }
 
 function checkPlainChain(chain: wire.ChainTarget): void {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use quorate_crypto::{FileError, file, write_member};
 use quorate_protocol::NodeId;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 use quorate_tls::pki::{self, NodeFiles, Request, Requested, Validity};
 use serde_json::json;
 

@@ -78,7 +78,7 @@ async fn history(client: &Client, rules: &Rules, from_ms: u64, out: Out) -> Outc
                 Value::try_from(&payment.value.unwrap_or_default()).map_err(Failure::failed)?;
             all.push(Past {
                 time_ms: payment.ended_ms,
-                action: Action::of(rules, &tx_id, &value),
+                action: rules.action(&tx_id, &value),
                 tx_id,
                 description: payment.description,
                 was_requested: payment.request.is_some(),
@@ -100,14 +100,14 @@ async fn history(client: &Client, rules: &Rules, from_ms: u64, out: Out) -> Outc
 }
 
 pub(super) async fn run(args: ReplayArgs, out: Out) -> Outcome {
-    let loaded = args.policy.load()?;
-    let (policy, known) = (
-        &loaded.policy,
-        Known::from_iter(loaded.known.iter().copied()),
-    );
     let client = Client::connect(&args.remote.target()?)?;
     let from_ms = clock_ms().saturating_sub(u64::from(args.days) * 86_400_000);
     let rules = current(&client.rules().await?)?;
+    let loaded = args.policy.load(Some(&rules))?;
+    let (policy, known) = (
+        &loaded.policy,
+        Known::from_iter(loaded.known.iter().cloned()),
+    );
     let all = history(&client, &rules, from_ms, out).await?;
     let mut usages: Vec<_> = policy.limits.iter().cloned().map(Usage::new).collect();
     let (total, asking) = (all.len(), args.client.as_deref().map(|it| [it]));

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_node::policy::{Deposit, Sight};
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{Rules, TxId, Value};
 use quorate_review::is_paid;
-use quorate_wire::v1::{GetPolicyRequest, Payment};
+use quorate_wire::v1::Payment;
 use serde_json::json;
 
 use super::FileArgs;
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::commands::requests::count;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
@@ -52,7 +52,9 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
     if wanted.is_empty() {
         return Err(Failure::usage("--from-block must not be after --to-block"));
     }
-    let mut watchers = args.file.load()?.watchers;
+    let client = Client::connect(&args.remote.target()?)?;
+    let rules = current(&client.rules().await?)?;
+    let mut watchers = args.file.load(Some(&rules))?.watchers;
     if watchers.is_empty() {
         return Err(
             Failure::usage("the policy has no watcher").hint("docs/bridge.md describes watchers")
@@ -71,9 +73,7 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
             names.join(", ")
         )));
     };
-    let client = Client::connect(&args.remote.target()?)?;
-    // An unreachable node is reported before the long search, and not after it.
-    client.get_policy(GetPolicyRequest {}).await?;
+
     let unavailable = |error| Failure::new(Exit::Unavailable, error);
     let mut blocks = watcher.blocks(wanted).await.map_err(unavailable)?;
     let (from, to) = (*blocks.start(), *blocks.end());
@@ -86,8 +86,11 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
     while !blocks.is_empty() {
         for deposit in watcher.deposits(&mut blocks).await.map_err(unavailable)? {
             total += 1;
-            let Some((status, advice)) = judge(&deposit, &payments(&client, &deposit).await?)
-            else {
+            let Some((status, advice)) = judge(
+                &rules,
+                &deposit,
+                &payments(&client, &rules, &deposit).await?,
+            ) else {
                 continue;
             };
             let (place, tx_id) = (deposit.place, deposit.tx_id.as_ref().map(TxId::as_str));
@@ -138,7 +141,7 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
 }
 
 /// The payments under a deposit's id, and those that repeat it after a failure.
-async fn payments(client: &Client, deposit: &Deposit) -> Outcome<Vec<Payment>> {
+async fn payments(client: &Client, rules: &Rules, deposit: &Deposit) -> Outcome<Vec<Payment>> {
     let Some(tx_id) = &deposit.tx_id else {
         return Ok(Vec::new());
     };
@@ -151,7 +154,7 @@ async fn payments(client: &Client, deposit: &Deposit) -> Outcome<Vec<Payment>> {
         all.extend(
             found
                 .into_iter()
-                .filter(|it| it.tx_id == tx_id.as_str() || deposit.matches(it)),
+                .filter(|it| it.tx_id == tx_id.as_str() || deposit.matches(rules, it)),
         );
         if all.iter().all(|it| it.status != "FAILED") {
             break;
@@ -162,7 +165,7 @@ async fn payments(client: &Client, deposit: &Deposit) -> Outcome<Vec<Payment>> {
 }
 
 /// The status of a deposit and what to do about it, unless it is paid.
-fn judge(deposit: &Deposit, payments: &[Payment]) -> Option<(&'static str, String)> {
+fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'static str, String)> {
     let (id, value) = match (&deposit.tx_id, &deposit.value) {
         (Some(id), Ok(Value::Data(data))) => (id, format!("--data 0x{}", hex::encode(data))),
         (Some(id), Ok(Value::Number(number))) => (id, format!("--value {number}")),
@@ -188,7 +191,8 @@ fn judge(deposit: &Deposit, payments: &[Payment]) -> Option<(&'static str, Strin
             ));
         }
     };
-    let (own, others): (Vec<_>, Vec<_>) = payments.iter().partition(|it| deposit.matches(it));
+    let (own, others): (Vec<_>, Vec<_>) =
+        payments.iter().partition(|it| deposit.matches(rules, it));
     let has = |status: &str| own.iter().any(|it| it.status == status);
     let is_open = |it: &Payment| is_paid(it) || it.request.as_ref().is_some_and(|it| !it.closed);
     Some(if has("CONFIRMED") {

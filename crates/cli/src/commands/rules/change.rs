@@ -186,7 +186,7 @@ impl ProposeArgs {
                     .hint(format!("give a --threshold from 1 to {n}")),
             );
         }
-        if self.call_gas.is_some() && now.safe().is_none() {
+        if self.call_gas.is_some() && now.settings().call_gas == 0 {
             return Err(Failure::usage(
                 "--call-gas applies only to a cluster that pays on Ethereum",
             ));

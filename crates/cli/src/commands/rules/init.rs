@@ -4,20 +4,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate_chain::ChainError;
-use quorate_chain::ethereum::{Endpoint, check_network, network_name, unsupported};
-use quorate_crypto::genesis::{GenesisParams, init_rules};
+use quorate_chains::CHAINS;
+use quorate_chains::genesis::{GenesisParams, init_rules};
 use quorate_crypto::member::{member_files, read_member};
-use quorate_protocol::evm::{ChainAddress, Safe};
-use quorate_protocol::rules::CALL_GAS;
-use quorate_protocol::wire::{
-    ChainKind, ChainTarget, DissentPolicy, PayloadEncoding, SilencePolicy,
-};
+use quorate_ethereum_commands::init::EthereumArgs;
+use quorate_protocol::rules::chain_of;
+use quorate_protocol::wire::{ChainKind, DissentPolicy, LedgerAsset, SilencePolicy};
 use quorate_protocol::words::weak_threshold;
 
 use super::print_rules;
-use crate::calls::payee;
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 
 const EXAMPLES: &str = "\
@@ -161,119 +157,24 @@ struct LedgerArgs {
     /// [default: 1]
     #[arg(long, value_name = "N")]
     confirmations: Option<u32>,
+
+    /// Give the account on the embedded ledger an asset with this opening balance, such as
+    /// "1000000.00 USD". The asset gets as many decimals as are written. Repeat it for more assets
+    #[arg(long, value_name = "BALANCE", value_parser = asset)]
+    asset: Vec<LedgerAsset>,
 }
 
-/// Where the trustees pay on Ethereum, and what.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Payments and calls, on Ethereum")]
-struct EthereumArgs {
-    /// The chain id: 1 for Ethereum mainnet, 11155111 for Sepolia, 31337 for anvil
-    #[arg(
-        long,
-        value_name = "N",
-        requires = "endpoint",
-        conflicts_with_all = ["account", "destination", "first_nonce", "confirmations"]
-    )]
-    chain_id: Option<u64>,
-
-    /// An endpoint of that chain. It is used to check that the network is supported, and to
-    /// simulate a first payment. `none` skips these checks
-    #[arg(long, value_name = "URL|none", requires = "chain_id")]
-    endpoint: Option<String>,
-
-    /// CA certificates for that endpoint, if the system does not already trust its CA
-    #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
-    rpc_ca_path: Option<PathBuf>,
-
-    /// The gas that each call is guaranteed to get, from 100000 to 10000000. A payee can also burn
-    /// this much gas, at the expense of the gas wallets
-    #[arg(
-        long,
-        value_name = "GAS",
-        default_value_t = 1_000_000,
-        requires = "chain_id"
-    )]
-    call_gas: u64,
-
-    /// Vote on numbers, and pass each decided number to this contract. Without this option, the
-    /// trustees vote on payments and calls
-    #[arg(long, value_name = "0xCONTRACT", requires_all = ["function", "chain_id"])]
-    contract: Option<String>,
-
-    /// The contract function that receives the number. Its one parameter must be uint64, uint128,
-    /// uint256 or int256
-    #[arg(long, value_name = "NAME(TYPE)", requires = "contract")]
-    function: Option<String>,
-}
-
-impl EthereumArgs {
-    fn target(&self, chain_id: u64) -> Outcome<ChainTarget> {
-        let (encoding, destination) = match &self.contract {
-            None => (PayloadEncoding::EvmCall, String::new()),
-            Some(contract) => (PayloadEncoding::EvmTemplate, payee(contract)?.to_lower()),
-        };
-        Ok(ChainTarget {
-            kind: ChainKind::Ethereum.into(),
-            chain_id: chain_id.to_string(),
-            encoding: encoding.into(),
-            destination,
-            function: self.function.clone().unwrap_or_default(),
-            call_gas: self.call_gas,
-            ..ChainTarget::default()
-        })
-    }
-}
-
-/// Checks that payments can be made on this network. Money that is sent to an account
-/// which cannot be created is lost.
-pub(crate) async fn check_payments(
-    (url, ca_path): (&str, Option<&Path>),
-    chain_id: u64,
-    call_gas: u64,
-    threshold: usize,
-    out: Out,
-) -> Outcome {
-    if let Some(why) = unsupported(chain_id) {
-        return Err(Failure::failed(format!(
-            "{} is not supported: {why}",
-            network_name(chain_id)
-        )));
-    }
-    if url == "none" {
-        out.note(format!(
-            "warning: no endpoint was asked whether the account can be created on chain \
-                 {chain_id}. Do not send money to the account until `quorate chain check` has \
-                 found it on the chain"
-        ));
-        return Ok(());
-    }
-    // The URL may hold a key, so no error repeats it.
-    let endpoint = url.parse::<Endpoint>();
-    let endpoint = endpoint.map_err(|e| Failure::named("BAD_ENDPOINT", e))?;
-    let safe = Safe {
-        chain_id,
-        account: ChainAddress::ZERO,
-        call_gas,
-        template: None,
-    };
-    let checked = check_network(endpoint, ca_path, &safe, threshold).await;
-    let warnings = checked.map_err(|error| match &error {
-        ChainError::Unavailable(_) => Failure::new(Exit::Unavailable, &error)
-            .hint("use another endpoint, or repeat the command later"),
-        ChainError::OtherChain { found, .. } => {
-            let message =
-                format!("the endpoint serves chain {found}, but --chain-id is {chain_id}");
-            Failure::named("WRONG_CHAIN", message).hint(format!(
-                "give an endpoint of chain {chain_id}, or use --chain-id {found} if you \
-                     meant chain {found}"
-            ))
-        }
-        _ => Failure::failed(&error),
-    })?;
-    for warning in warnings {
-        out.note(format!("warning: {warning}"));
-    }
-    Ok(())
+fn asset(text: &str) -> Result<LedgerAsset, &'static str> {
+    let form =
+        "give a number without thousands separators and a symbol, such as \"1000000.00 USD\"";
+    let (number, symbol) = text.trim().split_once(' ').ok_or(form)?;
+    let (whole, part) = number.split_once('.').unwrap_or((number, ""));
+    let balance: u128 = format!("{whole}{part}").parse().map_err(|_| form)?;
+    Ok(LedgerAsset {
+        symbol: symbol.trim().to_uppercase(),
+        decimals: part.len() as u32,
+        balance: balance.to_string(),
+    })
 }
 
 pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
@@ -291,15 +192,8 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     };
     // Values that no rules can have are refused below, with their own message.
     let threshold = args.threshold as usize;
-    let is_valid =
-        (1..=records.len()).contains(&threshold) && CALL_GAS.contains(&args.ethereum.call_gas);
-    if let Some(chain_id) = args.ethereum.chain_id.filter(|_| is_valid) {
-        let given = &args.ethereum;
-        let endpoint = (
-            given.endpoint.as_deref().unwrap_or_default(),
-            given.rpc_ca_path.as_deref(),
-        );
-        check_payments(endpoint, chain_id, given.call_gas, threshold, out).await?;
+    if (1..=records.len()).contains(&threshold) {
+        args.ethereum.check(threshold, out).await?;
     }
     let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
@@ -372,7 +266,13 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
     params.chain.destination.clone_from(&ledger.destination);
     params.chain.first_nonce = ledger.first_nonce;
     params.chain.confirmations = ledger.confirmations.unwrap_or(1);
+    params.chain.ledger_assets.clone_from(&ledger.asset);
     if args.chain == Some(Chain::None) {
+        if !ledger.asset.is_empty() {
+            return Err(
+                Failure::usage("--asset does not apply to --chain none").hint("remove --asset")
+            );
+        }
         if ledger.confirmations.is_some() {
             return Err(
                 Failure::usage("--confirmations does not apply to --chain none")
@@ -382,6 +282,10 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
         params.chain.set_kind(ChainKind::None);
         (params.chain.chain_id, params.chain.confirmations) = ("none".into(), 0);
     }
+    // A mistake in these flags must not be blamed on the member records.
+    let read = chain_of(&params.chain, CHAINS).map(|it| it.read(&params.chain));
+    read.transpose()
+        .map_err(|why| Failure::usage(format!("the rules were not created: {why}")))?;
     Ok(params)
 }
 

@@ -50,7 +50,7 @@ pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) ->
         )
     };
     let open: u64 = info.ballots.iter().filter(is_open).map(|it| it.count).sum();
-    let fails = (open > 0 && now.safe().is_some()).then(|| {
+    let fails = (open > 0 && now.settlement().has_owners()).then(|| {
         format!(
             "{open} ballots are open. Each one that has no nonce when the change is decided ends \
              FAILED, and must be repeated with `quorate vote --again`"
@@ -181,7 +181,7 @@ impl Review {
                 )];
             }
         }];
-        if now.safe().is_some() {
+        if now.settlement().has_owners() {
             steps.push(
                 "payments pause until the change of the account's owners is final. Ballots \
                  without a nonce then end FAILED. Repeat them with `quorate vote --again TX`, \

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
-use quorate_crypto::{make_genesis, read_member};
+use quorate_chains::genesis::make_genesis;
+use quorate_crypto::read_member;
 use quorate_node::config::Explained;
 use quorate_node::run::keys::open_keys;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::rules::Member;
 use quorate_protocol::{Address, ClusterId, NodeId, Rules};
 use quorate_tls::pki::{self, NodeFiles, Verify};
@@ -83,7 +84,7 @@ pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
     };
     let scratch = tempfile::tempdir().map_err(Failure::failed)?;
     let staged = Staged::write(scratch.path(), &cluster, &name)?;
-    let rules = quorate_crypto::genesis::read_rules(&staged.rules).map_err(refuse)?;
+    let rules = quorate_chains::genesis::read_rules(&staged.rules).map_err(refuse)?;
     if let Some(other) = pinned
         .into_iter()
         .chain([agreed])
@@ -147,7 +148,7 @@ fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Res
     let is_as_invited = match &invitation.terms {
         None => {
             invitation.cluster_id == Some(rules.cluster_id().to_string())
-                && invitation.chain_id == rules.safe().map(|it| it.chain_id)
+                && invitation.chain_id == quorate_ethereum_commands::init::chain_id_of(rules)
         }
         Some(terms) => {
             let params = terms.params(&invitation.cluster, invitation.chain_id);
@@ -254,10 +255,11 @@ fn pin_in_contexts(home: &Home, cluster_id: ClusterId) -> Outcome {
 }
 
 fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainAddress>) {
-    let (config, account) = (home.config(), rules.safe().map(|it| it.account));
+    let (config, account) = (home.config(), rules.settlement().account());
+    let account = account.as_deref();
     out.json_pretty(&json!({
         "cluster_id": rules.cluster_id().to_string(), "config": config,
-        "account": account.map(|it| it.to_string()), "gas_wallet": wallet.map(|it| it.to_string()),
+        "account": account, "gas_wallet": wallet.map(|it| it.to_string()),
     }));
     rules::print_text(out, rules);
     let config = config.display();

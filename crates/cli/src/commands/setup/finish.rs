@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use prost::Message as _;
-use quorate_crypto::{Ed25519Verifier, make_genesis};
+use quorate_chains::CHAINS;
+use quorate_chains::genesis::make_genesis;
+use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::rules::Member;
 use quorate_protocol::wire::SignedMemberRecord;
 use quorate_protocol::{Address, NodeId, Rules};
@@ -176,7 +178,7 @@ fn genesis(invitation: &Invitation, received: &BTreeMap<String, Received>) -> Ou
         &terms.params(&invitation.cluster, invitation.chain_id),
         records,
     );
-    let rules = document.and_then(|it| Rules::genesis(&it, &Ed25519Verifier));
+    let rules = document.and_then(|it| Rules::genesis(&it, CHAINS, &Ed25519Verifier));
     rules.map(Arc::new).map_err(Failure::usage)
 }
 

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
-use quorate_crypto::{EthereumKey, GenesisParams, SigningKey, make_genesis, make_member_record};
+use quorate_chains::genesis::{GenesisParams, make_genesis};
+use quorate_crypto::{EthereumKey, SigningKey, make_member_record};
+use quorate_ethereum_commands::init::check_payments;
 use quorate_pbft::{MAX_MEMBERS, quorum};
 use quorate_protocol::NodeId;
 use quorate_protocol::words::weak_threshold;
@@ -14,7 +16,7 @@ use serde_json::json;
 
 use super::home::Founder;
 use crate::commands::rules;
-use crate::commands::rules::init::{Dissent, PolicyArgs, Silence, check_payments};
+use crate::commands::rules::init::{Dissent, PolicyArgs, Silence};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use quorate_audit::verify::{Finding, verify};
 use quorate_chain::Chain;
-use quorate_chain::ethereum::forget_final_block;
 use quorate_crypto::CachedVerifier;
 use quorate_log::{LogStore, StoreError};
 use quorate_protocol::Rules;
@@ -128,7 +127,7 @@ struct Stores {
     genesis: Arc<Rules>,
     verifier: Arc<CachedVerifier>,
     store: Arc<dyn LogStore>,
-    chain: Box<dyn Chain>,
+    chain: Arc<dyn Chain>,
     journal: Journal,
     kept: Replica,
 }
@@ -247,14 +246,18 @@ fn open(config: &Config, purpose: Purpose) -> Result<Opened, StartError> {
     let node = &config.node;
     // First: it says whether the node runs.
     let journal = Journal::open(&node.data_dir, &node.node_id, &genesis.cluster_id())?;
-    let kept = Replica::open(&node.data_dir)?;
+    let kept = Replica::open(&node.data_dir, genesis.settlement().payments())?;
     let (store, audit, _) = open_stores(config, &genesis, lineage.clone(), purpose)?;
     if purpose == Purpose::Follow {
         // If a final block was undone, the operator has investigated that by now.
-        forget_final_block(&node.data_dir).map_err(|error| StartError::ReadOnly {
-            path: node.data_dir.clone(),
-            reason: error.to_string(),
-        })?;
+        config
+            .chain
+            .provider(&genesis)
+            .forget_final_block(&node.data_dir)
+            .map_err(|error| StartError::ReadOnly {
+                path: node.data_dir.clone(),
+                reason: error.to_string(),
+            })?;
     }
     let chain = look_at_chain(config, &genesis)?;
     let stores = Stores {

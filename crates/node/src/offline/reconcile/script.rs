@@ -1,6 +1,7 @@
 //! A test helper that builds a log state step by step.
 
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::state::{LogState, Outcome, RETENTION_MS};
 use quorate_protocol::wire::{BallotState, BoardOp, ChainOutcome, Reservation};
 use quorate_protocol::{TxId, Value};

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use alloy_dyn_abi::DynSolType;
-use quorate_chain::ethereum::{Endpoint, Signature, Source};
+use quorate_chain::contracts::{ParameterKind, Watch};
+use quorate_chains::CONTRACTS;
 use quorate_crypto::file::read_secret_text;
-use quorate_protocol::evm::keccak;
+use quorate_http::Endpoint;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -16,7 +16,7 @@ use super::rules::is_name;
 use super::values::{duration_ms, mask, parameter};
 use super::{Any, Read, Reader, Text, wrong};
 use crate::policy::callback::Callback;
-use crate::policy::watcher::{Mapping, Watcher};
+use crate::policy::watcher::{Ids, Watcher};
 use crate::watch::notify::{Format, NotifySection, Webhook};
 
 #[derive(Deserialize)]
@@ -104,7 +104,7 @@ impl Reader<'_> {
     }
 
     pub(super) fn watcher(&mut self, name: &Text, table: &WatcherTable) -> Read<Watcher> {
-        let event = Signature::event(table.event.as_ref());
+        let event = CONTRACTS.event(table.event.as_ref());
         let event =
             event.or_else(|why| wrong(&table.event, format!("the event is not valid: {why}")))?;
         let (payee, amount) = (
@@ -112,66 +112,58 @@ impl Reader<'_> {
             parameter(&event, &table.amount)?,
         );
         let asset = self.asset(table.asset.as_ref(), &table.asset)?;
-        if payee.kind != DynSolType::Address {
+        if payee.kind != ParameterKind::Address {
             return wrong(
                 &table.payee,
                 "payee must name a parameter of the type address",
             );
-        } else if !matches!(amount.kind, DynSolType::Uint(_)) {
+        } else if amount.kind != ParameterKind::Number {
             return wrong(&table.amount, "amount must name a parameter of a uint type");
         } else if *table.decimals.as_ref() > 36 {
             return wrong(&table.decimals, "decimals must be 0 to 36");
         } else if table.mint && asset.token.is_none() {
             return wrong(&table.asset, "only a token can be minted");
         }
-        let (mut topics, mut only) = (
-            vec![Some(keccak(&[event.canonical.as_bytes()]))],
-            Vec::new(),
-        );
+        let mut only = Vec::new();
         for (name, value) in &table.only {
             let parameter = parameter(&event, name)?;
-            mask(&parameter.kind, name)?;
-            let word = self.word(&parameter.kind, value)?;
-            if parameter.is_indexed {
-                topics.resize(topics.len().max(parameter.at + 1), None);
-                topics[parameter.at] = Some(word);
-            }
-            only.push((parameter.clone(), word));
+            mask(parameter, name)?;
+            only.push((parameter.clone(), self.word(parameter, value)?));
         }
         // The address book is for the chain that pays, so the source's contract has no name there.
-        let contract = table
-            .contract
-            .as_ref()
-            .parse()
+        let contract = CONTRACTS
+            .address(table.contract.as_ref())
             .or_else(|why| wrong(&table.contract, why))?;
-        let ca_path = table.ca_path.as_ref().map(|it| self.path(it));
-        let endpoints = (self.endpoints(table)?, ca_path.as_deref());
-        let source = Source::new(
-            endpoints,
-            (table.chain_id, *table.agree.as_ref()),
+        let source = CONTRACTS.watch(Watch {
+            ca_path: table.ca_path.as_ref().map(|it| self.path(it)),
+            endpoints: self.endpoints(table)?,
+            agree: *table.agree.as_ref(),
+            chain_id: table.chain_id,
             contract,
-            topics,
-        );
+            from_block: table.from_block,
+            payee: payee.clone(),
+            amount: amount.clone(),
+            decimals: *table.decimals.as_ref(),
+            format: self.book.format.clone(),
+            asset,
+            mints: table.mint,
+            only,
+            event,
+        });
+        let source = source.or_else(|why| wrong(table.ca_path.as_ref().unwrap_or(name), why))?;
         let every_ms = table
             .every
             .as_ref()
             .map_or(Ok(30_000), |it| duration_ms(it, 86_400_000))?;
         Ok(Watcher {
             name: self.program("watcher", name)?,
-            source: source.or_else(|error| wrong(table.ca_path.as_ref().unwrap_or(name), error))?,
             every: Duration::from_millis(every_ms),
-            mapping: Mapping {
+            ids: Ids {
                 chain_id: table.chain_id,
-                contract,
+                prefix: source.prefix(),
                 from_block: table.from_block,
-                payee: payee.clone(),
-                amount: amount.clone(),
-                decimals: *table.decimals.as_ref(),
-                asset,
-                mints: table.mint,
-                only,
-                event,
             },
+            source,
         })
     }
 

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alloy_dyn_abi::DynSolType;
-use quorate_chain::ethereum::Signature;
+use quorate_chain::contracts::{ParameterKind, Signature};
+use quorate_chains::CONTRACTS;
 use quorate_engine::policy::{
     Argument, Asset, Function, Hold, Kind, Limit, Policy, Rule, Scope, Verdict,
 };
 use quorate_engine::signals::PAYMENT_SIGNALS;
-use quorate_protocol::evm::{ChainAddress, abi};
+use quorate_protocol::payment::Address;
 use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::check_memo;
 use serde::Deserialize;
@@ -103,12 +103,12 @@ impl Reader<'_> {
         mut asset: Option<Asset>,
         payees: Option<&List>,
         bounds: [&Option<Any>; 2],
-    ) -> Read<(Scope, BTreeSet<ChainAddress>)> {
+    ) -> Read<(Scope, BTreeSet<Address>)> {
         let mut units = [None; 2];
         for (at, bound) in bounds.into_iter().enumerate() {
             let Some(bound) = bound else { continue };
             let (own, amount) = self.amount(bound)?;
-            if *asset.get_or_insert(own) != own {
+            if *asset.get_or_insert(own.clone()) != own {
                 return wrong(
                     bound,
                     "all amounts of a rule or limit must name the same asset, as in \"100 USDC\"",
@@ -122,14 +122,14 @@ impl Reader<'_> {
             }
             units[at] = Some(amount);
         }
-        if let (Some(payees), Some(Asset::Number)) = (payees, asset) {
+        if let (Some(payees), Some(Asset::Number)) = (payees, &asset) {
             return wrong(
                 payees,
                 "a plain number has no payee: add the asset to the amount, as in \"100 USDC\"",
             );
         }
         let ([above, up_to], payees) = (units, payees.map(|it| self.payees(it)).transpose()?);
-        let is_current = |address: &ChainAddress| {
+        let is_current = |address: &Address| {
             payees
                 .iter()
                 .flatten()
@@ -138,7 +138,7 @@ impl Reader<'_> {
         let former = payees
             .iter()
             .flatten()
-            .flat_map(|it| it.former.iter().copied());
+            .flat_map(|it| it.former.iter().cloned());
         let former = former.filter(|it| !is_current(it)).collect();
         let payees = payees.map(|all| all.into_iter().map(|it| it.current).collect());
         Ok((
@@ -175,7 +175,7 @@ impl Reader<'_> {
             .as_ref()
             .map(|it| self.asset(it.as_ref(), it))
             .transpose()?;
-        let asset = asset.map(|it| it.token.map_or(Asset::Ether, Asset::Token));
+        let asset = asset.map(|it| Asset::Money(it.token));
         let (scope, former) =
             self.scope(asset, table.payees.as_ref(), [&table.above, &table.up_to])?;
         let verdict = self.verdict(table)?;
@@ -205,9 +205,8 @@ impl Reader<'_> {
         }
         // A hold ends in a payment, so it must not cover an address that has left the book. A later
         // rule must not pay that address without the hold either.
-        let is_covered = |it: &ChainAddress| {
-            rule.verdict == Verdict::Refuse || self.lists[BOOK].current.contains(it)
-        };
+        let is_covered =
+            |it: &Address| rule.verdict == Verdict::Refuse || self.lists[BOOK].current.contains(it);
         let (covered, removed): (BTreeSet<_>, _) = former.into_iter().partition(is_covered);
         widen(&mut rule.scope, covered);
         let refusal = (!removed.is_empty()).then(|| Rule {
@@ -276,18 +275,17 @@ impl Reader<'_> {
             let first = table.args.keys().next();
             return first.map_or(Ok(None), |name| wrong(name, "args needs a function"));
         };
-        let signature = Signature::function(text.as_ref());
+        let signature = CONTRACTS.function(text.as_ref());
         let signature =
             signature.or_else(|why| wrong(text, format!("the function is not valid: {why}")))?;
-        let least = signature.words().saturating_mul(32);
-        let is_dynamic = signature.params.iter().any(|it| it.kind.is_dynamic());
+
         let args = table
             .args
             .iter()
             .map(|(name, value)| self.argument(&signature, name, value));
         Ok(Some(Function {
-            selector: abi::selector(&signature.canonical),
-            len: least..=if is_dynamic { usize::MAX } else { least },
+            selector: signature.selector,
+            len: signature.len.clone(),
             args: args.collect::<Read<_>>()?,
         }))
     }
@@ -299,11 +297,11 @@ impl Reader<'_> {
         value: &toml::Value,
     ) -> Read<Argument> {
         let parameter = parameter(signature, name)?;
-        let (kind, at) = (&parameter.kind, parameter.at);
+        let (kind, at) = (parameter.kind, parameter.at);
         let placed = |value: &toml::Value| Spanned::new(name.span(), value.clone());
-        let (mask, mut min, mut max) = (mask(kind, name)?, [0; 32], [0xff; 32]);
+        let (mask, mut min, mut max) = (mask(parameter, name)?, [0; 32], [0xff; 32]);
         let Some(bounds) = value.as_table().filter(|it| !it.is_empty()) else {
-            let one_of = Some(self.words(kind, &placed(value))?);
+            let one_of = Some(self.words(parameter, &placed(value))?);
             return Ok(Argument {
                 at,
                 mask,
@@ -313,8 +311,8 @@ impl Reader<'_> {
         };
         for (key, bound) in bounds {
             match (&**key, kind) {
-                ("min", DynSolType::Uint(_)) => min = self.word(kind, &placed(bound))?,
-                ("max", DynSolType::Uint(_)) => max = self.word(kind, &placed(bound))?,
+                ("min", ParameterKind::Number) => min = self.word(parameter, &placed(bound))?,
+                ("max", ParameterKind::Number) => max = self.word(parameter, &placed(bound))?,
                 _ => {
                     return wrong(
                         name,
@@ -335,7 +333,7 @@ impl Reader<'_> {
     }
 }
 
-fn widen(scope: &mut Scope, more: BTreeSet<ChainAddress>) {
+fn widen(scope: &mut Scope, more: BTreeSet<Address>) {
     if let Some(payees) = scope.payees.as_mut().filter(|_| !more.is_empty()) {
         payees.push(more.into());
     }

@@ -2,9 +2,9 @@
 
 use quorate_engine::policy::{Action, Case};
 use quorate_engine::signals::{Habits, Known};
+use quorate_ethereum_rules::abi::{self, Arg, address, number};
+use quorate_ethereum_rules::{Amount, Call, ChainAddress, Word};
 use quorate_protocol::TxId;
-use quorate_protocol::evm::abi::{self, Arg, address, number};
-use quorate_protocol::evm::{Amount, Call, Word};
 
 use super::*;
 use crate::policy::TEMPLATE;
@@ -34,7 +34,7 @@ fn loaded_after(seen: Seen, text: impl AsRef<[u8]>) -> Result<Loaded, PolicyErro
 
     load_with(
         &path,
-        AddressBook::new(book_path, None, seen).current(),
+        AddressBook::new(book_path, quorate_chains::payment_format(None), seen).current(),
         None,
     )
 }
@@ -78,10 +78,10 @@ fn ruling_of(loaded: Loaded, call: Call) -> String {
     for at in 0..30 {
         habits.note(
             TxId::new("earlier").unwrap(),
-            Action::of_call(ether(ACME, ETHER / 100 + at)),
+            Action::from(ether(ACME, ETHER / 100 + at)),
         );
     }
-    let (action, known) = (&Action::of_call(call), Known::from_iter(loaded.known));
+    let (action, known) = (&Action::from(call), Known::from_iter(loaded.known));
     let case = Case {
         action,
         clients: Some(&["ann"]),
@@ -300,7 +300,9 @@ fn a_mistake_is_named_with_its_line() {
 
 #[test]
 fn a_former_address_is_still_restricted_and_no_longer_allowed() {
-    let seen = Seen::from([("vault".into(), OLD_VAULT), ("renamed".into(), ACME)]);
+    let seen = [("vault", OLD_VAULT), ("renamed", ACME)];
+    let seen =
+        Seen::from(seen.map(|(name, it)| (name.into(), Address::canonical(&it.to_string()))));
     for (result, removed, renamed) in [
         ("'approve'", "allow rest", "allow rest"),
         ("'refuse'", "refuse named", "refuse named"),

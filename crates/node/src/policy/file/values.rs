@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use alloy_dyn_abi::DynSolType;
-use quorate_chain::ethereum::{Parameter, Signature};
-use quorate_engine::policy::Asset;
+use quorate_chain::contracts::{Parameter, ParameterKind, Signature};
+use quorate_chains::CONTRACTS;
+use quorate_engine::policy::{Asset, Word};
 use quorate_invoice::amount;
-use quorate_protocol::evm::{ChainAddress, Word, abi};
+use quorate_protocol::payment::{Address, Denomination};
 use quorate_protocol::words::{read_duration, span};
 use toml::{Spanned, Value};
 
 use super::{Any, List, Payees, Read, Reader, Text, wrong};
-use crate::shared::book;
 
 /// A string, a whole number, a boolean or a date, as it is written.
 fn plain(value: &Any) -> Read<String> {
@@ -77,39 +76,28 @@ pub(super) fn parameter<'a>(signature: &'a Signature, name: &Text) -> Read<&'a P
 }
 
 /// The bits of a word that a type uses, if the type can have a condition.
-pub(super) fn mask(kind: &DynSolType, name: &Text) -> Read<Word> {
-    let used = match kind {
-        DynSolType::Bool => return Ok(abi::number(1_u8)),
-        DynSolType::Address => 12..32,
-        DynSolType::Uint(bits) => 32 - bits / 8..32,
-        DynSolType::FixedBytes(len) => 0..*len,
-        _ => {
-            return wrong(
-                name,
-                format!(
-                    "only address, uint, bool and bytes1 to bytes32 can have a condition, not {kind}"
-                ),
-            );
-        }
-    };
-    Ok(std::array::from_fn(|at| {
-        if used.contains(&at) { 0xff } else { 0 }
-    }))
+pub(super) fn mask(parameter: &Parameter, name: &Text) -> Read<Word> {
+    parameter.mask.clone().or_else(|why| wrong(name, why))
+}
+
+fn literal(of: &Parameter, text: &str, at: &Any) -> Read<Word> {
+    let invalid = || wrong(at, format!("{text:?} is not a valid {}", of.type_name));
+    CONTRACTS.word(of, text).map_or_else(invalid, Ok)
 }
 
 impl Reader<'_> {
     /// An address, or a payee of the address book.
-    pub(super) fn address(&mut self, text: &Text) -> Read<ChainAddress> {
+    pub(super) fn address(&mut self, text: &Text) -> Read<Address> {
         let address = self
             .book
             .payee(text.as_ref())
             .or_else(|it| wrong(text, it.message))?;
-        self.known.push(address);
+        self.known.push(address.clone());
         Ok(address)
     }
 
     /// The same, or the symbol of a token.
-    pub(super) fn contract(&mut self, text: &Text) -> Read<ChainAddress> {
+    pub(super) fn contract(&mut self, text: &Text) -> Read<Address> {
         let token = self.book.asset(text.as_ref()).and_then(|it| it.token);
         token.map_or_else(|| self.address(text), Ok)
     }
@@ -144,7 +132,7 @@ impl Reader<'_> {
         Ok(sets)
     }
 
-    pub(super) fn asset<V>(&self, symbol: &str, at: &Spanned<V>) -> Read<book::Asset> {
+    pub(super) fn asset<V>(&self, symbol: &str, at: &Spanned<V>) -> Read<Denomination> {
         self.book
             .known_asset(symbol)
             .or_else(|it| wrong(at, it.message))
@@ -169,31 +157,29 @@ impl Reader<'_> {
             .or_else(|why| wrong(value, why))?
         {
             u128::MAX => wrong(value, "the amount is too large"),
-            units => Ok((asset.token.map_or(Asset::Ether, Asset::Token), units)),
+            units => Ok((Asset::Money(asset.token), units)),
         }
     }
 
     /// One value of an ABI type. A number can be written as an amount of an asset.
-    pub(super) fn word(&mut self, kind: &DynSolType, value: &Any) -> Read<Word> {
+    pub(super) fn word(&mut self, of: &Parameter, value: &Any) -> Read<Word> {
         let text = plain(value)?;
-        let word = match kind {
-            DynSolType::Address => Some(abi::address(
-                &self.contract(&Spanned::new(value.span(), text.clone()))?,
-            )),
-            DynSolType::Uint(_) if text.contains(' ') => Some(abi::number(self.amount(value)?.1)),
-            _ => kind
-                .coerce_str(&text)
-                .ok()
-                .and_then(|it| Some(it.as_word()?.0)),
-        };
-        word.map_or_else(
-            || wrong(value, format!("{text:?} is not a valid {kind}")),
-            Ok,
-        )
+        match of.kind {
+            ParameterKind::Address => {
+                let address = self.contract(&Spanned::new(value.span(), text))?;
+                literal(of, address.as_str(), value)
+            }
+            ParameterKind::Number if text.contains(' ') => {
+                let mut word = [0; 32];
+                word[16..].copy_from_slice(&self.amount(value)?.1.to_be_bytes());
+                Ok(word)
+            }
+            _ => literal(of, &text, value),
+        }
     }
 
     /// One value or several. An address can also be the name of a list.
-    pub(super) fn words(&mut self, kind: &DynSolType, value: &Any) -> Read<BTreeSet<Word>> {
+    pub(super) fn words(&mut self, of: &Parameter, value: &Any) -> Read<BTreeSet<Word>> {
         let one = [value.as_ref().clone()];
         let mut words = BTreeSet::new();
         for each in value
@@ -204,19 +190,24 @@ impl Reader<'_> {
         {
             let name = each
                 .as_str()
-                .filter(|_| *kind == DynSolType::Address)
+                .filter(|_| of.kind == ParameterKind::Address)
                 .unwrap_or_default();
-            let former = match self.lists.get(name) {
-                Some(list) => {
-                    words.extend(list.current.iter().map(abi::address));
-                    list.former.clone()
-                }
+            let Payees { current, former } = match self.lists.get(name) {
+                Some(list) => list.clone(),
                 None => {
-                    words.insert(self.word(kind, &Spanned::new(value.span(), each.clone()))?);
-                    self.book.former(name).into()
+                    words.insert(self.word(of, &Spanned::new(value.span(), each.clone()))?);
+                    Payees {
+                        former: self.book.former(name).into(),
+                        ..Payees::default()
+                    }
                 }
             };
-            words.extend(former.iter().filter(|_| self.restricts).map(abi::address));
+            for address in current
+                .iter()
+                .chain(former.iter().filter(|_| self.restricts))
+            {
+                words.insert(literal(of, address.as_str(), value)?);
+            }
         }
         Ok(words)
     }

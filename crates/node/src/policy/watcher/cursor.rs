@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use quorate_chain::ethereum::encoding::{Bytes, data, quantity};
-use quorate_chain::ethereum::{SourceBlock, SourcePlace};
+use quorate_chain::source::{SourceBlock, SourcePlace};
 use quorate_crypto::file;
 use serde::Deserialize;
 use serde_json::json;
@@ -31,11 +30,36 @@ pub(super) struct Cursor {
 #[derive(Deserialize)]
 struct Stored {
     selection: String,
-    block: Option<SourceBlock>,
+    block: Option<Block>,
     relist_from: Option<u64>,
     #[serde(default)]
-    aside: Vec<(u64, Option<Bytes<32>>)>,
+    aside: Vec<(u64, Option<Hex<32>>)>,
     payable: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Block {
+    number: Hex<8>,
+    hash: Hex<32>,
+}
+
+/// `0x` and the hexadecimal digits of N bytes, which may lack their leading zeros.
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+struct Hex<const N: usize>([u8; N]);
+
+impl<const N: usize> TryFrom<String> for Hex<N> {
+    type Error = hex::FromHexError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let digits = format!("{:0>1$}", text.trim_start_matches("0x"), 2 * N);
+        let mut bytes = [0; N];
+        hex::decode_to_slice(digits, &mut bytes).map(|()| Self(bytes))
+    }
+}
+
+fn data(bytes: &[u8]) -> String {
+    format!("0x{}", hex::encode(bytes))
 }
 
 /// The file is read for every use, so that an operator can delete it while the node runs.
@@ -49,7 +73,7 @@ impl CursorFile {
     pub(super) fn of(watcher: &Watcher, data_dir: &Path) -> Self {
         Self {
             path: data_dir.join(format!("{}.cursor", watcher.name.replace(':', "-"))),
-            selection: watcher.mapping.selection(),
+            selection: watcher.source.selection(),
             writing: Mutex::default(),
         }
     }
@@ -70,13 +94,17 @@ impl CursorFile {
         if stored.selection != self.selection {
             return Ok(Cursor::default());
         }
-        let next = stored.block.map_or(0, |it| it.number.0.saturating_add(1));
+        let read = stored.block.map(|it| SourceBlock {
+            number: u64::from_be_bytes(it.number.0),
+            hash: it.hash.0,
+        });
+        let next = read.map_or(0, |it| it.number.saturating_add(1));
         let aside = stored.aside.into_iter().map(|(block, hash)| SourcePlace {
             block,
             transaction: hash.map(|it| it.0),
         });
         Ok(Cursor {
-            read: stored.block,
+            read,
             relist_from: stored.relist_from.unwrap_or(next).min(next),
             aside: aside.collect(),
             payable: stored.payable,
@@ -106,7 +134,7 @@ impl CursorFile {
             .collect();
         let block = cursor
             .read
-            .map(|it| json!({ "number": quantity(it.number.0), "hash": data(&it.hash.0) }));
+            .map(|it| json!({ "number": format!("{:#x}", it.number), "hash": data(&it.hash) }));
         let text = json!({
             "selection": self.selection,
             "block": block,

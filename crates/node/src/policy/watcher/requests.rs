@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_chain::ethereum::{Source, SourceEvent, SourcePlace};
+use quorate_chain::source::{SourceEvent, SourcePlace};
 use quorate_engine::Engine;
 use quorate_protocol::request::{MAX_LIFETIME_MS, RequestError};
 use quorate_protocol::statement::RequestBody;
@@ -12,9 +12,8 @@ use quorate_protocol::wire::RequestAct;
 use quorate_protocol::{TxId, Value};
 use tokio::time::timeout;
 
-use super::{Failure, Running, Unfinished};
+use super::{Failure, Running, Source, Unfinished};
 use crate::policy::program::{Later, answer};
-use crate::shared::book::does_the_same;
 
 /// How many requests are passed to the engine at once, and how long they may take to reach the log.
 const AT_ONCE: usize = 200;
@@ -38,8 +37,8 @@ impl Running {
     /// Whether the cluster has decided a payment for every log of a transaction that can be paid.
     /// Logs do not say where in the block their receipt begins, so each possibility is tried.
     pub(super) async fn is_handled(&self, logs: &[SourceEvent]) -> Result<bool, Failure> {
-        let payable = logs.iter().filter(|it| self.mapping.matches(it));
-        let payable = payable.filter_map(|it| Some((it.position, self.mapping.value(it).ok()?)));
+        let payable = logs.iter().filter(|it| it.is_selected);
+        let payable = payable.filter_map(|it| Some((it.position, it.value.clone().ok()?)));
         let payable: Vec<_> = payable.collect();
         let Some(first) = logs
             .first()
@@ -47,11 +46,7 @@ impl Running {
         else {
             return Ok(false);
         };
-        let stem = format!(
-            "{}{}",
-            self.mapping.prefix(),
-            hex::encode(first.transaction)
-        );
+        let stem = format!("{}{}", self.ids.prefix, hex::encode(first.transaction));
         let mut starts = (0..=first.position).rev().take(POSITIONS);
         let found = self.desk.mailbox.look(move |engine, _| {
             starts.any(|start| {
@@ -69,13 +64,16 @@ impl Running {
         source: &Source,
         later: &mut Later,
     ) -> Result<(), Failure> {
-        let waiting = self.desk.awaited(&self.name, self.mapping.prefix()).await?;
+        let waiting = self
+            .desk
+            .awaited(&self.name, self.ids.prefix.clone())
+            .await?;
         let (mut misses, mut checked) = (BTreeMap::<_, usize>::new(), BTreeMap::new());
         let mut result = Ok(());
         for (tx_id, request) in later.due(waiting) {
             let misses = misses.entry(request.by.clone()).or_default();
             let is_allowed = *misses < MISSES && checked.len() < CHECKS;
-            let Some(hash) = self.mapping.transaction(&tx_id).filter(|_| is_allowed) else {
+            let Some(hash) = self.ids.transaction(&tx_id).filter(|_| is_allowed) else {
                 continue;
             };
             later.defer(&request, self.every, LONGEST);
@@ -85,19 +83,15 @@ impl Running {
                 .and_then(|it| it.split(' ').next()?.parse().ok());
             let events: Vec<_> = match checked.remove(&hash) {
                 Some(events) => events,
-                None => source
-                    .events_of(hash, block)
-                    .await
-                    .unwrap_or_else(|error| {
-                        result = Err(format!("it cannot check {tx_id}: {error}"));
-                        None
-                    })
-                    .unwrap_or_default(),
+                None => source.events_of(hash, block).await.unwrap_or_else(|error| {
+                    result = Err(format!("it cannot check {tx_id}: {error}"));
+                    Vec::new()
+                }),
             };
             let event = events
                 .iter()
-                .find(|it| self.mapping.id(it).as_ref() == Some(&tx_id));
-            if event.is_none_or(|it| self.mapping.value(it).as_ref() != Ok(&request.value)) {
+                .find(|it| self.ids.id(it).as_ref() == Some(&tx_id));
+            if event.is_none_or(|it| it.value.as_ref() != Ok(&request.value)) {
                 *misses += 1;
                 tracing::info!(watcher = self.name, %tx_id, requested_by = %request.by, "watcher.unconfirmed");
             }
@@ -115,24 +109,20 @@ impl Running {
             let _turn = self.paying.lock().await;
             let (mut wanted, expires_ms) = (Vec::new(), desk.clock.wall_ms() + MAX_LIFETIME_MS);
             for event in events {
-                let Some(tx_id) = self.mapping.id(event) else {
+                let Some(tx_id) = self.ids.id(event) else {
                     continue;
                 };
-                match self.mapping.value(event) {
+                match event.value.clone() {
                     Err(why) => desk.oversight.unpaid(&self.name, &tx_id, &why),
                     Ok(value) => wanted.push(RequestBody {
-                        memo: format!("{MEMO}{} of chain {}", event.block, self.mapping.chain_id),
+                        memo: format!("{MEMO}{} of chain {}", event.block, self.ids.chain_id),
                         ..RequestBody::new(RequestAct::Request, tx_id, value, expires_ms)
                     }),
                 }
             }
             let crowded = self.request(&wanted).await?;
             for event in events {
-                if self
-                    .mapping
-                    .id(event)
-                    .is_some_and(|id| crowded.contains(&id))
-                {
+                if self.ids.id(event).is_some_and(|id| crowded.contains(&id)) {
                     let place = SourcePlace {
                         block: event.block,
                         transaction: Some(event.transaction),
@@ -141,7 +131,7 @@ impl Running {
                 }
             }
             let wanted: BTreeSet<_> = wanted.into_iter().map(|it| (it.tx_id, it.value)).collect();
-            let mut waiting = desk.awaited(&self.name, self.mapping.prefix()).await?;
+            let mut waiting = desk.awaited(&self.name, self.ids.prefix.clone()).await?;
             waiting.retain(|(tx_id, it)| wanted.contains(&(tx_id.clone(), it.value.clone())));
             // The engine reports a refusal, and the request then stays in the inbox.
             let approvals = waiting
@@ -150,8 +140,8 @@ impl Running {
                 .collect();
             desk.say(&self.name, approvals).await?;
         }
-        let wanted = events.iter().filter(|it| self.mapping.id(it).is_some());
-        let payable = wanted.map(|it| self.mapping.value(it).is_ok()).max();
+        let wanted = events.iter().filter(|it| self.ids.id(it).is_some());
+        let payable = wanted.map(|it| it.value.is_ok()).max();
         self.cursor
             .update(|it| it.payable = it.payable.max(payable))
             .await?;
@@ -205,5 +195,7 @@ fn was_decided(engine: &Engine, tx_id: &TxId, value: &Value) -> bool {
     let last = engine.state().ballots_of(tx_id).pop();
     let decided =
         last.and_then(|it| Value::try_from(&engine.state().view_of_any_age(&it)?.value?).ok());
-    engine.state().is_used(tx_id) && decided.is_some_and(|it| does_the_same(tx_id, &it, value))
+    let chain = engine.state().rules().settlement();
+    engine.state().is_used(tx_id)
+        && decided.is_some_and(|it| chain.does_the_same(tx_id, &it, value))
 }

@@ -4,7 +4,7 @@
 use prost::Message;
 use quorate_engine::PolicyRecords;
 use quorate_protocol::TxId;
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::Address;
 use rusqlite::types::FromSqlError;
 use rusqlite::{Row, ToSql, Transaction, params};
 
@@ -21,7 +21,7 @@ CREATE TABLE had_policy (key INTEGER PRIMARY KEY CHECK (key = 1));
 
 /// What version 9 adds: every address that the address book has had for a name.
 pub(super) const V9: &str = "
-CREATE TABLE payee (name TEXT, address BLOB, PRIMARY KEY (name, address)) WITHOUT ROWID;
+CREATE TABLE payee (name TEXT, address TEXT, PRIMARY KEY (name, address)) WITHOUT ROWID;
 ";
 
 /// Fills or empties one slot of such a table.
@@ -72,13 +72,15 @@ impl Journal {
     }
 
     pub(crate) fn payees(&self) -> Result<Seen, JournalError> {
-        self.rows("payee", |row| Ok((row.get(0)?, ChainAddress(row.get(1)?))))
+        self.rows("payee", |row| {
+            Ok((row.get(0)?, Address::canonical(&row.get::<_, String>(1)?)))
+        })
     }
 
     pub(crate) fn note_payees(&mut self, seen: &Seen) -> Result<(), JournalError> {
         let (known, transaction) = (self.payees()?, self.connection.transaction()?);
         for (name, address) in seen.difference(&known) {
-            set(&transaction, "payee", name, Some(address.0))?;
+            set(&transaction, "payee", name, Some(address.as_str()))?;
         }
         Ok(transaction.commit()?)
     }

@@ -85,7 +85,7 @@ fn node(cluster: &Cluster, i: usize, store: &Arc<SqliteAudit>) -> Node {
     let alerts = Arc::new(alerts);
     let state = Arc::new(Log::default());
     let audit = SeenAudit::new(store.clone(), journal, alerts.clone()).unwrap();
-    let kept = Arc::new(Replica::open(home.path()).unwrap());
+    let kept = Arc::new(Replica::open(home.path(), None).unwrap());
     let feed = Arc::new(Feed::new(cluster_id, kept));
     state.set(Some(1));
     let pulse = watch::Sender::new(Pulse::default());

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use prost::Message as _;
 use quorate_invoice::id;
-use quorate_protocol::evm::Call;
+use quorate_protocol::payment::{Action, Asset, PaymentFormat};
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{BoardEvent, Request, RequestState};
@@ -17,7 +17,6 @@ use rusqlite::{Connection, Row, params};
 use super::Replica;
 use super::snapshots::tx_id;
 use crate::record::journal::{JournalError, column};
-use crate::shared::book::Transfer;
 
 /// A hash under which payments are found that may be duplicates of each other.
 pub(crate) type Key = [u8; 32];
@@ -27,8 +26,15 @@ fn hash(parts: &[&[u8]]) -> Key {
 }
 
 /// Identifies what a call does, whichever payment marker it uses.
-pub(crate) fn call_key(call: &Call) -> Key {
-    hash(&[&call.to.0, &call.amount.0.to_be_bytes(), &call.data])
+pub(crate) fn call_key(action: &Action) -> Key {
+    let token = match &action.asset {
+        Some(Asset::Money(token)) => token.as_ref(),
+        _ => None,
+    };
+    let (to, data) = action.call.as_ref().map(|it| (&it.to, &*it.data)).unzip();
+    let names = [action.payee.as_ref(), token, to].map(|it| it.map_or("", |it| it.as_str()));
+    let head = format!("{} {} ", action.units, names.join(" "));
+    hash(&[head.as_bytes(), data.unwrap_or_default()])
 }
 
 /// Identifies an id, whatever its letter case and leading zeros are.
@@ -37,10 +43,11 @@ pub(crate) fn id_key(id: &str) -> Key {
 }
 
 /// Identifies a payee's invoice, whatever name the payee has in the id.
-pub(crate) fn invoice_key(id: &str, call: &Call) -> Option<Key> {
+pub(crate) fn invoice_key(id: &str, action: &Action) -> Option<Key> {
     Some(hash(&[
         b"invoice ",
-        &Transfer::of(call)?.payee.0,
+        action.transfer()?.payee.as_str().as_bytes(),
+        b" ",
         id::folded_number(id).as_bytes(),
     ]))
 }
@@ -62,7 +69,11 @@ pub(crate) fn is_untried(request: &Request) -> bool {
         )
 }
 
-pub(super) fn note(connection: &Connection, event: &BoardEvent) -> Result<(), JournalError> {
+pub(super) fn note(
+    connection: &Connection,
+    format: Option<&dyn PaymentFormat>,
+    event: &BoardEvent,
+) -> Result<(), JournalError> {
     if let Some(request) = closed_by(event) {
         let mut put = connection.prepare_cached("REPLACE INTO closed VALUES (?1, ?2, ?3, ?4)")?;
         let listed_ms = is_untried(request).then(|| column(request.opened_ms));
@@ -76,7 +87,7 @@ pub(super) fn note(connection: &Connection, event: &BoardEvent) -> Result<(), Jo
         && let Some(Ok(value)) = reserved.value.as_ref().map(Value::try_from)
         && let Ok(tx_id) = TxId::new(&event.tx_id).map(|it| it.user_id())
     {
-        let (id, call) = (tx_id.as_str(), Call::read(&value).ok());
+        let (id, call) = (tx_id.as_str(), format.and_then(|it| it.decode(&value)));
         // Most ids need no key, because they are their own folded form and are found directly.
         let keys = [
             call.as_ref().map(call_key),

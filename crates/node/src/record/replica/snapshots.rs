@@ -224,7 +224,7 @@ mod tests {
     /// only there.
     fn stored(log: &[Vec<u8>], every: usize) -> (tempfile::TempDir, Arc<Replica>, usize) {
         let dir = tempfile::tempdir().unwrap();
-        let kept = Arc::new(Replica::open(dir.path()).unwrap());
+        let kept = Arc::new(Replica::open(dir.path(), None).unwrap());
         let most = snapshots_change_nothing(cluster().rules(), log, every, |snapshot| {
             kept.store(snapshot).unwrap();
             kept.clone()

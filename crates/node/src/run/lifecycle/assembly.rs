@@ -120,7 +120,7 @@ pub(super) async fn assemble(
         data_dir: parts.data_dir,
         book: Arc::new(AddressBook::new(
             parts.address_book,
-            rules.safe().map(|it| it.chain_id),
+            quorate_chains::payment_format(Some(&rules)),
             journal.run(|it| it.payees()).await?,
         )),
         notify_trouble: watch::Sender::new(None),

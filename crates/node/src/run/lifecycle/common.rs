@@ -185,7 +185,7 @@ impl Common {
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
-        if self.rules.get().safe().is_some() {
+        if self.rules.get().settlement().payments().is_some() {
             let funds = Funds {
                 mailbox: self.mailbox.clone(),
                 pulse: self.pulse.clone(),

@@ -120,7 +120,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
 /// The status of a chain that is reached over a network.
 fn status(node: &Operators, report: Report) -> ChainStatus {
     let rules = node.rules.get();
-    let safe = rules.safe();
+
     let approver = rules.member(&node.own).and_then(|m| m.chain_address);
     let millis = |seconds| {
         let duration = Duration::try_from_secs_f64(seconds).unwrap_or_default();
@@ -136,8 +136,8 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
         detail: trouble.detail,
     });
     ChainStatus {
-        chain_id: safe.map_or_else(String::new, |safe| safe.chain_id.to_string()),
-        account: safe.map_or_else(String::new, |safe| safe.account.to_string()),
+        chain_id: rules.chain().chain_id.clone(),
+        account: rules.settlement().account().unwrap_or_default(),
         approver: approver.map_or_else(String::new, |address| address.to_string()),
         latest_block: report.latest_block,
         final_block: report.final_block,

@@ -503,7 +503,7 @@ impl VoteService for Api {
         request: Request<SimulateRequest>,
     ) -> Result<Response<SimulateResponse>, Status> {
         let (rules, chain) = (self.rules.get(), self.payments.chain());
-        let simulated = simulate::simulate(chain, rules.safe(), request.into_inner());
+        let simulated = simulate::simulate(chain, rules.settlement(), request.into_inner());
         Ok(Response::new(simulated.await?))
     }
 

@@ -1,14 +1,13 @@
-//! Implements `Simulate`, which asks this node's Ethereum endpoints what a payment would
+//! Implements `Simulate`, which asks this node's endpoints what a payment would
 //! do. Nothing is signed or sent.
 
 use std::time::Duration;
 
 use quorate_chain::Chain;
 use quorate_engine::Delivery;
-use quorate_protocol::Value;
-use quorate_protocol::evm::Safe;
 use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::{SimulateRequest, SimulateResponse};
+use quorate_protocol::{Settlement, Value};
 
 use crate::shared::status::ApiError;
 
@@ -17,12 +16,17 @@ const MOST_SIGNED_GAS: u64 = 1 << 32;
 
 pub(super) async fn simulate(
     chain: &dyn Chain,
-    safe: Option<&Safe>,
+    settlement: &dyn Settlement,
     request: SimulateRequest,
 ) -> Result<SimulateResponse, ApiError> {
     let invalid = |field, detail: String| ApiError::Invalid { field, detail };
-    let safe =
-        safe.ok_or_else(|| invalid("subject", "this cluster does not pay on Ethereum".into()))?;
+    if settlement.account().is_none() && settlement.payments().is_none() {
+        let why = format!(
+            "this cluster pays {}, where nothing is simulated",
+            settlement.place()
+        );
+        return Err(invalid("subject", why));
+    }
     let unavailable = |error: quorate_chain::ChainError| ApiError::Unavailable {
         reason: "NOT_SIMULATED",
         why: error.to_string(),
@@ -33,10 +37,10 @@ pub(super) async fn simulate(
         None => return Err(invalid("subject", "give a value or an execution".into())),
         Some(Subject::Value(choice)) => {
             let value = Value::try_from(&choice).map_err(|e| invalid("value", e.to_string()))?;
-            let call = safe
-                .call(&value)
+            settlement
+                .check(&value)
                 .map_err(|e| invalid("value", e.to_string()))?;
-            if let Some(doubt) = chain.simulate(&call).await.map_err(unavailable)? {
+            if let Some(doubt) = chain.simulate(&value).await.map_err(unavailable)? {
                 (response.doubt, response.detail) = (doubt.reason, doubt.detail);
             }
         }

@@ -1,76 +1,22 @@
 //! Translates between payments as people write them and the bytes that trustees sign. A description
 //! is always decoded from those bytes, and never taken from the requester.
 
-use quorate_engine::policy::{Action, Kind};
 use quorate_invoice::amount;
 use quorate_invoice::warning::{item_error, warning};
-use quorate_protocol::evm::abi::{self, Arg};
-use quorate_protocol::evm::{Amount, Call, ChainAddress};
+use quorate_protocol::payment::{Address, Denomination, Kind, Transfer};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{ItemError, Payment, PaymentOrder, Warning};
 use quorate_protocol::{Rules, TxId, Value};
 
-use super::{Asset, Book};
-
-const TRANSFER: &str = "transfer(address,uint256)";
-
-/// A call that does nothing but pay ether or a token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Transfer {
-    pub(crate) payee: ChainAddress,
-    /// `None` for ether.
-    pub(crate) token: Option<ChainAddress>,
-    /// The amount in the asset's smallest unit.
-    pub(crate) units: u128,
-}
-
-impl Transfer {
-    /// Returns `None` for any other call, including a `transfer` that is not encoded exactly.
-    pub(crate) fn of(call: &Call) -> Option<Self> {
-        let Action {
-            kind, payee, units, ..
-        } = Action::of_call(call.clone());
-        let token = (!call.data.is_empty()).then_some(call.to);
-        let is_exact = kind == Kind::Payment && (token.is_none() || units < u128::MAX);
-        is_exact.then_some(Self {
-            payee: payee?,
-            token,
-            units,
-        })
-    }
-
-    pub(crate) fn call(&self) -> Call {
-        let args = [abi::address(&self.payee), abi::number(self.units)].map(Arg::Word);
-        let (to, amount, data) = match self.token {
-            None => (self.payee, Amount(self.units), Vec::new()),
-            Some(token) => (token, Amount(0), abi::call(TRANSFER, &args)),
-        };
-        let again = None;
-        Call {
-            to,
-            amount,
-            data,
-            again,
-        }
-    }
-}
-
-/// Whether a decided value is the wanted one, or the value of a later try for it.
-pub(crate) fn does_the_same(tx_id: &TxId, decided: &Value, wanted: &Value) -> bool {
-    let retried = Call::read(wanted).map(|mut call| {
-        call.again.get_or_insert_with(|| tx_id.clone());
-        call
-    });
-    decided == wanted || retried.is_ok() && Call::read(decided) == retried
-}
+use super::Book;
 
 impl Book {
     /// Reads a payee's name, or an address.
-    pub(crate) fn payee(&self, payee: &str) -> Result<ChainAddress, ItemError> {
+    pub(crate) fn payee(&self, payee: &str) -> Result<Address, ItemError> {
         Ok(match self.payees.get(&payee.to_lowercase()) {
-            Some(address) => *address,
-            None if payee.to_lowercase().starts_with("0x") || payee.contains(":0x") => {
-                let address = self.address(payee);
+            Some(address) => address.clone(),
+            None if self.format.is_address(payee) => {
+                let address = self.format.address(payee);
                 address.map_err(|error| item_error("payee", "BAD_ADDRESS", error))?
             }
             None => {
@@ -82,7 +28,7 @@ impl Book {
     }
 
     /// Reads the symbol or address of an asset in this book.
-    pub(crate) fn known_asset(&self, symbol: &str) -> Result<Asset, ItemError> {
+    pub(crate) fn known_asset(&self, symbol: &str) -> Result<Denomination, ItemError> {
         self.asset(symbol).ok_or_else(|| {
             let symbol: String = symbol.chars().take(60).collect();
             let known: Vec<_> = self.assets().take(10).map(|asset| asset.symbol).collect();
@@ -95,8 +41,8 @@ impl Book {
 
     /// The value for a payment.
     pub(crate) fn encode(&self, rules: &Rules, order: &PaymentOrder) -> Result<Value, ItemError> {
-        if !rules.settlement().shares_markers() {
-            let message = "this cluster does not vote on Ethereum payments: give a value instead \
+        if rules.settlement().payments().is_none() {
+            let message = "this cluster does not vote on payments: give a value instead \
                            of a payee and an amount";
             return Err(item_error("payee", "NO_CALLS_HERE", message));
         }
@@ -113,22 +59,13 @@ impl Book {
                 "the amount must be more than zero",
             ));
         }
-        if payee == ChainAddress::ZERO {
-            return Err(item_error(
-                "payee",
-                "BAD_ADDRESS",
-                "the zero address cannot be paid",
-            ));
-        }
         let token = asset.token;
-        let bytes = Transfer {
+        let value = self.format.encode(&Transfer {
             payee,
             token,
             units,
-        }
-        .call()
-        .to_value();
-        Value::data(&bytes).map_err(|error| item_error("amount", "BAD_AMOUNT", error))
+        });
+        value.map_err(|why| item_error("payee", "BAD_ADDRESS", why))
     }
 
     /// Says what a value does, with the warnings that follow from the value and this book alone.
@@ -139,25 +76,20 @@ impl Book {
             value: Some(value.into()),
             ..Payment::default()
         };
-        let safe = rules.safe().filter(|_| !tx_id.is_rules());
-        let Some((safe, call)) = safe.and_then(|safe| Some((safe, safe.call(value).ok()?))) else {
+        let Some(action) = rules.payment(value).filter(|_| !tx_id.is_rules()) else {
             payment.description = match tx_id.is_rules() {
                 true => format!("a change of the rules, to the document {value}"),
-                false => value.to_string(),
+                false => rules.settlement().describe_plain(value),
             };
             return payment;
         };
-        if safe.template.is_some() {
-            payment.description = format!("{value}, passed to {}", call.to);
-            return payment;
-        }
-        let Some(transfer) = Transfer::of(&call) else {
-            payment.description = call.to_string();
-            payment.warnings.push(other_call(&call));
+        let Some(transfer) = action.transfer() else {
+            payment.description = rules.words(value);
+            payment.warnings.push(other_call(action.kind));
             return payment;
         };
         let (asset, name) = (
-            self.asset_of(transfer.token),
+            self.asset_of(&transfer.token),
             self.names.get(&transfer.payee),
         );
         payment.payee = transfer.payee.to_string();
@@ -189,14 +121,14 @@ impl Book {
             }
         };
         if self
-            .tokens
+            .assets
             .iter()
-            .any(|it| it.token == Some(transfer.payee))
+            .any(|it| it.token.as_ref() == Some(&transfer.payee))
         {
             let message = "the payee is a token's own contract, from which money rarely comes back";
             payment.warnings.push(warning("PAYEE_IS_TOKEN", message));
         }
-        if let Some(first) = &call.again {
+        if let Some(first) = &action.again {
             payment.description += &format!(", in the place of {first}");
             let message = format!(
                 "it uses the payment marker of {first}, so only one of the two can be paid"
@@ -208,11 +140,8 @@ impl Book {
     }
 }
 
-fn other_call(call: &Call) -> Warning {
-    match call
-        .data
-        .starts_with(&abi::selector("approve(address,uint256)"))
-    {
+fn other_call(kind: Kind) -> Warning {
+    match kind == Kind::Allowance {
         true => warning(
             "TOKEN_ALLOWANCE",
             "this lets another address take tokens from the account later, without any approval",

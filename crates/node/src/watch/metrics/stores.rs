@@ -15,9 +15,9 @@ use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{Block, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
-use quorate_protocol::evm::{Call, ChainAddress, Word};
+use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{BallotState, BoardEntry};
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId, Value};
 use quorate_telemetry::metrics::{Histogram, Many};
 use tokio::sync::watch;
 
@@ -192,7 +192,7 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         timed(family, "approve", of_asking, self.inner.approve(message)).await
     }
 
-    async fn transaction(&self, tx_hash: &Word, block: u64) -> Option<Word> {
+    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<[u8; 32]> {
         self.inner.transaction(tx_hash, block).await
     }
 
@@ -200,9 +200,9 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         self.inner.take_transactions()
     }
 
-    async fn simulate(&self, call: &Call) -> Result<Option<Doubt>, ChainError> {
+    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let family = &self.meter.chain_operation_duration;
-        timed(family, "simulate", of_asking, self.inner.simulate(call)).await
+        timed(family, "simulate", of_asking, self.inner.simulate(value)).await
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
@@ -216,7 +216,7 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         .await
     }
 
-    async fn balance(&self, token: Option<ChainAddress>) -> Result<u128, ChainError> {
+    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
         self.inner.balance(token).await
     }
 

@@ -1,5 +1,6 @@
 //! Describes the approved requests that wait for money.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use quorate_engine::Funding;
@@ -7,7 +8,7 @@ use quorate_invoice::amount;
 use quorate_protocol::TxId;
 
 use super::Payments;
-use crate::shared::book::Book;
+use crate::shared::book::{AddressBook, Book};
 use crate::watch::metrics::number;
 
 /// How many requests a warning names.
@@ -21,7 +22,7 @@ pub(crate) fn lack(book: &Book, funding: &Funding) -> Option<String> {
             "waits until this node can read the account's balance: {why}"
         )),
         &Funding::Short {
-            token,
+            ref token,
             units,
             balance,
             taken,
@@ -44,10 +45,11 @@ pub(crate) fn lack(book: &Book, funding: &Funding) -> Option<String> {
 
 impl Payments {
     /// Notes the latest comparison of the released requests with the balances.
-    pub(crate) fn funded(&self, book: &Book, funding: &BTreeMap<TxId, Funding>) {
+    pub(crate) fn funded(&self, book: &AddressBook, funding: &BTreeMap<TxId, Funding>) {
+        let book = LazyCell::new(|| book.current_or_empty());
         let lacks = funding
             .iter()
-            .filter_map(|(ballot, it)| Some((ballot, lack(book, it)?)));
+            .filter_map(|(ballot, it)| Some((ballot, lack(&book, it)?)));
         let mut all: Vec<_> = lacks
             .map(|(ballot, lack)| format!("{} {lack}", ballot.user_id()))
             .collect();

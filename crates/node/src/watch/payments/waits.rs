@@ -72,7 +72,7 @@ impl Waits {
     pub(crate) fn of(&self, ballot: &Ballot, state: &LogState) -> Option<String> {
         let nonce = ballot.reservation.as_ref()?.nonce;
         let approved = ballot.certificate.is_some() || ballot.given_up;
-        if ballot.state != BallotState::Submitted || ballot.rules.safe().is_none() {
+        if ballot.state != BallotState::Submitted || !ballot.rules.settlement().has_owners() {
             return None;
         }
         let next = self.report.next_nonce;

@@ -1,10 +1,12 @@
 //! Tests changes of rules (rows 16 and 17).
 
 use prost::Message as _;
+use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::TxId;
 use quorate_protocol::proof::{rules_value, verify_rules};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::wire::RulesDocument;
+use quorate_testkit::CHAINS;
 
 use super::*;
 
@@ -107,7 +109,7 @@ fn a_change_that_failed_on_the_chain_proves_no_epoch() {
     let confirmed = log.conclude(&second, ChainOutcome::Confirmed);
     let (mut chain, cluster_id) = (log.state.rules().proof(), log.state.rules().cluster_id());
     assert_eq!(
-        verify_rules(&chain, &cluster_id, &FakeVerifier)
+        verify_rules(&chain, &cluster_id, CHAINS, &FakeVerifier)
             .unwrap()
             .len(),
         2
@@ -115,7 +117,7 @@ fn a_change_that_failed_on_the_chain_proves_no_epoch() {
     chain.links[1].justification = log.state.ballot(&failed).unwrap().certificate.clone();
     for observations in [Vec::new(), reverted, confirmed] {
         chain.links[1].observations = observations;
-        assert!(verify_rules(&chain, &cluster_id, &FakeVerifier).is_err());
+        assert!(verify_rules(&chain, &cluster_id, CHAINS, &FakeVerifier).is_err());
     }
 }
 
@@ -209,6 +211,6 @@ fn each_nonce_keeps_the_call_gas_of_its_epoch() {
         log.conclude(&change, ChainOutcome::Confirmed);
         log.cluster = log.cluster.under(log.state.rules());
     }
-    let gas = [0, 1, 2, 3].map(|nonce| log.state.rules().safe_at(nonce).unwrap().call_gas);
+    let gas = [0, 1, 2, 3].map(|nonce| log.state.rules().at_nonce(nonce).safe().unwrap().call_gas);
     assert_eq!(gas, [first, 700_001, 700_002, 700_002]);
 }

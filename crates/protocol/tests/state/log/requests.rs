@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_protocol::evm::{Amount, Call};
+use quorate_ethereum_rules::{Amount, Call};
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_COMPETING, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, Release, Request,
 };

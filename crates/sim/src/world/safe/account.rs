@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::contracts::{COURIER, MULTI_SEND};
+use quorate_ethereum_rules::repair::SafeState;
+use quorate_ethereum_rules::{ChainAddress, Mark, Safe, SafeTx, Word, keccak};
 use quorate_protocol::Rules;
-use quorate_protocol::evm::contracts::{COURIER, MULTI_SEND};
-use quorate_protocol::evm::{self, ChainAddress, Mark, Safe, SafeTx, Word, keccak};
-use quorate_protocol::repair::SafeState;
 use quorate_testkit::fake_approval;
 
 use crate::world::chain::Mined;
@@ -64,9 +65,9 @@ impl Account {
         let next = Mark::of_handover(rules.epoch() + 1, &[0; 32]);
         SafeState {
             nonce: self.next_nonce(),
-            owners: evm::Owners(owners),
+            owners: quorate_ethereum_rules::Owners(owners),
             threshold,
-            is_handed_on: self.marks.contains_key(&next.thing),
+            is_handed_on: self.marks.contains_key(&next.key),
         }
     }
 

@@ -3,7 +3,7 @@
 //! missing.
 
 use quorate_engine::{ChainAnswer, Sighting};
-use quorate_protocol::evm::{Mark, Word};
+use quorate_ethereum_rules::{Mark, Word};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
 
 use super::{SafeChain, final_at};
@@ -80,7 +80,7 @@ impl SafeChain {
             account.safe.hash(&tx)
         };
         let mark = Mark::of(&reservation.payload);
-        let mark = mark.and_then(|mark| mark.read(&account.mark(&mark.thing, block)));
+        let mark = mark.and_then(|mark| mark.read(&account.mark(&mark.key, block)));
         let (outcome, tx_hash, number) = match mark {
             Some((number, true)) => (ChainOutcome::Confirmed, payment.to_vec(), number),
             Some((number, false)) => (ChainOutcome::Reverted, Vec::new(), number),

@@ -1,6 +1,6 @@
 //! Makes the proxy imitate another network, as described by a [`Profile`].
 
-use quorate_protocol::evm::contracts::COURIER;
+use quorate_ethereum_rules::contracts::COURIER;
 use serde_json::{Value, json};
 
 use super::{Misbehaviour, Profile, Shared, Transaction, View, block_of, read_height, refusal};

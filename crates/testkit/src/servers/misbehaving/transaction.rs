@@ -2,7 +2,7 @@
 
 use alloy_rlp::{Header, PayloadView};
 use k256::ecdsa::{RecoveryId, Signature, VerifyingKey};
-use quorate_protocol::evm::{ChainAddress, Word, keccak};
+use quorate_ethereum_rules::{ChainAddress, Word, keccak};
 
 /// A signed transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]

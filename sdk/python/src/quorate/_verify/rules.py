@@ -73,7 +73,18 @@ def _check_settings(document: wire.RulesDocument) -> None:
     _within("clock_skew_ms", document.clock_skew_ms, 100, 300_000)
 
 
+def _check_assets(chain: wire.ChainTarget) -> None:
+    assets, most = chain.ledger_assets, 16 if chain.kind == wire.CHAIN_KIND_LEDGER else 0
+    _within("the number of assets", len(assets), 0, most)
+    require(len({it.symbol for it in assets}) == len(assets), "an asset is named twice")
+    for asset in assets:
+        require(re.fullmatch(r"[A-Z]{1,8}", asset.symbol), "an asset's symbol is not valid")
+        require(re.fullmatch(r"0|[1-9][0-9]{0,35}", asset.balance), "a balance is not valid")
+        _within("decimals", asset.decimals, 0, 18)
+
+
 def _read_chain(chain: wire.ChainTarget) -> Safe | None:
+    _check_assets(chain)
     if chain.kind == wire.CHAIN_KIND_ETHEREUM:
         return Safe(chain)
     if chain.kind == wire.CHAIN_KIND_LEDGER:

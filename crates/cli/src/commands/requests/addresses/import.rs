@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_ethereum_commands::init::{chain_id_of, payments_on};
 use quorate_invoice::listed;
 use quorate_node::payees_in;
 use serde_json::json;
@@ -37,10 +38,9 @@ pub(super) struct ImportArgs {
 
 async fn own_chain(remote: &RemoteArgs) -> Outcome<u64> {
     let rules = current(&Client::connect(&remote.target()?)?.rules().await?)?;
-    rules
-        .safe()
-        .map(|it| it.chain_id)
-        .ok_or_else(|| Failure::usage("this cluster does not pay on Ethereum, so it has no payees"))
+    chain_id_of(&rules).ok_or_else(|| {
+        Failure::usage("this cluster does not pay on Ethereum, so it cannot use a Safe's payees")
+    })
 }
 
 fn entry(name: &str, address: impl ToString) -> String {
@@ -61,7 +61,7 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
         .map(files::read_text)
         .transpose()?
         .unwrap_or_default();
-    let known = payees_in(&text, chain_id)
+    let known = payees_in(&text, payments_on(chain_id))
         .map_err(|why| Failure::usage(format!("the address book is not valid: {why}")))?;
 
     let (mut named, mut skipped, mut elsewhere) =
@@ -72,7 +72,7 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
             Ok(it) if it.chain_id.is_some_and(|id| id != chain_id) => elsewhere.extend(it.chain_id),
             Ok(it) => match payees_in(
                 &format!("[payees]\n{}", entry(&it.name, &it.address)),
-                chain_id,
+                payments_on(chain_id),
             ) {
                 Ok(one) => one.into_iter().for_each(|(key, address)| {
                     named.entry(key).or_default().push((it.clone(), address))
@@ -155,12 +155,14 @@ fn extended(text: &str, entries: &str, chain_id: u64) -> Outcome<String> {
         None => lines.extend(["[payees]", entries.trim_end()]),
     }
     let text = lines.join("\n") + "\n";
-    payees_in(&text, chain_id).map(|_| text).map_err(|why| {
-        Failure::usage(format!(
-            "the entries cannot be added to the address book: {why}"
-        ))
-        .hint("put its payees below a line [payees]. Nothing was changed")
-    })
+    payees_in(&text, payments_on(chain_id))
+        .map(|_| text)
+        .map_err(|why| {
+            Failure::usage(format!(
+                "the entries cannot be added to the address book: {why}"
+            ))
+            .hint("put its payees below a line [payees]. Nothing was changed")
+        })
 }
 
 /// Replaces the book in one step. It keeps its owner and its mode, so the node can still read it.

@@ -6,15 +6,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use quorate_invoice::warning::warning;
 use quorate_invoice::{id, listed};
-use quorate_protocol::evm::Call;
+use quorate_protocol::TxId;
+use quorate_protocol::payment::Transfer;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::Warning;
-use quorate_protocol::{TxId, Value};
 
 use super::facts::Viewer;
 use super::known::{self, Known, Stage};
 use crate::record::replica::history::{Key, call_key, id_key, invoice_key};
-use crate::shared::book::Transfer;
 use crate::shared::status::ApiError;
 
 /// A payment that is repeated sooner than a weekly one would be is probably a mistake.
@@ -128,20 +127,27 @@ fn to_other_addresses(viewer: &Viewer<'_>, item: &Known) -> Vec<Known> {
         return Vec::new();
     };
     let to = |payee| {
-        let call = Call {
-            again: item.call.as_ref()?.again.clone(),
-            ..Transfer { payee, ..transfer }.call()
-        };
+        let mut value = viewer
+            .book
+            .format
+            .encode(&Transfer {
+                payee,
+                ..transfer.clone()
+            })
+            .ok()?;
+        if let Some(first) = &item.call.as_ref()?.again {
+            value = viewer.rules.settlement().retried(first, &value)?;
+        }
         Some(Known::new(
             &viewer.rules,
             item.tx_id.clone(),
-            Value::data(&call.to_value()).ok()?,
+            value,
             item.stage,
         ))
     };
     viewer
         .book
-        .other_addresses(transfer.payee)
+        .other_addresses(&transfer.payee)
         .into_iter()
         .filter_map(to)
         .collect()

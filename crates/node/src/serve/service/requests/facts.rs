@@ -283,7 +283,7 @@ impl<'a> Viewer<'a> {
     /// The name under which the address book had the payee's address earlier.
     pub(super) fn former_name(&self, payment: &Payment) -> Option<&String> {
         let names = Some(self.book.former_names()).filter(|it| !it.is_empty())?;
-        names.get(&payment.payee.parse().ok()?)
+        names.get(&self.book.format.address(&payment.payee).ok()?)
     }
 
     /// Says who has declined a request, and why.

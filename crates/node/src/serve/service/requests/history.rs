@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_engine::Engine;
+use quorate_protocol::TxId;
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::{BallotState, GetPaymentResponse, Payment};
-use quorate_protocol::{Settlement, TxId};
 
 use super::AT_ONCE;
 use super::facts::{Facts, Viewer, stands_for};
@@ -22,7 +22,7 @@ const SEARCHED: usize = 20_000;
 /// A page ends after so long, so that a slow endpoint makes short pages and no timeouts.
 const PAGE_TIME: Duration = Duration::from_secs(3);
 
-/// The most payments of which one step asks an Ethereum endpoint for details.
+/// The most payments of which one step asks an endpoint for details.
 const DETAILED: usize = 4 * AT_ONCE;
 
 /// How far a block's time can be before the opening of its ballot, when clocks differ.
@@ -112,9 +112,9 @@ impl Found {
         let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
             return Ok(());
         };
-        let hash = match viewer.rules.settlement() {
-            Settlement::Ledger | Settlement::Certificate => observed,
-            Settlement::Ethereum(_) => {
+        let hash = match viewer.rules.settlement().is_immediate() {
+            true => observed,
+            false => {
                 let found = chain.transaction(&observed, block).await;
                 found
                     .ok_or_else(|| format!("no endpoint shows its transaction in block {block}"))?
@@ -139,7 +139,7 @@ pub(super) async fn page(
         let opened_ms = wanted.until_ms.saturating_add(CLOCKS_MS);
         after = TxId::new("-").ok().map(|least| (Reverse(opened_ms), least));
     }
-    let asks_endpoints = wanted.chain_details && viewer.rules.safe().is_some();
+    let asks_endpoints = wanted.chain_details && viewer.api.payments.chain().report().is_some();
     let (mut payments, mut searched) = (Vec::new(), 0);
     while payments.len() < size && searched < SEARCHED && began.elapsed() < PAGE_TIME {
         let limit = size.max(200);

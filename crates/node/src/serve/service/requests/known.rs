@@ -1,12 +1,11 @@
 //! Collects the payments that a review compares with each other.
 
 use quorate_engine::Engine;
-use quorate_protocol::evm::Call;
+use quorate_protocol::payment::{Action, Transfer};
 use quorate_protocol::wire::{BallotState, RequestAct};
 use quorate_protocol::{Rules, TxId, Value};
 
 use super::facts::Viewer;
-use crate::shared::book::Transfer;
 use crate::shared::human::utc;
 use crate::shared::status::ApiError;
 
@@ -36,8 +35,8 @@ impl Stage {
 pub(super) struct Known {
     pub(super) tx_id: TxId,
     pub(super) value: Value,
-    /// The value as a call, in a cluster that decides calls.
-    pub(super) call: Option<Call>,
+    /// What the value does, in a cluster that decides payments.
+    pub(super) call: Option<Action>,
     pub(super) stage: Stage,
     /// Whether its money is spoken for, as far as this trustee is concerned.
     pub(super) is_committed: bool,
@@ -45,8 +44,7 @@ pub(super) struct Known {
 
 impl Known {
     pub(super) fn new(rules: &Rules, tx_id: TxId, value: Value, stage: Stage) -> Self {
-        let safe = rules.safe().filter(|it| it.template.is_none());
-        let call = safe.and_then(|it| it.call(&value).ok());
+        let call = rules.payment(&value);
         Self {
             tx_id,
             value,
@@ -57,7 +55,7 @@ impl Known {
     }
 
     pub(super) fn transfer(&self) -> Option<Transfer> {
-        Transfer::of(self.call.as_ref()?)
+        self.call.as_ref()?.transfer()
     }
 
     /// The id of its payment marker. Of the payments that share a marker, at most one is made.

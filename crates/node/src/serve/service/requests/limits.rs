@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use quorate_engine::Engine;
-use quorate_engine::policy::{Action, Asset, Limit, Usage};
+use quorate_engine::policy::{Asset, Limit, Usage};
 use quorate_invoice::amount;
 use quorate_invoice::warning::warning;
 use quorate_protocol::TxId;
@@ -21,9 +21,8 @@ use crate::shared::status::ApiError;
 
 /// The symbol and the decimals of a limit's asset.
 pub(super) fn unit_of(limit: &Limit, book: &Book) -> (String, u32) {
-    let asset = match limit.scope.asset {
-        Some(Asset::Ether) => Some(book.asset_of(None)),
-        Some(Asset::Token(token)) => Some(book.asset_of(Some(token))),
+    let asset = match &limit.scope.asset {
+        Some(Asset::Money(token)) => Some(book.asset_of(token)),
         Some(Asset::Number) | None => None,
     };
     asset.map(|it| (it.symbol, it.decimals)).unwrap_or_default()
@@ -77,7 +76,7 @@ pub(super) async fn waits(
     let Some(usages) = viewer.api.look(look).await?.filter(|it| !it.is_empty()) else {
         return Ok(warnings);
     };
-    let action = |it: &Known| Action::of(&viewer.rules, &it.tx_id, &it.value);
+    let action = |it: &Known| viewer.rules.action(&it.tx_id, &it.value);
     let pending = pending
         .iter()
         .filter(|it| it.is_committed || matches!(it.stage, Stage::Paid(_)));

@@ -22,7 +22,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use quorate_grpc::v1::request_service_server::RequestService;
 use quorate_invoice::{amount, id};
-use quorate_protocol::evm::ChainAddress;
+use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{
     self, AnswerRequestsRequest, AnswerRequestsResponse, ApproveUnlessDeclinedRequest,
     ApproveUnlessDeclinedResponse, CreateRequestsRequest, CreateRequestsResponse,
@@ -65,7 +65,7 @@ impl Api {
         })
     }
 
-    async fn balance(&self, token: Option<ChainAddress>) -> Result<u128, String> {
+    async fn balance(&self, token: Token) -> Result<u128, String> {
         match tokio::time::timeout(BALANCE, self.payments.chain().balance(token)).await {
             Ok(balance) => balance.map_err(|error| error.to_string()),
             Err(_) => Err(format!(
@@ -139,12 +139,12 @@ impl RequestService for Api {
         request: Request<GetAddressBookRequest>,
     ) -> Result<Response<GetAddressBookResponse>, Status> {
         let (book, with_balances) = (self.address_book()?, request.get_ref().balances);
-        let pays = self.rules.get().settlement().shares_markers();
+        let pays = self.rules.get().settlement().payments().is_some();
         let assets: Vec<_> = book.assets().filter(|_| pays).collect();
         let assets = stream::iter(assets).map(|asset| async move {
             let balance = match with_balances {
                 true => self
-                    .balance(asset.token)
+                    .balance(asset.token.clone())
                     .await
                     .map(|it| amount::write(it, asset.decimals)),
                 false => Ok(String::new()),

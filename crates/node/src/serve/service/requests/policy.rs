@@ -57,10 +57,7 @@ impl PolicyService for Api {
         &self,
         _: Request<GetPolicyRequest>,
     ) -> Result<Response<GetPolicyResponse>, Status> {
-        let (book, now_ms) = (
-            self.book.current().unwrap_or_default(),
-            self.clock.wall_ms(),
-        );
+        let (book, now_ms) = (self.book.current_or_empty(), self.clock.wall_ms());
         let mut view = self.oversight.view();
         let look = move |engine: &Engine| {
             view.set_mode(match engine.policy() {

@@ -20,7 +20,6 @@ use super::known::{self, Known, Stage};
 use super::totals::{large_share, totals};
 use super::{AT_ONCE, check_count, duplicates, limits};
 use crate::serve::service::Api;
-use crate::shared::book::does_the_same;
 use crate::shared::clock::wall_ms;
 use crate::shared::human::utc;
 use crate::shared::status::ApiError;
@@ -95,8 +94,12 @@ pub(super) fn standing(engine: &Engine, item: &Item) -> Standing {
             .map(|it| Facts::of_ballot(engine, &it))
             .filter(Facts::is_decided);
         ballots.find(|it| {
-            it.value()
-                .is_some_and(|value| does_the_same(tx_id, &value, &item.value))
+            it.value().is_some_and(|value| {
+                state
+                    .rules()
+                    .settlement()
+                    .does_the_same(tx_id, &value, &item.value)
+            })
         })
     };
     let said = RequestBody::new(
@@ -238,11 +241,9 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
     {
         let review = &mut response.reviews[at];
         let payment = review.payment.get_or_insert_default();
-        payment.signals.extend(
-            item.call
-                .as_ref()
-                .and_then(|it| large_share(&viewer, it, &response.totals)),
-        );
+        payment
+            .signals
+            .extend(large_share(&viewer, item, &response.totals));
         payment.warnings.extend(
             duplicates
                 .warnings
@@ -291,9 +292,10 @@ async fn simulate(viewer: &Viewer<'_>, unpaid: &[Known]) -> Vec<Option<Warning>>
         SIMULATING
     };
     let until = tokio::time::Instant::now() + time;
+    let chain = viewer.rules.settlement();
     let calls = unpaid
         .iter()
-        .map(|it| viewer.rules.safe()?.call(&it.value).ok());
+        .map(|it| chain.words(&it.value).map(|_| it.value.clone()));
     let doubts = stream::iter(calls.collect::<Vec<_>>()).map(|call| async move {
         let call = call?;
         let simulated = match tokio::time::Instant::now() < until {

@@ -222,7 +222,9 @@ impl<'a> Call<'a> {
         check_distinct("requests", names.iter().map(|(tx_id, _)| tx_id))?;
         // A broken address book must not keep a trustee from taking an approval back.
         let mut viewer = match Viewer::new(self.api) {
-            Err(_) if act != RequestAct::Approve => Viewer::with(self.api, Arc::default()),
+            Err(_) if act != RequestAct::Approve => {
+                Viewer::with(self.api, self.api.book.current_or_empty())
+            }
             viewer => viewer?,
         };
         // This approval must not complete that of a certificate which was revoked a moment ago.

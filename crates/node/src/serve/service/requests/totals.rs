@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, stream};
 use quorate_invoice::amount;
 use quorate_invoice::warning::warning;
-use quorate_protocol::evm::{Call, ChainAddress};
+use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{Total, Warning};
 
 use super::AT_ONCE;
 use super::facts::Viewer;
 use super::known::Known;
-use crate::shared::book::Transfer;
 use crate::shared::status::ApiError;
 
 /// The sums of one asset, in its smallest unit.
@@ -31,16 +30,16 @@ pub(super) async fn totals(
     let (mut committed, mut reserved) = (BTreeMap::new(), BTreeMap::new());
     for it in pending.iter().filter(|it| it.is_committed) {
         if let Some(transfer) = it.transfer() {
-            let sum: &mut u128 = committed.entry(transfer.token).or_default();
+            let sum: &mut u128 = committed.entry(transfer.token.clone()).or_default();
             *sum = sum.saturating_add(transfer.units);
             reserved.insert(&it.tx_id, transfer);
         }
     }
-    let mut sums: BTreeMap<Option<ChainAddress>, Sum> = BTreeMap::new();
+    let mut sums: BTreeMap<Token, Sum> = BTreeMap::new();
     for total in earlier.iter().take(super::MOST_ITEMS) {
-        let token = total.token.parse().ok();
+        let token = viewer.book.format.address(&total.token).ok();
         let read = |text: &str| {
-            let units = amount::read(text, "", viewer.book.asset_of(token).decimals);
+            let units = amount::read(text, "", viewer.book.asset_of(&token).decimals);
             units.map_err(|detail| ApiError::Invalid {
                 field: "earlier",
                 detail,
@@ -61,7 +60,7 @@ pub(super) async fn totals(
         let Some(transfer) = it.transfer() else {
             continue;
         };
-        let sum = sums.entry(transfer.token).or_insert_with(|| Sum {
+        let sum = sums.entry(transfer.token.clone()).or_insert_with(|| Sum {
             committed: committed.get(&transfer.token).copied().unwrap_or(0),
             ..Sum::default()
         });
@@ -74,12 +73,12 @@ pub(super) async fn totals(
             sum.committed = sum.committed.saturating_sub(transfer.units);
         }
     }
-    let tokens: Vec<_> = sums.keys().copied().collect();
+    let tokens: Vec<_> = sums.keys().cloned().collect();
     let balances = stream::iter(tokens).map(|token| viewer.api.balance(token));
     let balances: Vec<_> = balances.buffered(AT_ONCE).collect().await;
     let (mut totals, mut warnings) = (Vec::new(), Vec::new());
     for ((token, sum), balance) in sums.into_iter().zip(balances) {
-        let asset = viewer.book.asset_of(token);
+        let asset = viewer.book.asset_of(&token);
         let (symbol, write) = (&asset.symbol, |units| amount::write(units, asset.decimals));
         match &balance {
             Ok(balance) if *balance >= sum.units.saturating_add(sum.committed) => {}
@@ -111,9 +110,9 @@ pub(super) async fn totals(
 }
 
 /// The signal for a payment of a quarter of the balance or more.
-pub(super) fn large_share(viewer: &Viewer<'_>, call: &Call, totals: &[Total]) -> Option<Warning> {
-    let transfer = Transfer::of(call)?;
-    let asset = viewer.book.asset_of(transfer.token);
+pub(super) fn large_share(viewer: &Viewer<'_>, item: &Known, totals: &[Total]) -> Option<Warning> {
+    let transfer = item.transfer()?;
+    let asset = viewer.book.asset_of(&transfer.token);
     let total = totals.iter().find(|total| total.asset == asset.symbol)?;
     let balance = amount::read(&total.balance, "", asset.decimals).ok()?;
     let percent = transfer

@@ -10,6 +10,7 @@ import dev.quorate.v1.ChainKind;
 import dev.quorate.v1.ChainTarget;
 import dev.quorate.v1.Choice;
 import dev.quorate.v1.DissentPolicy;
+import dev.quorate.v1.LedgerAsset;
 import dev.quorate.v1.MemberRecord;
 import dev.quorate.v1.Payload;
 import dev.quorate.v1.PayloadEncoding;
@@ -107,7 +108,20 @@ final class Rules {
     within("clock_skew_ms", document.getClockSkewMs(), 100, 300_000);
   }
 
+  private void checkAssets() {
+    int most = chain.getKind() == ChainKind.CHAIN_KIND_LEDGER ? 16 : 0;
+    within("the number of assets", chain.getLedgerAssetsCount(), 0, most);
+    Set<String> symbols = new HashSet<>();
+    for (LedgerAsset asset : chain.getLedgerAssetsList()) {
+      require(symbols.add(asset.getSymbol()), "an asset is named twice");
+      require(asset.getSymbol().matches("[A-Z]{1,8}"), "an asset's symbol is not valid");
+      require(asset.getBalance().matches("0|[1-9][0-9]{0,35}"), "a balance is not valid");
+      within("decimals", asset.getDecimals(), 0, 18);
+    }
+  }
+
   private @Nullable Safe readChain() {
+    checkAssets();
     if (chain.getKind() == ChainKind.CHAIN_KIND_ETHEREUM) {
       return new Safe(chain, members.values());
     }

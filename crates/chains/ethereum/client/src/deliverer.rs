@@ -1,0 +1,467 @@
+//! Gets approved payments onto the chain. [`queue`] decides what is sent when, and this module
+//! carries that out, one wallet transaction at a time. It sends nothing that did not succeed
+//! in a simulation. It stores nothing: after a restart, the chain shows what was under way.
+
+mod books;
+mod queue;
+pub(super) mod terms;
+
+use std::time::{Duration, Instant};
+
+use quorate_engine::Delivery;
+use quorate_ethereum_rules::contracts::COURIER;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use self::books::Books;
+use self::queue::{Next, Queue, Refused, UnderWay};
+use self::terms::{Terms, low};
+use super::Head;
+use super::blocks::trouble;
+use super::courier::Bundle;
+use super::encoding::quantity;
+use super::fees::{Fees, words};
+use super::follower::pace::QUICK;
+use super::gas::{self, GasError, Simulator};
+use super::refusal::Refusal;
+use super::rpc::RpcError;
+use super::wallet::{Call, Standing};
+use quorate_chain::{Trouble, TroubleKind, Wallet};
+
+/// Steps between two looks at a wallet that has nothing to do.
+const IDLE: u64 = 25;
+
+/// A head that is older than this is not acted on. An approval wakes the follower, so a new
+/// head comes soon.
+const FRESH: Duration = QUICK.1.saturating_add(Duration::from_secs(2));
+
+/// About how many bytes the transaction of one payment has, for the forecast of L1 fees.
+const PAYMENT_LEN: usize = 1_200;
+
+/// Delivers until it is dropped.
+pub(super) struct Deliverer {
+    approvals: mpsc::UnboundedSender<Delivery>,
+    status: watch::Receiver<Status>,
+    /// The task ends when this is dropped.
+    _task: JoinSet<()>,
+}
+
+#[derive(Default)]
+struct Status {
+    /// The head at which it was so.
+    #[cfg_attr(not(test), expect(dead_code, reason = "tests wait for it"))]
+    head: Option<Head>,
+    wallet: Option<Wallet>,
+    troubles: Vec<Trouble>,
+}
+
+impl Deliverer {
+    /// Delivers from now on. While there is no head, nothing is sent.
+    pub(super) fn spawn(terms: Terms, mut heads: watch::Receiver<Option<Head>>) -> Self {
+        let (approvals, mut inbox) = mpsc::unbounded_channel();
+        let (says, status) = watch::channel(Status::default());
+        let mut worker = Worker {
+            queue: Queue::new(terms.place),
+            terms,
+            books: Books::default(),
+            looked: None,
+            is_done: false,
+            short: None,
+            most_payments: usize::MAX,
+            prices: None,
+            held: None,
+            wallet: None,
+            says,
+        };
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let mut shown = Instant::now();
+            loop {
+                tokio::select! {
+                    biased;
+                    changed = heads.changed() => match changed {
+                        Ok(()) => shown = Instant::now(),
+                        Err(_) => return,
+                    },
+                    approval = inbox.recv() => match approval {
+                        Some(approval) => worker.queue.take(approval),
+                        None => return,
+                    },
+                }
+                while let Ok(approval) = inbox.try_recv() {
+                    worker.queue.take(approval);
+                }
+                let head = *heads.borrow_and_update();
+                if let Some(head) = head.filter(|_| shown.elapsed() < FRESH) {
+                    worker.turn(&head).await;
+                }
+            }
+        });
+        Self {
+            approvals,
+            status,
+            _task: task,
+        }
+    }
+
+    /// Delivers an approval, and sees to it that it arrives. The latest one for a nonce
+    /// counts, and the same one again is harmless.
+    pub(super) fn deliver(&self, approval: Delivery) {
+        // The task only ends with this value.
+        let _ = self.approvals.send(approval);
+    }
+
+    /// The wallet, once it has been read.
+    pub(super) fn wallet(&self) -> Option<Wallet> {
+        self.status.borrow().wallet.clone()
+    }
+
+    /// What an operator should see to.
+    pub(super) fn troubles(&self) -> Vec<Trouble> {
+        self.status.borrow().troubles.clone()
+    }
+}
+
+/// The advice for a blocked nonce that `give-up` cannot free.
+const REPAIR: &str = "If the chain has undone final blocks, run `quorate chain repair` instead";
+
+/// A transaction that succeeded in a simulation.
+struct Offer {
+    bundle: Bundle,
+    /// The gas that each approval gets beside its floor.
+    extra: u64,
+    gas: u64,
+    fees: Fees,
+}
+
+struct Worker {
+    terms: Terms,
+    queue: Queue,
+    books: Books,
+    /// The head at which the wallet was last read.
+    looked: Option<Head>,
+    /// Nothing more can be done at that head.
+    is_done: bool,
+    /// How many payments the last transaction had, and how many its gas was enough for.
+    short: Option<(u64, u64)>,
+    /// The most payments in one bundle. A refusal halves it, because size may be the cause.
+    most_payments: usize,
+    /// The gas of a plain payment and its L1 fee, as last measured.
+    prices: Option<(u64, u128)>,
+    /// What keeps the next payment from going, and since which step.
+    held: Option<(Trouble, u64)>,
+    wallet: Option<Wallet>,
+    says: watch::Sender<Status>,
+}
+
+impl Worker {
+    async fn turn(&mut self, head: &Head) {
+        self.queue.see(head);
+        let is_new = self.looked != Some(*head);
+        let idle = self.looked.map(|seen| head.step.abs_diff(seen.step));
+        let wants = self.queue.is_busy(head)
+            || self.books.has_doubts()
+            || idle.is_none_or(|steps| steps >= IDLE);
+        if wants && (is_new || !self.is_done) {
+            let held = match self.look(head).await {
+                Ok(held) => {
+                    self.looked = Some(*head);
+                    self.is_done = self.waits(head) || self.queue.under_way().is_some();
+                    held
+                }
+                Err(error) => Some(refused(format!(
+                    "payments wait, because this node cannot read its gas wallet or the fees: \
+                     {error}. If this lasts, add or switch to another endpoint"
+                ))),
+            };
+            let since = self.held.as_ref().map(|(_, since)| *since);
+            self.held = held.map(|trouble| (trouble, since.unwrap_or(head.step)));
+        }
+        self.report(head);
+    }
+
+    /// Whether anything could go.
+    fn waits(&self, head: &Head) -> bool {
+        self.queue.free(head).next().is_some()
+    }
+
+    fn simulator(&self, head: &Head) -> Simulator<'_> {
+        Simulator {
+            endpoints: &self.terms.wallet.endpoints,
+            network: head.network,
+            safe: &self.terms.safe,
+            from: self.terms.wallet.address(),
+            overrides: None,
+        }
+    }
+
+    /// Reads the wallet and does what there is to do. Returns what keeps payments from going.
+    async fn look(&mut self, head: &Head) -> Result<Option<Trouble>, RpcError> {
+        let wallet = self.terms.wallet.standing(&quantity(head.number)).await?;
+        let done = self.queue.settle(head, wallet.nonce);
+        if let Some(done) = &done {
+            let (from, until) = done.carries;
+            let gone = head.nonce.clamp(from, until) - from;
+            self.short = (gone < until - from).then_some((until - from, gone));
+            tracing::info!(
+                nonce = done.nonce,
+                from,
+                until,
+                gone,
+                "chain.bundle_included"
+            );
+        }
+        self.books
+            .enter(&self.terms.wallet, head, wallet.nonce, done)
+            .await;
+        let account = &self.terms.safe.account;
+        if self.books.settle(&self.terms.wallet, head, account).await {
+            self.queue.moved_nothing(head);
+        }
+        let is_lost = match self.queue.late(head) {
+            Some(sent) => self.terms.wallet.is_lost(&sent.signed.hash).await,
+            None => false,
+        };
+        if self.prices.is_none() && wallet.balance > 0 {
+            // Only the forecast depends on these. A delivery measures them again.
+            let plain = self.simulator(head).plain().await.unwrap_or(0);
+            let l1_fee = self.terms.wallet.l1_fee(PAYMENT_LEN).await.unwrap_or(0);
+            self.prices = Some((plain, l1_fee));
+        }
+        self.wallet = Some(
+            self.terms
+                .describe(&wallet, self.prices.unwrap_or_default()),
+        );
+        Ok(
+            match self.queue.next(head, &wallet, self.terms.ceiling, is_lost) {
+                Next::Wait => None,
+                Next::Forget => {
+                    *self.queue.under_way() = None;
+                    None
+                }
+                Next::TooDear => Some(self.terms.too_dear(&wallet)),
+                Next::Stuck(fees) => Some(trouble(
+                    TroubleKind::FeeTooHigh,
+                    format!(
+                        "payments wait: their transaction offers {} for a unit of gas and is in no \
+                     block, and chain.max_fee_gwei leaves no room to offer more. Raise it, or wait",
+                        words(fees.max)
+                    ),
+                )),
+                Next::Repeat => {
+                    self.repeat(head).await;
+                    None
+                }
+                Next::Send(fees) => self.send(head, &wallet, fees).await.err(),
+            },
+        )
+    }
+
+    async fn repeat(&mut self, head: &Head) {
+        let Some(sent) = self.queue.under_way() else {
+            return;
+        };
+        let answer = self.terms.wallet.send(&sent.signed.raw).await;
+        tracing::info!(nonce = sent.nonce, ?answer, "chain.bundle_repeated");
+        sent.is_repeated = true;
+        sent.since = head.step;
+        sent.refused = answer.err().map(|error| Refused::after(None, &error));
+    }
+
+    /// Sends a bundle. An error is what keeps it from going.
+    async fn send(&mut self, head: &Head, wallet: &Standing, fees: Fees) -> Result<(), Trouble> {
+        let Offer {
+            bundle,
+            extra,
+            gas,
+            fees,
+        } = self.prepare(head, wallet, fees).await?;
+        let call = Call {
+            to: COURIER.address,
+            data: bundle.data(),
+        };
+        let signed = self.terms.wallet.sign(wallet.nonce, fees, gas, call).await;
+        let signed = signed.map_err(|why| {
+            blocked(format!(
+                "payments wait, because the wallet cannot sign: {why}"
+            ))
+        })?;
+        let (from, until) = (head.nonce, head.nonce + bundle.len() as u64);
+        let answer = self.terms.wallet.send(&signed.raw).await;
+        let (nonce, hash) = (wallet.nonce, hex::encode(signed.hash));
+        match &answer {
+            Ok(()) => {
+                tracing::info!(nonce, from, until, gas, ?fees, hash, "chain.bundle_sent");
+                self.most_payments = self.most_payments.saturating_mul(2);
+            }
+            // It may have been taken all the same. The next blocks show that.
+            Err(error) => {
+                tracing::warn!(nonce, from, until, gas, ?fees, hash, %error, "chain.bundle_refused");
+                let may_be_size = !matches!(
+                    Refusal::of(error),
+                    Refusal::Unanswered | Refusal::Underpriced
+                );
+                if may_be_size && bundle.len() > 1 {
+                    self.most_payments = bundle.len() / 2;
+                }
+            }
+        }
+        let sent = UnderWay::new(nonce, (from, until), (fees, extra), signed, head.step);
+        self.queue.sent(sent, answer.err().as_ref());
+        Ok(())
+    }
+
+    /// As many approvals as one transaction can carry and the wallet can pay for. An error is
+    /// what keeps the first one from going.
+    async fn prepare(
+        &mut self,
+        head: &Head,
+        wallet: &Standing,
+        fees: Fees,
+    ) -> Result<Offer, Trouble> {
+        let Some(first) = self.queue.free(head).next() else {
+            return Err(blocked("no approval is ready".into()));
+        };
+        let nonce = first.nonce;
+        let failed = |error: GasError| match error {
+            GasError::Endpoint(_) => refused(format!(
+                "the payment with nonce {nonce} and all behind it wait, because {error}. If this \
+                 lasts, add or switch to another endpoint"
+            )),
+            GasError::Refused(_) | GasError::TooLarge { .. } => blocked(format!(
+                "what was approved for the account's nonce {nonce} is not sent, and all payments \
+                 behind it wait, because {error}. To cancel it, {} operators run `quorate give-up`. \
+                 {REPAIR}",
+                self.terms.threshold()
+            )),
+        };
+        let terms = &self.terms;
+        if wallet.balance == 0 {
+            return Err(terms.too_poor(wallet, fees.cost(gas::least_for(first.gas))));
+        }
+        let chain = self.simulator(head);
+        let shares = chain.shares(first).await.map_err(failed)?;
+        let bundle = |extra| {
+            let approvals = self.queue.bundle(head).take(self.most_payments);
+            Bundle::new(&terms.safe.account, approvals, extra, head.network.max_len)
+        };
+        // The simulation was wrong last time, so each further attempt gets much more gas.
+        let futile = self.queue.futile(head);
+        let extra = futile.map_or(shares.extra, |futile| {
+            shares
+                .extra
+                .max(futile.extra.saturating_mul(4))
+                .min(shares.room)
+        });
+        if let Some(futile) = futile.filter(|futile| extra <= futile.extra) {
+            return Err(blocked(format!(
+                "{} transactions of this node did not move the account's nonce {nonce}, although \
+                 they succeeded in the endpoint's simulation and the last one had all the gas that \
+                 is possible. This node sends no more for that nonce, and other nodes may still \
+                 deliver it. Switch to another endpoint and restart this node",
+                futile.times
+            )));
+        }
+        let whole = bundle(extra);
+        let l1_fee = terms.wallet.l1_fee(whole.data().len()).await;
+        let l1_fee = l1_fee.map_err(|error| failed(error.into()))?;
+        let least = whole.first(1).least_gas();
+        let fees = fees.within_cap(least, wallet.price());
+        let needs = fees.cost(least).saturating_add(l1_fee);
+        if wallet.balance < needs {
+            return Err(terms.too_poor(wallet, needs));
+        }
+        let affordable = fees.gas_for(wallet.balance - l1_fee);
+        let most = affordable
+            .min(fees.most_gas().max(least))
+            .min(head.network.max_gas);
+        let fitted = chain.fit(&whole, most).await;
+        let (bundle, gas) =
+            fitted.map_err(|error| match most == affordable && error.is_verdict() {
+                true => terms.too_poor(wallet, fees.cost(most.saturating_add(extra))),
+                false => failed(error.into()),
+            })?;
+        self.prices = Some((
+            shares.plain,
+            self.prices.map_or(l1_fee, |(_, l1_fee)| l1_fee),
+        ));
+        // The last estimate was too low, so this one is not trusted.
+        let gas = if self.short.is_some() { most } else { gas };
+        Ok(Offer {
+            bundle,
+            extra,
+            gas,
+            fees,
+        })
+    }
+
+    /// Publishes what an operator should see to.
+    fn report(&self, head: &Head) {
+        let mut troubles = Vec::new();
+        // What passes by itself within one step is not worth telling.
+        let waits = self.waits(head);
+        let is_told = |held: &&(Trouble, u64)| waits && held.1 < head.step;
+        let held = self.held.as_ref().filter(is_told);
+        troubles.extend(held.map(|(trouble, _)| trouble.clone()));
+        if let Some(Refused { kind, words, times }) =
+            self.queue.refused().filter(|it| waits && it.times > 1)
+        {
+            troubles.push(refused(format!(
+                "the endpoint has not taken this node's last {times} transactions: {words}. The \
+                 node keeps trying, and other nodes deliver in their turn. {}",
+                kind.advice()
+            )));
+        }
+        if let Some((nonce, since)) = self.queue.gap()
+            && head.step.saturating_sub(since) >= queue::PATIENCE
+        {
+            let t = self.terms.threshold();
+            troubles.push(blocked(format!(
+                "{} approved payments wait for the payment with nonce {nonce}, which {t} trustees \
+                 have not approved yet. They continue when {t} of the trustees' nodes run, or \
+                 when {t} operators cancel that payment with `quorate give-up`. {REPAIR}",
+                self.queue.waiting(head)
+            )));
+        }
+        if let Some(futile) = self.queue.futile(head).filter(|_| held.is_none()) {
+            troubles.push(blocked(format!(
+                "this node's last transaction did not move the account's nonce {}, although it \
+                 succeeded in the endpoint's simulation. The node tries again in {} blocks or \
+                 more, with more gas. If this recurs, switch to another endpoint",
+                head.nonce,
+                futile.until.saturating_sub(head.step)
+            )));
+        } else if let Some((all, gone @ 1..)) = self.short.filter(|_| waits) {
+            troubles.push(blocked(format!(
+                "the endpoint's estimate was too low, so the last transaction had gas for only \
+                 {gone} of its {all} payments. The next transaction gets more gas"
+            )));
+        }
+        let is_empty = held.is_some_and(|(trouble, _)| trouble.kind == TroubleKind::WalletLow);
+        troubles.extend(self.wallet.as_ref().filter(|_| !is_empty).and_then(low));
+        if let Some(nonce) = self.books.unexpected(head) {
+            let detail = format!(
+                "something else sends from the wallet {}: this node did not send the transaction \
+                 with nonce {nonce}. Give each node its own wallet",
+                self.terms.wallet.address()
+            );
+            troubles.push(trouble(TroubleKind::WalletShared, detail));
+        }
+        self.says.send_replace(Status {
+            head: Some(*head),
+            wallet: self.wallet.clone(),
+            troubles,
+        });
+    }
+}
+
+fn blocked(detail: String) -> Trouble {
+    trouble(TroubleKind::NonceBlocked, detail)
+}
+
+fn refused(detail: String) -> Trouble {
+    trouble(TroubleKind::Refused, detail)
+}
+
+#[cfg(test)]
+mod tests;

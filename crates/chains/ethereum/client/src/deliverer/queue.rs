@@ -1,0 +1,395 @@
+//! Decides what a node sends and when. For each new head, call [`Queue::see`] and then
+//! [`Queue::next`]. Waits are counted in steps, which take at least a block and two seconds.
+//!
+//! | under way, at the wallet's nonce n | the wallet's next nonce | then |
+//! |-|-|-|
+//! | nothing | | send what can go, if it is this node's turn |
+//! | a transaction | above n | it is in a block; as with nothing |
+//! | the same, and the account's nonce has not moved | above n | wait twice as long as the last time, and send with more gas |
+//! | a transaction | below n | a reorganisation undid what was before it; as with nothing |
+//! | a transaction | n, for fewer than 2 steps | wait |
+//! | one that was refused | n, after 1 step | send another; its fee is only higher if the fee was the cause |
+//! | one that no endpoint has, and that could still go | n, for longer | send the same bytes, once |
+//! | a transaction | n, for longer | send another for a higher fee, with what has come since |
+//! | one with a payment that was given up | n | the same, at once |
+//!
+//! What can go are the approvals from the account's next nonce on, without a gap. The node
+//! whose wallet moved that nonce last sends at once. The others send when the first approval
+//! has waited for 5, 10, 15 … steps, by their places among the members.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::Delivery;
+use quorate_ethereum_rules::Word;
+
+use crate::Head;
+use crate::fees::Fees;
+use crate::refusal::Refusal;
+use crate::rpc::RpcError;
+use crate::wallet::{Signed, Standing};
+
+/// Steps that each node leaves to those before it.
+pub(super) const PATIENCE: u64 = 5;
+
+/// Steps after which a transaction that is in no block pays more.
+const LATE: u64 = 2;
+
+/// Plain payments in one bundle: those behind them could not have gone yet.
+const AT_ONCE: usize = 260;
+
+/// The approvals in hand, and the one transaction that carries some of them.
+pub(super) struct Queue {
+    /// This node's place among the members, from 0.
+    place: u64,
+    approvals: BTreeMap<u64, Waiting>,
+    under_way: Option<UnderWay>,
+    /// The account's next nonce at the head before.
+    nonce: Option<u64>,
+    /// This node's wallet moved it there.
+    was_last: bool,
+    /// What is missing, and since which step others wait for it.
+    gap: Option<(u64, u64)>,
+    futile: Option<Futile>,
+}
+
+/// Transactions of this node that were executed and did not move the account's nonce.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Futile {
+    /// The account's nonce.
+    nonce: u64,
+    pub(super) times: u32,
+    /// The extra gas of the last one.
+    pub(super) extra: u64,
+    /// The step before which nothing is sent.
+    pub(super) until: u64,
+}
+
+/// Transactions in a row that no endpoint took.
+#[derive(Clone, Debug)]
+pub(super) struct Refused {
+    pub(super) kind: Refusal,
+    /// What the endpoint said last.
+    pub(super) words: String,
+    pub(super) times: u32,
+}
+
+impl Refused {
+    pub(super) fn after(before: Option<&Self>, error: &RpcError) -> Self {
+        Self {
+            kind: Refusal::of(error),
+            words: error.to_string(),
+            times: before.map_or(0, |before| before.times).saturating_add(1),
+        }
+    }
+}
+
+/// How many hashes of replaced or refused transactions are remembered for one nonce.
+const HASHES: usize = 64;
+
+struct Waiting {
+    delivery: Delivery,
+    /// The first step at which nothing stood in its way.
+    free_since: Option<u64>,
+}
+
+/// A wallet transaction that may be in the next block.
+#[derive(Clone, Debug)]
+pub(super) struct UnderWay {
+    /// The wallet's nonce.
+    pub(super) nonce: u64,
+    /// The account's nonces of the first approval in it, and behind the last.
+    pub(super) carries: (u64, u64),
+    pub(super) fees: Fees,
+    /// The gas that each approval gets beside its floor.
+    extra: u64,
+    /// The fees of the last transaction with this nonce that an endpoint took.
+    taken: Option<Fees>,
+    pub(super) signed: Signed,
+    /// What was sent at this nonce before.
+    pub(super) before: Vec<Word>,
+    /// The step at which it was sent.
+    pub(super) since: u64,
+    pub(super) refused: Option<Refused>,
+    /// It was sent twice.
+    pub(super) is_repeated: bool,
+    /// Something else is to go at a nonce that it carries.
+    pub(super) is_outdated: bool,
+}
+
+impl UnderWay {
+    pub(super) fn new(
+        nonce: u64,
+        carries: (u64, u64),
+        (fees, extra): (Fees, u64),
+        signed: Signed,
+        step: u64,
+    ) -> Self {
+        Self {
+            nonce,
+            carries,
+            fees,
+            extra,
+            taken: Some(fees),
+            signed,
+            before: Vec::new(),
+            since: step,
+            refused: None,
+            is_repeated: false,
+            is_outdated: false,
+        }
+    }
+
+    /// Any of them may be in a block.
+    pub(super) fn hashes(&self) -> Vec<Word> {
+        let mut all = self.before.clone();
+        all.push(self.signed.hash);
+        all
+    }
+}
+
+/// What to do now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// Nothing before the next head.
+    Wait,
+    /// Send the same bytes once more.
+    Repeat,
+    /// Send a bundle of what can go, for this much.
+    Send(Fees),
+    /// Something could go, and the ceiling does not allow what it costs.
+    TooDear,
+    /// A transaction with these fees waits, and the ceiling allows no replacement.
+    Stuck(Fees),
+    /// What is under way is lost, and nothing is left of it to deliver.
+    Forget,
+}
+
+impl Queue {
+    pub(super) fn new(place: u64) -> Self {
+        Self {
+            place,
+            approvals: BTreeMap::new(),
+            under_way: None,
+            nonce: None,
+            was_last: false,
+            gap: None,
+            futile: None,
+        }
+    }
+
+    /// Takes an approval; the latest for a nonce counts.
+    pub(super) fn take(&mut self, delivery: Delivery) {
+        let before = self.approvals.get(&delivery.nonce);
+        let free_since = before.and_then(|before| before.free_since);
+        if before.is_some_and(|before| before.delivery.call != delivery.call) {
+            self.futile.take_if(|futile| futile.nonce == delivery.nonce);
+            if let Some(sent) = &mut self.under_way {
+                sent.is_outdated |= (sent.carries.0..sent.carries.1).contains(&delivery.nonce);
+            }
+        }
+        let waiting = Waiting {
+            delivery,
+            free_since,
+        };
+        self.approvals.insert(waiting.delivery.nonce, waiting);
+    }
+
+    /// Looks at a head. Forgets what is final; what a reorganisation undid can go again.
+    pub(super) fn see(&mut self, head: &Head) {
+        self.approvals = self.approvals.split_off(&head.final_nonce);
+        if self.nonce.is_some_and(|before| before < head.nonce) {
+            self.was_last = false;
+        }
+        self.nonce = Some(head.nonce);
+        for (_, done) in self.approvals.range_mut(..head.nonce) {
+            done.free_since = None;
+        }
+        let at_once = self.approvals.range_mut(head.nonce..).take(AT_ONCE);
+        let at_once = at_once.zip(head.nonce..);
+        for ((_, waiting), _) in at_once.take_while(|((nonce, _), next)| *nonce == next) {
+            waiting.free_since.get_or_insert(head.step);
+        }
+        let behind = self.approvals.range(head.nonce..).next_back();
+        let missing = (head.nonce..).find(|nonce| !self.approvals.contains_key(nonce));
+        self.gap = match (behind, missing) {
+            (Some((last, _)), Some(missing)) if *last > missing => {
+                let since = self.gap.filter(|(nonce, _)| *nonce == missing);
+                Some(since.unwrap_or((missing, head.step)))
+            }
+            _ => None,
+        };
+    }
+
+    /// The transaction under way, if the wallet's next nonce shows that it is in a block.
+    /// Whose wallet moved the account's nonce last is guessed by that, until
+    /// [`Queue::moved_nothing`].
+    pub(super) fn settle(&mut self, head: &Head, wallet_nonce: u64) -> Option<UnderWay> {
+        let done = self.under_way.take_if(|sent| sent.nonce != wallet_nonce)?;
+        let (from, until) = done.carries;
+        let is_in_a_block = done.nonce < wallet_nonce;
+        if is_in_a_block && from < head.nonce && head.nonce <= until {
+            self.was_last = true;
+        }
+        if is_in_a_block && head.nonce == from {
+            let times = self.futile(head).map_or(0, |futile| futile.times) + 1;
+            self.futile = Some(Futile {
+                nonce: from,
+                times,
+                extra: done.extra,
+                until: head.step + (PATIENCE << (times - 1).min(16)),
+            });
+        }
+        is_in_a_block.then_some(done)
+    }
+
+    /// Records a transaction that was sent, and the error if no endpoint took it.
+    pub(super) fn sent(&mut self, mut sent: UnderWay, error: Option<&RpcError>) {
+        let before = self.under_way.take();
+        if let Some(error) = error {
+            let refused = before.as_ref().and_then(|before| before.refused.as_ref());
+            sent.refused = Some(Refused::after(refused, error));
+            sent.taken = before.as_ref().and_then(|before| before.taken);
+        }
+        sent.before = before.map(|before| before.hashes()).unwrap_or_default();
+        sent.before.retain(|hash| *hash != sent.signed.hash);
+        sent.before
+            .drain(..sent.before.len().saturating_sub(HASHES));
+        self.under_way = Some(sent);
+    }
+
+    /// The transactions that did not move the account's current nonce.
+    pub(super) fn futile(&self, head: &Head) -> Option<Futile> {
+        self.futile.filter(|futile| futile.nonce == head.nonce)
+    }
+
+    /// Why the transaction under way was not taken.
+    pub(super) fn refused(&self) -> Option<&Refused> {
+        self.under_way.as_ref()?.refused.as_ref()
+    }
+
+    /// A transaction of this node did nothing: another one's came first, or an endpoint
+    /// lies. The next one waits as if nobody had tried, for each costs gas.
+    pub(super) fn moved_nothing(&mut self, head: &Head) {
+        self.was_last = false;
+        if let Some(first) = self.approvals.get_mut(&head.nonce) {
+            first.free_since = Some(head.step);
+        }
+    }
+
+    /// What can go, in order.
+    pub(super) fn free(&self, head: &Head) -> impl Iterator<Item = &Delivery> {
+        let from = self.approvals.range(head.nonce..).zip(head.nonce..);
+        from.take_while(|((nonce, _), expected)| *nonce == expected)
+            .map(|((_, waiting), _)| &waiting.delivery)
+    }
+
+    /// What can go in one transaction. A change of owners travels alone, because its gas is
+    /// measured when it is the account's next transaction.
+    pub(super) fn bundle(&self, head: &Head) -> impl Iterator<Item = &Delivery> {
+        let change = self.free(head).position(|approval| approval.changes_owners);
+        self.free(head)
+            .take(change.map_or(usize::MAX, |at| at.max(1)))
+    }
+
+    /// Whether there is anything to do that needs to know how the wallet is.
+    pub(super) fn is_busy(&self, head: &Head) -> bool {
+        self.under_way.is_some() || self.is_our_turn(head)
+    }
+
+    fn is_our_turn(&self, head: &Head) -> bool {
+        let first = self.approvals.get(&head.nonce);
+        let Some(since) = first.and_then(|first| first.free_since) else {
+            return false;
+        };
+        let patience = match () {
+            () if self.was_last => 0,
+            // Nobody has delivered anything yet.
+            () if head.nonce == 0 => PATIENCE * self.place,
+            () => PATIENCE * (self.place + 1),
+        };
+        let rests = self
+            .futile(head)
+            .is_some_and(|futile| head.step < futile.until);
+        !rests && head.step.saturating_sub(since) >= patience
+    }
+
+    /// The transaction under way, if it should have been in a block by now.
+    pub(super) fn late(&self, head: &Head) -> Option<&UnderWay> {
+        let sent = self.under_way.as_ref()?;
+        let patience = match sent {
+            sent if sent.is_outdated => 0,
+            sent if sent.refused.is_some() => 1,
+            _ => LATE,
+        };
+        (head.step.saturating_sub(sent.since) >= patience).then_some(sent)
+    }
+
+    /// What to do now. `is_lost`: no endpoint has the transaction that is late.
+    pub(super) fn next(
+        &self,
+        head: &Head,
+        wallet: &Standing,
+        ceiling: u128,
+        is_lost: bool,
+    ) -> Next {
+        let Some(first) = self.free(head).next() else {
+            return if is_lost { Next::Forget } else { Next::Wait };
+        };
+        let market = wallet.market;
+        let is_too_dear = wallet.price() > ceiling;
+        let Some(sent) = &self.under_way else {
+            return match () {
+                () if !self.is_our_turn(head) => Next::Wait,
+                () if is_too_dear => Next::TooDear,
+                () => Next::Send(market.up_to(ceiling)),
+            };
+        };
+        if self.late(head).is_none() {
+            return Next::Wait;
+        }
+        let afresh = match is_too_dear {
+            true => Next::TooDear,
+            false => Next::Send(market.up_to(ceiling)),
+        };
+        if let Some(refused) = &sent.refused {
+            // A higher fee cures only one kind of refusal. When it cannot rise any more, it
+            // starts again at the market's, because the pool may have dropped what it held.
+            let must_outbid = refused.kind == Refusal::Underpriced || !is_lost;
+            let held = if must_outbid {
+                Some(sent.fees)
+            } else {
+                sent.taken
+            };
+            let raised = held.and_then(|held| held.raised(market, ceiling));
+            return raised.map_or(afresh, Next::Send);
+        }
+        let could_go = sent.carries.0 == first.nonce && sent.fees.max >= wallet.base_fee;
+        let repeats = is_lost && could_go && !sent.is_outdated;
+        match sent.fees.raised(market, ceiling) {
+            _ if repeats && !sent.is_repeated => Next::Repeat,
+            Some(fees) => Next::Send(fees),
+            None if repeats => Next::Repeat,
+            None if is_lost || is_too_dear => afresh,
+            None => Next::Stuck(sent.fees),
+        }
+    }
+
+    /// What is under way, to be changed when something was sent.
+    pub(super) fn under_way(&mut self) -> &mut Option<UnderWay> {
+        &mut self.under_way
+    }
+
+    /// The nonce for which approvals are missing while others wait behind it, and since
+    /// which step.
+    pub(super) fn gap(&self) -> Option<(u64, u64)> {
+        self.gap
+    }
+
+    /// How many approvals wait.
+    pub(super) fn waiting(&self, head: &Head) -> usize {
+        self.approvals.range(head.nonce..).count()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,121 @@
+//! Holds a deliverer's settings (the paying account, the gas wallet and the fee ceiling), and
+//! builds the warnings about high fees and a low balance.
+
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::{Amount, Safe};
+use quorate_protocol::NodeId;
+use tokio::sync::watch;
+
+use crate::GWEI;
+use crate::fees::words;
+use crate::gas::least_for;
+use crate::simulation::signed_gas;
+use crate::wallet::{GasWallet, Standing};
+use quorate_chain::Ownership;
+use quorate_chain::{Trouble, TroubleKind, Wallet};
+
+/// A wallet that is enough for fewer payments than this is low.
+pub(super) const FEW: u64 = 50;
+
+/// About what the Safe's own work takes, and what each signature adds. These figures only
+/// forecast how long a wallet lasts. No transaction's gas depends on them.
+const SAFE_GAS: [u64; 2] = [40_000, 7_100];
+
+/// The settings of a deliverer.
+pub(crate) struct Terms {
+    /// The paying account.
+    pub(crate) safe: Safe,
+    pub(super) owners: watch::Receiver<Ownership>,
+    /// This node's place among the members when it started, from 0.
+    pub(super) place: u64,
+    /// What pays for gas.
+    pub(crate) wallet: GasWallet,
+    /// The most that a unit of gas may cost, in wei.
+    pub(crate) ceiling: u128,
+}
+
+impl Terms {
+    pub(crate) fn new(
+        owners: watch::Receiver<Ownership>,
+        node_id: &NodeId,
+        safe: &Safe,
+        wallet: GasWallet,
+        max_fee_gwei: u64,
+    ) -> Self {
+        let rules = owners.borrow().rules.clone();
+        let before = rules.members().filter(|member| member.node_id < *node_id);
+        Self {
+            safe: safe.clone(),
+            owners,
+            place: before.count() as u64,
+            wallet,
+            ceiling: u128::from(max_fee_gwei) * GWEI,
+        }
+    }
+
+    pub(super) fn threshold(&self) -> u64 {
+        self.owners.borrow().rules.threshold() as u64
+    }
+
+    /// The wallet's balance, and for how many single payments to new addresses it is enough.
+    /// `plain` is the measured gas of such a payment without the Safe.
+    pub(crate) fn describe(&self, wallet: &Standing, (plain, l1_fee): (u64, u128)) -> Wallet {
+        let gas = plain.saturating_add(SAFE_GAS[0] + SAFE_GAS[1] * self.threshold());
+        let cost = wallet
+            .price()
+            .saturating_mul(gas.into())
+            .saturating_add(l1_fee);
+        // The wallet must hold the whole gas limit of the last one, although it uses far less.
+        let signed = signed_gas(self.owners.borrow().rules.safe().unwrap_or(&self.safe));
+        let limit = least_for(signed).saturating_add(gas);
+        let last = wallet.market.up_to(self.ceiling).cost(limit);
+        let rest = wallet.balance.checked_sub(last.saturating_add(l1_fee));
+        let payments = rest.map_or(0, |rest| 1 + rest / cost.max(1));
+        Wallet {
+            address: self.wallet.address().to_string(),
+            balance: wallet.balance,
+            payments: u64::try_from(payments).unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Says that gas costs more than the ceiling.
+    pub(crate) fn too_dear(&self, wallet: &Standing) -> Trouble {
+        Trouble {
+            kind: TroubleKind::FeeTooHigh,
+            detail: format!(
+                "payments wait: a unit of gas costs {} now, but chain.max_fee_gwei allows only \
+                 {}. Raise the limit, or wait for lower fees",
+                words(wallet.price()),
+                words(self.ceiling)
+            ),
+        }
+    }
+
+    /// Says that the wallet cannot pay for the next transaction, which may take `needs` wei.
+    pub(crate) fn too_poor(&self, wallet: &Standing, needs: u128) -> Trouble {
+        Trouble {
+            kind: TroubleKind::WalletLow,
+            detail: format!(
+                "payments wait for another node's wallet: {} has {}, but the next payment may \
+                 cost up to {}. Send ether to this wallet",
+                self.wallet.address(),
+                Amount(wallet.balance),
+                Amount(needs)
+            ),
+        }
+    }
+}
+
+/// Says that a wallet will soon be empty, if that is so.
+pub(crate) fn low(wallet: &Wallet) -> Option<Trouble> {
+    (wallet.payments < FEW).then(|| Trouble {
+        kind: TroubleKind::WalletLow,
+        detail: format!(
+            "the wallet {} has {} left, enough for {} payments at the current fee: send ether to \
+             it",
+            wallet.address,
+            Amount(wallet.balance),
+            wallet.payments
+        ),
+    })
+}

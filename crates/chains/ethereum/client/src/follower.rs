@@ -1,0 +1,585 @@
+//! Follows the chain. One task reads the latest block and the last final block, the account's
+//! nonce at both, and whether the account is as the rules require. [`pace`] says how often.
+//!
+//! | the endpoints show | then |
+//! |-|-|
+//! | a final block above the accepted one, which is still in the chain | it is accepted, once it is on disk |
+//! | the same, but its state is pruned | the newest final block of the [`trail`] is accepted |
+//! | an older final block than before | that endpoint is skipped |
+//! | different hashes at the lowest of their final heights | nothing is observed until they agree |
+//! | another hash at the accepted height | nothing is observed until an operator has looked |
+//! | no final block at all | that endpoint is skipped, because nothing is ever certain without one |
+
+pub(super) mod pace;
+pub(super) mod trail;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use quorate_crypto::file::{self, PUBLIC};
+use quorate_ethereum_rules::Safe;
+use quorate_protocol::Rules;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use self::pace::{Demand, Steps};
+use self::trail::{Reading, Trail};
+use super::Head;
+use super::account::{self, NOT_FINAL, REWOUND, nonce_slot, number_in};
+use super::blocks::{self, Header, LeftOut, away, by_hash, trouble};
+use super::encoding::{Bytes, Quantity, data};
+use super::network::Network;
+use super::rpc::{Endpoints, RpcError};
+use quorate_chain::Ownership;
+use quorate_chain::{Trouble, TroubleKind};
+
+/// Finality is late after twice as many blocks as it usually takes, but never before this many
+/// blocks and seconds.
+const LATE: (u64, f64) = (16, 90.0);
+
+/// An account can only change by a transaction that moves its nonce. It is checked without
+/// such a transaction too, once in this many requests of the idle allowance: hourly by default.
+const RECHECK: u32 = 360;
+
+/// The pauses after the first looks that fail or find an old block, in seconds. One lost request,
+/// or an endpoint that has just started, must not keep an idle node unready for minutes.
+const RETRIES: [u64; 3] = [1, 2, 8];
+
+/// The file in a node's data directory that holds the last final block that it accepted.
+const FILE: &str = "final-block.json";
+
+/// What this node knows of the chain.
+#[derive(Clone, Debug, Default)]
+pub(super) struct View {
+    /// When the last look ended.
+    pub(super) looked: Option<Instant>,
+    pub(super) latest: Option<Header>,
+    /// The account's next nonce at the latest block.
+    pub(super) nonce: u64,
+    /// The block that the endpoints call final.
+    pub(super) finalized: Option<Header>,
+    /// The newest final block at which the account's nonce is known.
+    pub(super) last: Option<Reading>,
+    /// Readings of final blocks, which are certain.
+    pub(super) finals: Trail,
+    /// Readings of latest blocks, which are closer together but may have been undone.
+    pub(super) recent: Trail,
+    /// Why nothing is observed now.
+    pub(super) unsure: Option<Trouble>,
+    /// What is wrong with the account, once that is known.
+    pub(super) account: Option<Result<(), String>>,
+    pub(super) block_seconds: f64,
+    pub(super) finality_seconds: f64,
+    /// The account's balance at the latest block, in wei.
+    pub(super) balance: Option<u128>,
+    /// What else is wrong.
+    pub(super) troubles: Vec<Trouble>,
+}
+
+pub(super) struct Follower {
+    endpoints: Arc<Endpoints>,
+    owners: watch::Receiver<Ownership>,
+    safe: Safe,
+    /// Where the last final block is stored.
+    file: Option<PathBuf>,
+    demand: Arc<Demand>,
+    /// The time in which the idle allowance pays for one request.
+    idle_gap: Duration,
+    view: watch::Sender<View>,
+    /// The highest final block that was shown before this look.
+    highest: u64,
+    /// How many blocks it usually takes until one is final.
+    depth: u64,
+    /// The largest distance of the current final block from the latest, in seconds and blocks.
+    age: (f64, u64),
+    checked: Option<Checked>,
+    steps: Steps,
+    heads: watch::Sender<Option<Head>>,
+}
+
+/// When the account was last checked.
+struct Checked {
+    at: Instant,
+    /// The height of the block, and the account's nonce there.
+    block: (u64, u64),
+    /// The endpoints had no state of the final block, so the latest was checked instead.
+    was_pruned: bool,
+}
+
+/// Forgets which final block the node in this directory accepted last. An operator does this
+/// after finding out why that block was undone. The node must not be running.
+///
+/// # Errors
+/// When the file cannot be removed.
+pub(crate) fn forget_final_block(data_dir: &Path) -> io::Result<()> {
+    match fs::remove_file(data_dir.join(FILE)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn read(file: &Path) -> Result<Option<Reading>, String> {
+    let damaged = |error| {
+        let file = file.display();
+        format!("{file} is damaged ({error}): stop the node and run `quorate reconcile`")
+    };
+    match fs::read(file) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(damaged).map(Some),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{}: {error}", file.display())),
+    }
+}
+
+impl Follower {
+    /// Continues where this node stopped.
+    pub(super) fn new(
+        endpoints: Arc<Endpoints>,
+        owners: watch::Receiver<Ownership>,
+        safe: Safe,
+        data_dir: Option<&Path>,
+        (demand, idle_gap): (Arc<Demand>, Duration),
+    ) -> Result<Self, String> {
+        let file = data_dir.map(|dir| dir.join(FILE));
+        let mut view = View {
+            last: file.as_deref().map(read).transpose()?.flatten(),
+            ..View::default()
+        };
+        view.last.inspect(|last| view.finals.note(*last));
+        Ok(Self {
+            endpoints,
+            owners,
+            safe,
+            file,
+            demand,
+            idle_gap,
+            highest: view.last.map_or(0, |last| last.number),
+            view: watch::Sender::new(view),
+            depth: 0,
+            age: (0.0, 0),
+            checked: None,
+            steps: Steps::default(),
+            heads: watch::Sender::new(None),
+        })
+    }
+
+    pub(super) fn view(&self) -> watch::Receiver<View> {
+        self.view.subscribe()
+    }
+
+    pub(super) fn heads(&self) -> watch::Receiver<Option<Head>> {
+        self.heads.subscribe()
+    }
+
+    /// Follows the chain until the task is aborted.
+    pub(super) async fn run(mut self) {
+        // The requests that earlier pauses have paid for, the deliverer's among them.
+        let mut paid = 0;
+        let mut failures = 0_usize;
+        loop {
+            let before = self.view.borrow().clone();
+            let mut view = before.clone();
+            self.look(&mut view).await;
+            view.looked = Some(Instant::now());
+            before.tell_change(&view);
+            if !view.is_away() {
+                let head = self.head(&view);
+                self.heads.send_replace(head);
+            }
+            if view.nonces() != before.nonces() {
+                self.demand.hurry();
+            }
+            // The wait for a new account ends by itself, and its operator is watching.
+            if view
+                .account
+                .as_ref()
+                .is_some_and(|it| it.as_ref().is_err_and(|why| why.contains(NOT_FINAL)))
+            {
+                self.demand.want(None);
+            }
+            let is_stale = view.troubles.iter().any(|it| it.kind == TroubleKind::Stale);
+            failures = if view.is_away() || is_stale {
+                failures + 1
+            } else {
+                0
+            };
+            let block_seconds = view.block_seconds;
+            self.view.send_replace(view);
+            if let Some(pause) = failures.checked_sub(1).and_then(|at| RETRIES.get(at)) {
+                tokio::time::sleep(Duration::from_secs(*pause)).await;
+                continue;
+            }
+            let sent: u64 = self.endpoints.requests().values().sum();
+            let requests = u32::try_from(sent - paid).unwrap_or(u32::MAX).max(1);
+            paid = sent;
+            self.pause(block_seconds, self.idle_gap.saturating_mul(requests))
+                .await;
+        }
+    }
+
+    /// Waits until the next look is due, which a new payment or new rules bring forward.
+    async fn pause(&mut self, block_seconds: f64, idle: Duration) {
+        let began = Instant::now();
+        loop {
+            let until = began + self.demand.pause(Instant::now(), block_seconds, idle);
+            tokio::select! {
+                () = tokio::time::sleep_until(until.into()) => return,
+                () = self.demand.changed.notified() => {}
+                Ok(()) = self.owners.changed() => return self.owners.mark_changed(),
+            }
+        }
+    }
+
+    async fn look(&mut self, view: &mut View) {
+        if self.owners.borrow_and_update().has_changed() {
+            self.checked = None;
+        }
+        let mut left_out = BTreeMap::new();
+        let unsure = match blocks::latest(&self.endpoints, &mut left_out).await {
+            Ok((_, latest)) if view.unsure.is_none() && self.is_known(view, &latest) => {
+                view.troubles.retain(|it| it.kind != TroubleKind::Stale);
+                return view.troubles.extend(blocks::stale(&latest));
+            }
+            Ok((of, latest)) => self.take(view, of, latest, &mut left_out).await.err(),
+            Err(why) => Some(why),
+        };
+        if !view.is_broken() {
+            view.unsure = unsure;
+        }
+        let left_out = left_out.into_iter().map(|(host, why)| {
+            let detail = format!("{host} is left out: {why}");
+            trouble(TroubleKind::EndpointLeftOut, detail)
+        });
+        let stale = view.latest.as_ref().and_then(blocks::stale);
+        let stale = stale.filter(|_| !view.is_away());
+        view.troubles = left_out.chain(stale).chain(self.measure(view)).collect();
+    }
+
+    /// Whether there is nothing new to read.
+    fn is_known(&self, view: &View, latest: &Header) -> bool {
+        view.latest.is_some_and(|known| known.hash == latest.hash) && self.checked.is_some()
+    }
+
+    /// Reads what belongs to a new latest block.
+    async fn take(
+        &mut self,
+        view: &mut View,
+        of: usize,
+        latest: Header,
+        left_out: &mut LeftOut,
+    ) -> Result<(), Trouble> {
+        let account = self.safe.account.to_lower();
+        let nonce = async |at: Value| {
+            let params = json!([account, data(&nonce_slot()), at]);
+            let word = self
+                .endpoints
+                .ask_one(of, "eth_getStorageAt", &params)
+                .await;
+            word.map(|Bytes(word)| number_in(&word).unwrap_or_default())
+        };
+        let tip = nonce(by_hash(&latest.hash.0)).await.ok();
+        let tip = tip.map(|nonce| Reading::of(&latest, nonce));
+        view.nonce = match tip {
+            Some(tip) => tip.nonce,
+            // One address may lead to several nodes, of which some are a block behind.
+            None => nonce(json!("latest")).await.map_err(away)?,
+        };
+        tip.inspect(|tip| view.recent.note(*tip));
+        if let Some(before) = view.latest.replace(latest) {
+            view.block_seconds = block_seconds(&before, &latest).unwrap_or(view.block_seconds);
+        }
+        // The balance is only displayed, so no payment waits for it.
+        let params = json!([account, "latest"]);
+        let balance = self.endpoints.ask_one(of, "eth_getBalance", &params).await;
+        view.balance = balance.ok().map(|Quantity(wei)| wei);
+        if view.is_broken() {
+            return Ok(());
+        }
+        let shown = blocks::last_final(&self.endpoints, &mut self.highest, left_out).await?;
+        if let Some((of, block)) = shown {
+            self.accept(view, of, &block, tip).await?;
+            let before = view.finalized.replace(block);
+            if before.is_some_and(|before| before.number != block.number) {
+                (view.finality_seconds, self.depth) = std::mem::take(&mut self.age);
+            }
+        }
+        self.check_account(view, &latest).await.map_err(away)
+    }
+
+    /// Checks the account at the final block, if anything about it can have changed.
+    async fn check_account(&mut self, view: &mut View, latest: &Header) -> Result<(), RpcError> {
+        let Some(finalized) = view.finalized else {
+            return Ok(());
+        };
+        let last = view.last.map_or(0, |last| last.nonce);
+        let block = |is_pruned: bool| match is_pruned {
+            true => (latest.number.0, view.nonce),
+            false => (finalized.number.0, last),
+        };
+        let is_due = self.checked.as_ref().is_none_or(|checked| {
+            let (number, nonce) = block(checked.was_pruned);
+            let is_old = checked.at.elapsed() >= self.idle_gap.saturating_mul(RECHECK);
+            let may_differ = nonce != checked.block.1 || is_old || view.account != Some(Ok(()));
+            number != checked.block.0 && may_differ
+        });
+        if !is_due {
+            return Ok(());
+        }
+        let (found, was_pruned) = match self.check(&by_hash(&finalized.hash.0)).await {
+            Err(RpcError::Refused { .. }) if latest.number.0 > finalized.number.0 => {
+                (self.check(&json!("latest")).await?, true)
+            }
+            found => (found?, false),
+        };
+        self.checked = Some(Checked {
+            at: Instant::now(),
+            block: block(was_pruned),
+            was_pruned,
+        });
+        view.account = found;
+        Ok(())
+    }
+
+    /// Whether the account is as the rules require. Returns `None` while the chain and this
+    /// node's rules may simply be at different points of a change of owners.
+    async fn check(&self, at: &Value) -> Result<Option<Result<(), String>>, RpcError> {
+        let Ownership {
+            rules,
+            next,
+            is_current,
+        } = self.owners.borrow().clone();
+        let findings = account::check(&self.endpoints, &rules, at).await?;
+        let Some(why) = account::wrong(&findings) else {
+            return Ok(Some(Ok(())));
+        };
+        // A node that lost its disk knows only the genesis until it has read the log again.
+        if !is_current && account::differs_only_in_owners(&findings) {
+            return Ok(None);
+        }
+        if let Some(next) = next
+            && self.fits(&next, at).await?
+        {
+            return Ok(Some(Ok(())));
+        }
+        if let Some(before) = rules.previous()
+            && self.fits(before, at).await?
+            && self.fits(&rules, &json!("latest")).await?
+        {
+            return Ok(None);
+        }
+        if rules.previous().is_some() && account::differs_only_in_owners(&findings) {
+            let nonce = account::nonce(&self.endpoints, &self.safe.account, at).await?;
+            if *rules.at_nonce(nonce) != rules {
+                return Ok(Some(Err(REWOUND.into())));
+            }
+        }
+        Ok(Some(Err(why)))
+    }
+
+    async fn fits(&self, rules: &Rules, at: &Value) -> Result<bool, RpcError> {
+        let findings = account::check(&self.endpoints, rules, at).await?;
+        Ok(account::wrong(&findings).is_none())
+    }
+
+    /// Accepts a final block, if the one that was accepted before is still in the chain. `tip`
+    /// is the reading of the latest block.
+    async fn accept(
+        &mut self,
+        view: &mut View,
+        of: usize,
+        block: &Header,
+        tip: Option<Reading>,
+    ) -> Result<(), Trouble> {
+        if let Some(last) = view.last {
+            if !self.is_in_chain(of, block, &last).await? {
+                let why = format!(
+                    "block {} was final, but has been replaced by a different block, so nothing \
+                     is observed, approved or sent. Compare with another endpoint and ask your \
+                     endpoint's operator what happened; then stop the node and run `quorate \
+                     reconcile`",
+                    last.number
+                );
+                return Err(trouble(TroubleKind::FinalityBroken, why));
+            }
+            if block.number.0 == last.number {
+                return Ok(());
+            }
+        }
+        let Some(next) = self.read_final(view, of, block, tip).await? else {
+            return Ok(());
+        };
+        // The block must be on disk before anything is signed that depends on it.
+        let kept = self.keep(next).await;
+        kept.map_err(|why| trouble(TroubleKind::Away, why))?;
+        view.finals.note(next);
+        view.last = Some(next);
+        self.endpoints.doubt();
+        Ok(())
+    }
+
+    /// Whether a reading is of the final block `block`, or of one of its ancestors.
+    async fn is_in_chain(
+        &self,
+        of: usize,
+        block: &Header,
+        reading: &Reading,
+    ) -> Result<bool, Trouble> {
+        let there = match block.number.0 == reading.number {
+            true => *block,
+            false => blocks::at(&self.endpoints, of, reading.number)
+                .await
+                .map_err(away)?,
+        };
+        Ok(there.hash.0 == reading.hash)
+    }
+
+    /// The newest final block whose nonce can be found out, if it is a new one.
+    async fn read_final(
+        &self,
+        view: &mut View,
+        of: usize,
+        block: &Header,
+        tip: Option<Reading>,
+    ) -> Result<Option<Reading>, Trouble> {
+        // A nonce never falls. If it is the same before and after a block, it is the same there.
+        let tip = tip.filter(|tip| tip.number >= block.number.0);
+        let is_unchanged = |nonce: u64| tip.is_some_and(|tip| tip.nonce == nonce);
+        let (height, least) = view.last.map_or((0, 0), |last| (last.number, last.nonce));
+        if is_unchanged(least) {
+            return Ok(Some(Reading::of(block, least)));
+        }
+        let at = by_hash(&block.hash.0);
+        let error = match account::nonce(&self.endpoints, &self.safe.account, &at).await {
+            Ok(nonce) if nonce >= least => return Ok(Some(Reading::of(block, nonce))),
+            // Some clients answer 0 for a state that they have pruned.
+            Ok(_) => None,
+            Err(error) => Some(error),
+        };
+        while let Some(reading) = view
+            .recent
+            .at_most(block.number.0)
+            .filter(|it| it.number > height)
+        {
+            if self.is_in_chain(of, block, &reading).await? {
+                return Ok(Some(match is_unchanged(reading.nonce) {
+                    true => Reading::of(block, reading.nonce),
+                    false => reading,
+                }));
+            }
+            view.recent.forget(&reading);
+        }
+        match error {
+            Some(error @ RpcError::Unavailable(_)) => Err(away(error)),
+            // The block that this look has read will be final within the usual time.
+            _ => Ok(None),
+        }
+    }
+
+    async fn keep(&self, last: Reading) -> Result<(), String> {
+        let Some(file) = self.file.clone() else {
+            return Ok(());
+        };
+        let written = tokio::task::spawn_blocking(move || {
+            let json = serde_json::to_vec(&last).map_err(|error| error.to_string())?;
+            file::write_atomic(&file, &json, PUBLIC).map_err(|error| error.to_string())
+        });
+        written.await.map_err(|error| error.to_string())?
+    }
+
+    /// Measures the chain's pace by its own timestamps, and says when finality is late.
+    fn measure(&mut self, view: &mut View) -> Option<Trouble> {
+        // The timestamp of a genesis is often 0, and says nothing about the pace.
+        let (latest, last) = (view.latest?, view.finalized.filter(|it| it.number.0 > 0)?);
+        let seconds = latest.timestamp.0.saturating_sub(last.timestamp.0) as f64;
+        let blocks = latest.number.0.saturating_sub(last.number.0);
+        view.block_seconds = block_seconds(&last, &latest).unwrap_or(view.block_seconds);
+        self.age = (self.age.0.max(seconds), self.age.1.max(blocks));
+        if self.depth == 0 {
+            self.depth = blocks;
+        }
+        let late = blocks > LATE.0.max(2 * self.depth) && seconds > LATE.1;
+        late.then(|| {
+            let detail = format!(
+                "the last {blocks} blocks are not final, although the usual number is {}: \
+                 payments continue, but take longer to be confirmed",
+                self.depth
+            );
+            trouble(TroubleKind::FinalityLate, detail)
+        })
+    }
+
+    /// What the deliverer needs, or `None` while nothing may be sent.
+    fn head(&mut self, view: &View) -> Option<Head> {
+        let latest = view.latest?;
+        let step = self.steps.at(Instant::now(), latest.number.0);
+        // Removed keys own a rewound Safe, so its handover must be sent again quickly.
+        let wrong = view.account.as_ref()?.as_ref().err();
+        let may_send = view.unsure.is_none() && wrong.is_none_or(|why| why == REWOUND);
+        may_send.then(|| Head {
+            number: latest.number.0,
+            step,
+            network: Network::of(self.safe.chain_id, &latest),
+            nonce: view.nonce,
+            final_nonce: view.last.map_or(0, |last| last.nonce),
+        })
+    }
+}
+
+/// The mean time between the blocks from one header to a later one.
+fn block_seconds(from: &Header, to: &Header) -> Option<f64> {
+    let blocks = to.number.0.saturating_sub(from.number.0);
+    let seconds = to.timestamp.0.saturating_sub(from.timestamp.0);
+    (blocks > 0 && from.number.0 > 0).then(|| seconds as f64 / blocks as f64)
+}
+
+impl View {
+    fn is_unsure(&self, kind: TroubleKind) -> bool {
+        self.unsure.as_ref().is_some_and(|it| it.kind == kind)
+    }
+
+    fn is_away(&self) -> bool {
+        self.is_unsure(TroubleKind::Away)
+    }
+
+    fn is_broken(&self) -> bool {
+        self.is_unsure(TroubleKind::FinalityBroken)
+    }
+
+    /// The account's next nonce at the latest block and at the final one.
+    fn nonces(&self) -> (u64, Option<u64>) {
+        (self.nonce, self.last.map(|last| last.nonce))
+    }
+
+    fn tell_change(&self, now: &Self) {
+        let kind = |view: &Self| view.unsure.as_ref().map(|unsure| unsure.kind);
+        match &now.unsure {
+            _ if kind(self) == kind(now) => {}
+            Some(Trouble { kind, detail }) => {
+                tracing::warn!(
+                    ?kind,
+                    why = detail,
+                    "chain.unsure: no payment is observed until the chain can be read reliably"
+                );
+            }
+            None => tracing::info!("chain.sure: the chain can be read reliably again"),
+        }
+        match &now.account {
+            Some(Err(why)) if self.account != now.account => {
+                tracing::warn!(
+                    why,
+                    "chain.account_wrong: the paying account does not match the rules, so nothing \
+                     is approved or sent"
+                );
+            }
+            Some(Ok(())) if self.account != now.account => {
+                tracing::info!(
+                    "chain.account_good: the paying account matches the rules, so payments are \
+                     approved"
+                );
+            }
+            _ => {}
+        }
+    }
+}

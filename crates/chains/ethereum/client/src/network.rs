@@ -1,0 +1,52 @@
+//! Describes what differs between networks: their block numbers and their limits.
+
+use quorate_ethereum_rules::network::is_arbitrum;
+
+use super::blocks::Header;
+
+/// The most gas that one transaction is given. EIP-7825 allows 2²⁴.
+const MAX_GAS: u64 = 16_000_000;
+
+/// The most bytes of data in one transaction. geth's pool takes 128 KiB in all, and
+/// Arbitrum's sequencer takes 95,000 bytes.
+const MAX_LEN: usize = 120 * 1024;
+const MAX_LEN_ON_ARBITRUM: usize = 90_000;
+
+/// The rules of a network that a node must follow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Network {
+    /// The `NUMBER` opcode gives a block number of Ethereum here. The payment marker stores
+    /// that number, so it does not say in which block of this chain the payment is.
+    pub(super) is_arbitrum: bool,
+    /// The most gas that one transaction can have.
+    pub(super) max_gas: u64,
+    /// The most bytes of data that one transaction can have.
+    pub(super) max_len: usize,
+}
+
+impl Network {
+    /// Reads the rules from the latest block. Every chain that runs Arbitrum's software has
+    /// the field `l1BlockNumber`, so such a chain is recognised even if its id is not known.
+    pub(super) fn of(chain_id: u64, latest: &Header) -> Self {
+        let is_arbitrum = latest.l1_block_number.is_some() || is_arbitrum(chain_id);
+        // The next block's gas limit can be lower by one part in 1,024.
+        let block = latest.gas_limit.map(|limit| limit.0 - limit.0 / 1_024);
+        Self {
+            is_arbitrum,
+            max_gas: block.map_or(MAX_GAS, |block| block.min(MAX_GAS)),
+            max_len: match is_arbitrum {
+                true => MAX_LEN_ON_ARBITRUM,
+                false => MAX_LEN,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+impl Network {
+    pub(super) const ETHEREUM: Self = Self {
+        is_arbitrum: false,
+        max_gas: MAX_GAS,
+        max_len: MAX_LEN,
+    };
+}

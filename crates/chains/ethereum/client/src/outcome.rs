@@ -1,0 +1,457 @@
+//! Finds out what became of a reservation whose nonce is used at the last final block. The
+//! answer cannot change, so it is read once.
+//!
+//! | the payment marker shows | observed |
+//! |-|-|
+//! | this payment, and its block | CONFIRMED |
+//! | another payment for the same thing, and its block | REVERTED, without a hash |
+//! | nothing, and the account has an `ExecutionFailure` with our hash | REVERTED |
+//! | nothing, and it has an `ExecutionSuccess` with the hash of the cancellation | CANCELLED |
+//! | nothing, and it has neither event: an unexpected transaction took the nonce | NONCE_TAKEN |
+//!
+//! On Arbitrum the marker holds a block number of Ethereum. There the block is that of the
+//! event which used the reservation's nonce.
+
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use quorate_engine::{LookHint, Sighting};
+use quorate_ethereum_rules::contracts::COURIER;
+use quorate_ethereum_rules::{Mark, Safe, Word};
+use quorate_protocol::wire::{ChainOutcome, Reservation};
+use serde_json::json;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+
+use super::blocks::{Header, by_hash, trouble};
+use super::encoding::quantity;
+use super::events::{Event, Events, RANGES};
+use super::follower::trail::Reading;
+use super::locked;
+use super::rpc::{Endpoints, RpcError};
+use quorate_chain::{Trouble, TroubleKind};
+
+/// An outcome that nobody has asked about for this long is forgotten. The engine asks every 15 s.
+const KEPT: Duration = Duration::from_secs(600);
+
+/// How many outcomes and headers there are before any is forgotten.
+const MANY: usize = 1024;
+
+/// How many markers are read at once. More would keep the follower and the deliverer waiting
+/// behind a rate limit.
+const AT_ONCE: usize = 4;
+
+/// How often events that were not found are searched for again, each time at a new final block.
+const AGAIN: u8 = 3;
+
+/// How far a block's timestamp may be behind the time of the replicated log, in seconds.
+const SKEW: u64 = 300;
+
+/// How far back events are searched when nobody knows when the ballot began, in seconds.
+const SEARCHED: u64 = 2 * 86_400;
+
+/// The longest pause after failures to read an outcome, for an open ballot and for one that
+/// has ended. The pause doubles with each failure.
+const LONGEST_PAUSE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(600));
+
+/// How long a failure is reported if no later reading succeeds.
+const REPORTED: Duration = Duration::from_secs(660);
+
+/// A reservation, and what is known about where its nonce was used.
+pub(super) struct Question {
+    pub(super) reservation: Reservation,
+    /// The Safe's hash of the payment.
+    pub(super) hash: Word,
+    pub(super) hint: LookHint,
+    pub(super) last: Reading,
+    pub(super) is_arbitrum: bool,
+    /// The blocks in which it was used, according to readings of final blocks.
+    pub(super) certain: (Option<u64>, Option<u64>),
+    /// The same according to readings of latest blocks.
+    pub(super) likely: (Option<u64>, Option<u64>),
+}
+
+type Answer = Option<Result<Sighting, RpcError>>;
+
+/// The outcomes that are known or being read. Each is read by a task of its own, because a
+/// search can take longer than the engine waits for one answer.
+pub(super) struct Outcomes {
+    reader: Arc<Reader>,
+    known: Mutex<HashMap<Word, Known>>,
+    tasks: Mutex<JoinSet<()>>,
+}
+
+struct Known {
+    answer: watch::Receiver<Answer>,
+    /// The final block at which it was read.
+    at: u64,
+    asked: Instant,
+    /// How often it was read again because an event was missing.
+    again: u8,
+    /// When reading began, and the pause after that if it fails.
+    pause: (Instant, Duration),
+}
+
+/// What earlier readings of the same outcome mean for this one.
+#[derive(Clone, Copy)]
+struct Attempt {
+    /// Blocks that were searched before are searched again.
+    forgets: bool,
+    /// Even an endpoint that is only unavailable is reported.
+    has_failed_often: bool,
+}
+
+struct Reader {
+    endpoints: Arc<Endpoints>,
+    safe: Safe,
+    events: Events,
+    markers: Semaphore,
+    headers: Mutex<HashMap<u64, Header>>,
+    failed: Mutex<Option<(Instant, String)>>,
+}
+
+impl Outcomes {
+    /// The header of a final block.
+    pub(super) async fn header(&self, number: u64) -> Result<Header, RpcError> {
+        self.reader.header(number).await
+    }
+
+    pub(super) fn new(endpoints: Arc<Endpoints>, safe: Safe) -> Self {
+        let reader = Reader {
+            events: Events::new(endpoints.clone(), safe.account),
+            endpoints,
+            safe,
+            markers: Semaphore::new(AT_ONCE),
+            headers: Mutex::default(),
+            failed: Mutex::default(),
+        };
+        Self {
+            reader: Arc::new(reader),
+            known: Mutex::default(),
+            tasks: Mutex::default(),
+        }
+    }
+
+    pub(super) fn events(&self) -> &Events {
+        &self.reader.events
+    }
+
+    /// Why outcomes cannot be read, if that is so.
+    pub(super) fn trouble(&self) -> Option<Trouble> {
+        let (at, why) = locked(&self.reader.failed).clone()?;
+        (at.elapsed() < REPORTED).then(|| trouble(TroubleKind::Refused, why))
+    }
+
+    pub(super) async fn of(&self, question: Question) -> Result<Sighting, RpcError> {
+        let mut answer = self.begin(question);
+        let answer = answer.wait_for(Option::is_some).await;
+        let answer = answer.ok().and_then(|answer| answer.clone());
+        answer.unwrap_or_else(|| Err(RpcError::Unavailable("the node is stopping".into())))
+    }
+
+    /// Returns where the answer is or will be, and starts to read it if that is necessary.
+    fn begin(&self, question: Question) -> watch::Receiver<Answer> {
+        let hash = question.hash;
+        let (now, at) = (Instant::now(), question.last.number);
+        let mut all = locked(&self.known);
+        let (mut again, mut pause) = (0, Duration::from_millis(100));
+        if let Some(known) = all.get_mut(&hash) {
+            known.asked = now;
+            let is_done = known.answer.has_changed().is_err();
+            again = match &*known.answer.borrow() {
+                Some(Err(_)) if now >= known.pause.0 + known.pause.1 => {
+                    let (open, ended) = LONGEST_PAUSE;
+                    pause =
+                        (2 * known.pause.1).min(question.hint.concluded.map_or(open, |_| ended));
+                    known.again
+                }
+                Some(Ok(seen))
+                    if is_done
+                        && known.at != at
+                        && known.again < AGAIN
+                        && self.lacks_event(seen) =>
+                {
+                    known.again + 1
+                }
+                _ => return known.answer.clone(),
+            };
+        }
+        if all.len() >= MANY && all.len() == all.capacity() {
+            all.retain(|_, known| now.duration_since(known.asked) < KEPT);
+        }
+        let (says, answer) = watch::channel(None);
+        let forgets = all.get(&hash).is_some_and(|known| known.again != again);
+        let known = Known {
+            answer: answer.clone(),
+            at,
+            asked: now,
+            again,
+            pause: (now, pause),
+        };
+        all.insert(hash, known);
+        let mut tasks = locked(&self.tasks);
+        while tasks.try_join_next().is_some() {}
+        let reader = self.reader.clone();
+        let attempt = Attempt {
+            forgets,
+            has_failed_often: pause >= Duration::from_secs(3),
+        };
+        tasks.spawn(async move { reader.answer(&question, hash, attempt, &says).await });
+        answer
+    }
+
+    /// Whether an endpoint may have left out the event that belongs to a sighting.
+    fn lacks_event(&self, seen: &Sighting) -> bool {
+        let Sighting::Final {
+            outcome, tx_hash, ..
+        } = seen
+        else {
+            return false;
+        };
+        match Word::try_from(&**tx_hash) {
+            Ok(hash) => self.events().known(&hash).is_none(),
+            Err(_) => *outcome == ChainOutcome::NonceTaken,
+        }
+    }
+}
+
+impl Reader {
+    /// Reads the outcome, and then the hash of the Ethereum transaction.
+    async fn answer(
+        &self,
+        question: &Question,
+        hash: Word,
+        attempt: Attempt,
+        says: &watch::Sender<Answer>,
+    ) {
+        let forgets = attempt.forgets;
+        let read = self.read(question, hash, forgets).await;
+        let nonce = question.reservation.nonce;
+        if let Err(error) = &read
+            && (attempt.has_failed_often || matches!(error, RpcError::Refused { .. }))
+        {
+            self.report(format!(
+                "this node cannot find out what became of the payment with nonce {nonce}: {error}. \
+                 Do not pay it again. Add or switch to an endpoint that serves eth_getLogs and \
+                 eth_getStorageAt"
+            ));
+        }
+        says.send_replace(Some(read.clone()));
+        let Ok(Sighting::Final {
+            outcome,
+            block_number,
+            ..
+        }) = read
+        else {
+            return;
+        };
+        if outcome == ChainOutcome::Confirmed {
+            let found = || self.events.known(&hash);
+            let searched = self.search(block_number..=block_number, forgets, found);
+            if let Err(error @ RpcError::Refused { .. }) = searched.await {
+                self.report(format!(
+                    "the payment with nonce {nonce} was made, but its transaction hash is not \
+                     known, because eth_getLogs was {error}. Add or switch to an endpoint that \
+                     serves it"
+                ));
+                return;
+            }
+        }
+        *locked(&self.failed) = None;
+    }
+
+    fn report(&self, why: String) {
+        *locked(&self.failed) = Some((Instant::now(), why));
+    }
+
+    async fn read(
+        &self,
+        question: &Question,
+        hash: Word,
+        forgets: bool,
+    ) -> Result<Sighting, RpcError> {
+        let marker = self.marker(question).await?;
+        let marked = |is_ours: bool, block: u64| match is_ours {
+            true => (ChainOutcome::Confirmed, hash.to_vec(), block),
+            false => (ChainOutcome::Reverted, Vec::new(), block),
+        };
+        let (outcome, tx_hash, block) = match marker {
+            // A marker that was read at the latest block may not be final.
+            Some((block, is_ours)) if !question.is_arbitrum && block <= question.last.number => {
+                marked(is_ours, block)
+            }
+            _ => {
+                let marker = marker.filter(|_| question.is_arbitrum);
+                let is_paid = marker.is_some_and(|(_, is_ours)| is_ours);
+                let Some((used_by, event)) = self.event(question, hash, is_paid, forgets).await?
+                else {
+                    return self.without_event(question, is_paid).await;
+                };
+                let there = self.header(event.block).await?.l1_block_number;
+                match marker.filter(|(block, _)| there.is_none_or(|there| *block <= there.0)) {
+                    Some((_, is_ours)) => marked(is_ours, event.block),
+                    None if used_by != hash => {
+                        (ChainOutcome::Cancelled, used_by.to_vec(), event.block)
+                    }
+                    None if !event.succeeded => {
+                        (ChainOutcome::Reverted, hash.to_vec(), event.block)
+                    }
+                    None => (ChainOutcome::Confirmed, hash.to_vec(), event.block),
+                }
+            }
+        };
+        Ok(Sighting::Final {
+            outcome,
+            tx_hash,
+            block_number: block,
+            block_hash: self.header(block).await?.hash.0.to_vec(),
+        })
+    }
+
+    async fn without_event(
+        &self,
+        question: &Question,
+        is_paid: bool,
+    ) -> Result<Sighting, RpcError> {
+        if is_paid {
+            let why = "its marker shows that it was made, but no endpoint shows its event".into();
+            // The endpoint may only be late with its index.
+            self.events.forget(0..=question.last.number).await;
+            return Err(RpcError::Unavailable(why));
+        }
+        Ok(Sighting::Final {
+            outcome: ChainOutcome::NonceTaken,
+            tx_hash: Vec::new(),
+            block_number: 0,
+            block_hash: Vec::new(),
+        })
+    }
+
+    /// The block number in the payment marker, and whether this payment left it.
+    async fn marker(&self, question: &Question) -> Result<Option<(u64, bool)>, RpcError> {
+        let Some(mark) = Mark::of(&question.reservation.payload) else {
+            return Ok(None);
+        };
+        let _turn = self.markers.acquire().await;
+        let slot = mark.slot(&self.safe.account);
+        let read = async |at| self.endpoints.storage(&COURIER.address, &slot, &at).await;
+        // A marker is written once and names its block, so a later state shows as much as the
+        // final one, which a pruned node does not have.
+        if let Some(found) = mark.read(&read(json!("latest")).await?) {
+            return Ok(Some(found));
+        }
+        // That there is none only counts at a block that is known not to be too old.
+        if let Ok(word) = read(question.last.at()).await {
+            return Ok(mark.read(&word));
+        }
+        let params = json!(["latest", false]);
+        let latest: Header = self.endpoints.ask("eth_getBlockByNumber", params).await?;
+        if latest.number.0 < question.last.number {
+            return Err(RpcError::Unavailable(
+                "the endpoint is behind the final block".into(),
+            ));
+        }
+        Ok(mark.read(&read(by_hash(&latest.hash.0)).await?))
+    }
+
+    /// The final event of the payment or of its cancellation, and which hash it names. The
+    /// narrowest guesses are searched first.
+    async fn event(
+        &self,
+        question: &Question,
+        payment: Word,
+        is_paid: bool,
+        forgets: bool,
+    ) -> Result<Option<(Word, Event)>, RpcError> {
+        let Question { hint, last, .. } = question;
+        let cancellation = self.safe.cancellation(question.reservation.nonce);
+        let hashes = [payment, self.safe.hash(&cancellation)];
+        let found = || {
+            let known = |hash: Word| Some((hash, self.events.known(&hash)?));
+            // A payment that succeeded leaves a marker, so its event proves nothing without one.
+            let counts = |(hash, event): &(Word, Event)| {
+                event.block <= last.number && (is_paid || *hash != payment || !event.succeeded)
+            };
+            hashes.into_iter().filter_map(known).find(counts)
+        };
+        let observed = hint.concluded.filter(|block| *block > 0);
+        let likely = question.likely.0.zip(question.likely.1);
+        let likely = likely.filter(|(from, to)| to.saturating_sub(*from) < RANGES[0]);
+        for (from, to) in observed
+            .map(|block| (block, block))
+            .into_iter()
+            .chain(likely)
+        {
+            if let Some(found) = self
+                .search(from..=to.min(last.number), forgets, found)
+                .await?
+            {
+                return Ok(Some(found));
+            }
+        }
+        // Only a marker can change the end of a ballot that failed, so a long search is useless.
+        if hint.concluded.is_some() && !is_paid {
+            return Ok(None);
+        }
+        let mut from = question.certain.0.unwrap_or(0);
+        let to = question.certain.1.unwrap_or(last.number);
+        if to.saturating_sub(from) >= RANGES[2] {
+            let since = match hint.opened_ms {
+                0 => last.timestamp.saturating_sub(SEARCHED),
+                opened_ms => (opened_ms / 1_000).saturating_sub(SKEW),
+            };
+            from = self.first_since(since, from..=to).await?;
+        }
+        self.search(from..=to, forgets, found).await
+    }
+
+    async fn search<T>(
+        &self,
+        blocks: RangeInclusive<u64>,
+        forgets: bool,
+        found: impl Fn() -> Option<T>,
+    ) -> Result<Option<T>, RpcError> {
+        if forgets {
+            self.events.forget(blocks.clone()).await;
+        }
+        self.events.search(blocks, found).await
+    }
+
+    /// The first of these final blocks that is not older than a time, found by bisection.
+    async fn first_since(
+        &self,
+        seconds: u64,
+        blocks: RangeInclusive<u64>,
+    ) -> Result<u64, RpcError> {
+        let (mut low, mut high) = blocks.into_inner();
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.header(middle).await {
+                Ok(header) if header.timestamp.0 >= seconds => high = middle,
+                // A block that the endpoint has pruned is older than any open ballot.
+                Ok(_) | Err(RpcError::Refused { .. }) => low = middle + 1,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(low)
+    }
+
+    /// The header of a final block. Many payments share one.
+    async fn header(&self, number: u64) -> Result<Header, RpcError> {
+        let known = || locked(&self.headers).get(&number).copied();
+        let _turn = self.markers.acquire().await;
+        if let Some(header) = known() {
+            return Ok(header);
+        }
+        let params = json!([quantity(number), false]);
+        let header: Header = self.endpoints.ask("eth_getBlockByNumber", params).await?;
+        let mut headers = locked(&self.headers);
+        if headers.len() >= MANY {
+            headers.clear();
+        }
+        headers.insert(number, header);
+        Ok(header)
+    }
+}

@@ -1,0 +1,68 @@
+//! Reads who owns the Safe now, and sends the transactions with which those owners repair it.
+
+use quorate_ethereum_rules::Safe;
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::contracts::MULTI_SEND;
+use quorate_ethereum_rules::repair::SafeState;
+use quorate_protocol::Rules;
+use serde_json::json;
+
+use super::blocks::{Header, by_hash};
+use super::creation::{CreateError, Maker};
+use super::rpc::Endpoints;
+use super::wallet::Call;
+use super::{Options, account};
+
+/// How many of the Safe's transactions one Ethereum transaction carries.
+const TOGETHER: usize = 16;
+
+/// Reads the Safe at the latest block. `rules` are the rules in force.
+///
+/// # Errors
+/// [`CreateError`] if no endpoint shows the Safe.
+pub async fn read_safe(options: &Options, rules: &Rules) -> Result<SafeState, CreateError> {
+    let safe = rules.safe().ok_or(CreateError::NoAccount)?;
+    let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
+    let endpoints = endpoints.of_chain(safe.chain_id);
+    let latest: Header = endpoints
+        .ask("eth_getBlockByNumber", json!(["latest", false]))
+        .await?;
+    let at = by_hash(&latest.hash.0);
+    let found = account::state(&endpoints, &safe.account, rules.epoch(), &at).await?;
+    found.ok_or_else(|| CreateError::Missing {
+        name: "account",
+        why: format!(
+            "{} is not a valid Safe: run `quorate chain check`",
+            safe.account
+        ),
+    })
+}
+
+/// Sends signed calls of the Safe, of which the first has this nonce. Returns when all of their
+/// nonces are used in a block.
+///
+/// # Errors
+/// [`CreateError`]. It is safe to retry, because the Safe executes each nonce once.
+pub async fn send_repair(
+    options: &Options,
+    safe: &Safe,
+    mut nonce: u64,
+    calls: &[Vec<u8>],
+) -> Result<(), CreateError> {
+    let maker = Maker::new(options, safe)?;
+    for calls in calls.chunks(TOGETHER) {
+        nonce += calls.len() as u64;
+        let call = Call {
+            to: MULTI_SEND.address,
+            data: &safe.together(calls),
+        };
+        let is_done = async || {
+            Ok(
+                account::nonce(&maker.wallet.endpoints, &safe.account, &json!("latest")).await?
+                    >= nonce,
+            )
+        };
+        maker.send("the repair", call, is_done).await?;
+    }
+    Ok(())
+}

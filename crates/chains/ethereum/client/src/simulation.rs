@@ -1,0 +1,264 @@
+//! Simulates transactions to show their result in advance: a call that a trustee is about to vote
+//! for, a decision certificate that an operator sends manually, and an account's first payment.
+
+use quorate_crypto::EthereumKey;
+use quorate_engine::Delivery;
+use quorate_ethereum_rules::contracts::{COURIER, FACTORY};
+use quorate_ethereum_rules::erc20::STANDARD;
+use quorate_ethereum_rules::{Call, ChainAddress, Safe, abi};
+use quorate_protocol::wire::Reservation;
+use serde_json::{Value, json};
+
+use super::account::{self, nonce_slot};
+use super::blocks::Header;
+use super::courier::{self, Bundle};
+use super::encoding::{Data, data, quantity};
+use super::gas::{self, GasError, Simulator, floor, state_diff, unused};
+use super::network::Network;
+use super::rpc::{Endpoints, RpcError};
+use quorate_chain::Doubt;
+
+async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
+    let latest: Header = endpoints
+        .ask("eth_getBlockByNumber", json!(["latest", false]))
+        .await?;
+    Ok(Network::of(safe.chain_id, &latest))
+}
+
+/// The gas that the trustees sign for a payment.
+pub(super) fn signed_gas(safe: &Safe) -> u64 {
+    safe.payment(&Reservation::default()).gas
+}
+
+/// Says that the signed gas is too small for `what`, and what follows from that.
+pub(super) fn too_little_gas(safe: &Safe, what: &str, needs: u64, is_delivered: bool) -> String {
+    let consequence = match is_delivered {
+        true => {
+            "Quorate's nodes add the missing gas, but anybody who sends the approval with \
+                 less can make the payment fail"
+        }
+        false => "The payment would fail",
+    };
+    let signed = signed_gas(safe);
+    let advised = (safe.call_gas + needs.saturating_sub(signed)).next_multiple_of(50_000) + 50_000;
+    format!(
+        "{what} takes about {needs} gas at this network's prices, and call_gas = {} makes the \
+         trustees sign for only {signed}. {consequence}. To sign for enough, give \
+         `--call-gas {advised}` or more when you create the rules or propose new ones",
+        safe.call_gas
+    )
+}
+
+/// Simulates a call from the account at the latest block, and returns what speaks against it.
+///
+/// # Errors
+/// When no endpoint simulates it.
+pub async fn simulate_call(
+    endpoints: &Endpoints,
+    safe: &Safe,
+    call: &Call,
+) -> Result<Option<Doubt>, RpcError> {
+    let doubt = |reason: &str, detail| {
+        Ok(Some(Doubt {
+            reason: reason.to_owned(),
+            detail,
+        }))
+    };
+    let network = network(endpoints, safe).await?;
+    if !call.data.is_empty() && endpoints.code(&call.to, &json!("latest")).await?.is_empty() {
+        let to = call.to;
+        return doubt(
+            "NO_CONTRACT",
+            format!("there is no contract at {to}: the call would do nothing"),
+        );
+    }
+    let chain = Simulator {
+        endpoints,
+        network,
+        safe,
+        from: safe.account,
+        overrides: None,
+    };
+    let simulated = async {
+        let returned = chain
+            .call((call.to, call.amount.0, &call.data), network.max_gas)
+            .await?;
+        Ok::<_, RpcError>((
+            returned,
+            chain.payload_gas(&gas::payload_of(safe, call)?).await?,
+        ))
+    };
+    let (returned, needs) = match simulated.await {
+        Ok(simulated) => simulated,
+        Err(error) => match &error {
+            RpcError::Refused { message, .. } if error.is_verdict() => {
+                return doubt(
+                    "WOULD_FAIL",
+                    format!("if the call were made now, it would fail: {message}"),
+                );
+            }
+            _ => return Err(error),
+        },
+    };
+    let is_token_call = STANDARD
+        .iter()
+        .any(|it| call.data.starts_with(&it.selector));
+    if is_token_call && returned == [0; 32] {
+        return doubt(
+            "ANSWERS_FALSE",
+            format!("{} answers \"false\": nothing would be paid", call.to),
+        );
+    }
+    if needs <= signed_gas(safe) {
+        return Ok(None);
+    }
+    // An account without ether cannot simulate the plain payment that the headroom is taken from.
+    let is_delivered = needs <= signed_gas(safe) + chain.plain().await.unwrap_or(0);
+    doubt(
+        "GAS_TOO_SMALL",
+        too_little_gas(safe, "this call", needs, is_delivered),
+    )
+}
+
+/// The gas limit of a transaction that sends one approval straight to the account.
+///
+/// # Errors
+/// When no endpoint simulates it, or the account refuses it.
+pub async fn gas_to_send(
+    endpoints: &Endpoints,
+    safe: &Safe,
+    approval: &Delivery,
+) -> Result<u64, GasError> {
+    let from = ChainAddress(unused()?);
+    // The approval is simulated at its own nonce, because others may have to go first.
+    let nonce = [(nonce_slot(), abi::number(approval.nonce))];
+    let overrides = json!({
+        from.to_lower(): {"balance": quantity(u64::MAX)},
+        safe.account.to_lower(): {"stateDiff": state_diff(&nonce)},
+    });
+    let network = network(endpoints, safe).await?;
+    let chain = Simulator {
+        endpoints,
+        network,
+        safe,
+        from,
+        overrides: Some(overrides),
+    };
+    let shares = chain.shares(approval).await?;
+    // The same data, sent to an address without code, costs what the transaction itself does.
+    let bare = (ChainAddress(unused()?), 0, &*approval.call);
+    let itself = chain.estimate(bare, network.max_gas).await?;
+    Ok((itself + floor(approval.gas) + shares.extra).min(network.max_gas))
+}
+
+/// A gas limit for the same transaction, for when no endpoint can be asked. It allows the
+/// Safe's own work and the marker several times what any known network charges for them.
+pub fn unmeasured_gas(approval: &Delivery) -> u64 {
+    let per_byte = if approval.changes_owners { 2_000 } else { 400 };
+    let gas = floor(approval.gas) + 600_000 + per_byte * approval.call.len() as u64;
+    gas.min(1 << 24)
+}
+
+/// What the simulation of a first payment has shown.
+#[derive(Clone, Debug)]
+pub(super) struct FirstPayment {
+    /// The gas limit of the transaction that delivers it.
+    pub(super) gas: u64,
+    /// That transaction's data.
+    pub(super) data: Vec<u8>,
+    /// The gas that the marker and the payment take of the signed gas.
+    pub(super) needs: u64,
+    /// The gas of a plain payment's own transaction.
+    pub(super) plain: u64,
+}
+
+/// Simulates the delivery of a first payment to a new address, in the way that a node
+/// prepares a real one. No trustee signs anything: state overrides put a new account with
+/// `threshold` throwaway owners on the chain, and the courier too.
+pub(super) async fn first_payment(
+    endpoints: &Endpoints,
+    network: Network,
+    real: &Safe,
+    threshold: usize,
+) -> Result<FirstPayment, GasError> {
+    let key = || EthereumKey::generate().map_err(|error| RpcError::Unavailable(error.to_string()));
+    let mut keys = (0..threshold)
+        .map(|_| key())
+        .collect::<Result<Vec<_>, _>>()?;
+    keys.sort_by_key(EthereumKey::address);
+    let owners: Vec<_> = keys.iter().map(EthereumKey::address).collect();
+    let safe = &Safe {
+        account: ChainAddress(unused()?),
+        ..real.clone()
+    };
+    let singleton = account::singleton_of(endpoints, &real.account).await?;
+    let (from, rich) = (ChainAddress(unused()?), quantity(u64::MAX));
+    let overrides = json!({
+        from.to_lower(): {"balance": rich},
+        COURIER.address.to_lower(): {"code": data(&courier::CODE)},
+        safe.account.to_lower(): {
+            "balance": rich,
+            "code": data(&proxy_code(endpoints, &singleton).await?),
+            "stateDiff": state_diff(&account::storage_of(&singleton, &owners)),
+        },
+    });
+    let chain = Simulator {
+        endpoints,
+        network,
+        safe,
+        from,
+        overrides: Some(overrides),
+    };
+
+    let payload = gas::payload_of(safe, &gas::plain_payment()?)?;
+    let tx = safe.payment(&Reservation {
+        payload: payload.clone(),
+        ..Reservation::default()
+    });
+    let message = safe.message(&tx);
+    let signatures: Vec<_> = keys.iter().flat_map(|key| key.sign(&message)).collect();
+    let approval = safe.approved(&tx, &signatures);
+    let shares = chain.shares(&approval).await?;
+    let bundle = Bundle::new(&safe.account, [&approval], shares.extra, network.max_len);
+    let (bundle, gas) = chain.fit(&bundle, network.max_gas).await?;
+    if !chain
+        .succeeds(&approval, floor(approval.gas) + shares.extra)
+        .await?
+    {
+        let why = "the payment did not succeed, or the endpoint ignores state overrides";
+        return Err(RpcError::Unavailable(why.into()).into());
+    }
+    Ok(FirstPayment {
+        gas,
+        data: bundle.data().to_vec(),
+        needs: chain.payload_gas(&payload).await?,
+        plain: shares.plain,
+    })
+}
+
+/// Runs code without putting it on the chain, and returns what it returns.
+pub(super) async fn run(
+    endpoints: &Endpoints,
+    code: &[u8],
+    at: Value,
+) -> Result<Vec<u8>, RpcError> {
+    let Data(returned) = endpoints
+        .ask("eth_call", json!([{"data": data(code)}, at]))
+        .await?;
+    Ok(returned)
+}
+
+/// The code that the factory gives every account.
+async fn proxy_code(endpoints: &Endpoints, singleton: &ChainAddress) -> Result<Vec<u8>, RpcError> {
+    let input = abi::call("proxyCreationCode()", &[]);
+    let call = json!({"to": FACTORY.address.to_lower(), "data": data(&input)});
+    let Data(encoded) = endpoints.ask("eth_call", json!([call, "latest"])).await?;
+    // The answer is an offset, a length, and that many bytes.
+    let creation = encoded.get(32..).and_then(|rest| {
+        let (len, bytes) = rest.split_first_chunk()?;
+        bytes.get(..usize::try_from(account::number_in(len)?).ok()?)
+    });
+    let none = || RpcError::Unavailable("the Safe's factory does not answer".into());
+    let code = [creation.ok_or_else(none)?, &abi::address(singleton)].concat();
+    run(endpoints, &code, json!("latest")).await
+}

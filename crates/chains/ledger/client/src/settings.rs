@@ -1,0 +1,60 @@
+//! Declares and reads the settings of the embedded ledger, and opens it with them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_chain::{Chain, ChainClient, ChainError, ChainProvider, KeySources, Setup};
+use quorate_settings::Key;
+
+use crate::{ChainKey, Ledger, LedgerOptions};
+
+const KEY_PATH: &str = "chain.key_path";
+const FILE: &str = "ledger.db";
+
+/// The ledger's entry in the registry.
+pub const CLIENT: ChainClient = ChainClient {
+    keys: &[Key::text(KEY_PATH)],
+    payer_keys: &[KEY_PATH],
+    purpose: "applies only to the embedded ledger",
+    advice: None,
+    read: |settings| {
+        let key_path = settings.parse(KEY_PATH)?;
+        Ok(Arc::new(LedgerSettings { key_path }))
+    },
+};
+
+#[derive(Debug)]
+struct LedgerSettings {
+    /// The key of the paying account. Without it, this node only observes.
+    key_path: Option<PathBuf>,
+}
+
+impl LedgerSettings {
+    fn key(&self, submits: bool) -> Result<Option<ChainKey>, ChainError> {
+        let path = self.key_path.as_deref().filter(|_| submits);
+        path.map(ChainKey::read).transpose()
+    }
+}
+
+impl ChainProvider for LedgerSettings {
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+        let options = LedgerOptions::for_target(setup.rules.chain(), self.key(setup.submits)?);
+        let ledger = Ledger::open(setup.embedded_dir.join(FILE), options)?;
+        Ok(Arc::new(ledger))
+    }
+
+    fn rehearse(&self, submits: bool) -> Result<(), ChainError> {
+        self.key(submits).map(drop)
+    }
+
+    fn keys(&self) -> KeySources<'_> {
+        KeySources {
+            own_file: self.key_path.as_ref(),
+            ..KeySources::default()
+        }
+    }
+
+    fn embedded_file(&self) -> Option<&'static str> {
+        Some(FILE)
+    }
+}

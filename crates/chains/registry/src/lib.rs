@@ -1,0 +1,60 @@
+//! Registers the chains. Other product crates reach a chain only through this crate.
+//!
+//! Without the feature `clients` it links only the pure parts, which are enough to verify proofs.
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
+)]
+
+pub mod genesis;
+
+use std::sync::Arc;
+
+#[cfg(feature = "clients")]
+pub use quorate_chain_ledger::ChainKey as LedgerKey;
+use quorate_ethereum_rules::{EthereumRules, EvmPayments};
+use quorate_ledger_rules::LedgerRules;
+use quorate_protocol::payment::PaymentFormat;
+use quorate_protocol::wire::PayloadEncoding;
+use quorate_protocol::{Chains, Rules, Value};
+#[cfg(feature = "clients")]
+use {
+    quorate_chain::ChainClient, quorate_chain::contracts::Contracts,
+    quorate_protocol::wire::ChainKind,
+};
+
+macro_rules! register {
+    ($($rules:expr => $client:expr,)*) => {
+        /// The pure part of every chain.
+        pub const CHAINS: Chains = &[$(&$rules),*];
+
+        /// The client of every chain that has one.
+        #[cfg(feature = "clients")]
+        pub fn clients() -> impl Iterator<Item = (ChainKind, &'static ChainClient)> {
+            let all = CHAINS.iter().zip([$($client),*]);
+            all.filter_map(|(rules, client)| Some((rules.kind(), client?)))
+        }
+    };
+}
+
+register! {
+    LedgerRules::NoChain => None,
+    LedgerRules::Ledger => Some(&quorate_chain_ledger::CLIENT),
+    EthereumRules => Some(&quorate_chain_ethereum::CLIENT),
+}
+
+/// The notation in which a policy names functions and events.
+#[cfg(feature = "clients")]
+pub const CONTRACTS: &dyn Contracts = &quorate_chain_ethereum::Solidity;
+
+/// The notation of a trustee's address book and policy. If the rules are unknown or have no
+/// payments, it is Ethereum's, because released versions read every such file in that way.
+pub fn payment_format(rules: Option<&Rules>) -> Arc<dyn PaymentFormat> {
+    let own = rules.and_then(|it| it.settlement().payments());
+    own.unwrap_or_else(|| Arc::new(EvmPayments { chain_id: None }))
+}
+
+/// Describes a payment or a call for a client that knows only its encoding.
+pub fn words(encoding: PayloadEncoding, value: &Value) -> Option<String> {
+    CHAINS.iter().find_map(|it| it.words(encoding, value))
+}

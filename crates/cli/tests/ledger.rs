@@ -1,0 +1,87 @@
+//! Tests that limits, balances, signals and reviews work on a chain other than Ethereum.
+
+use crate::common::{Home, run, until, until_status};
+use crate::policy::{alone, until_policy};
+
+const POLICY: &str = "
+    [[limit]]
+    name = 'daily'
+    amount = '100 USD'
+    window = '24h'
+
+    [[rule]]
+    name = 'any payment'
+    result = 'allow'
+";
+
+#[test]
+fn payments_on_the_ledger_pass_the_same_guards() {
+    let home = &Home::new();
+    let _dev = alone(home, &["--payments"]);
+    let path = "cluster/node1/data/policy.toml";
+    std::fs::write(home.path().join(path), POLICY).unwrap();
+    let refused = home.run(&["policy", "check", path]).expect(2).stderr;
+    assert!(refused.contains("--rules"), "{refused}");
+    let checked = run(
+        home,
+        &format!("policy check {path} --rules cluster/genesis.rules"),
+    );
+    until_policy(home, "node1", |it| {
+        it["fingerprint"] == checked["fingerprint"]
+    });
+    let pay = |id, payee, amount, wanted: &str| {
+        let review = home.vote(&["request", id, "--pay", payee, "--amount", amount, "--yes"]);
+        home.vote(&["approve", id, "--yes"]);
+        until_status(home, "node1", id, |it| {
+            it["requests"].to_string().contains(wanted)
+        });
+        review.stdout + &review.stderr
+    };
+
+    pay("first", "acme", "60 USD", "CONFIRMED");
+    // Another spelling of the address is the same payee, and falls under the same limit.
+    let review = pay("second", "DEV:Acme", "60.00 usd", "has no room");
+    assert!(review.contains("also appears as first"), "{review}");
+    let review = pay("large", "dev:a-acme", "2000000 EUR", "waits for money");
+    assert!(review.contains("begins and ends like dev:acme"), "{review}");
+
+    // The bytes of a payment are a payment, however they are submitted.
+    let direct = |id, text: &str| home.run(&["vote", id, "--data", &hex::encode(text)]);
+    let refused = direct("direct", "pay 1.00 USD to dev:acme").stderr;
+    assert!(refused.contains("limit \"daily\""), "{refused}");
+    direct("overdrawn", "pay 2000000.00 EUR to dev:acme").expect(0);
+    until_status(home, "node1", "overdrawn", |it| it["state"] == "FAILED");
+    let again = home.run(&["request", "--again", "overdrawn", "--json"]);
+    assert_eq!(again.expect(2).error()["reason"], "NO_SHARED_MARKER");
+
+    let assets = &run(home, "addresses")["assets"];
+    assert_eq!(
+        [0, 1].map(|at| &assets[at]["balance"]),
+        ["999940", "1000000"]
+    );
+    let paid = until("the export", || {
+        run(home, "export")["payments"].get(0).cloned()
+    });
+    assert_eq!([&paid["tx_id"], &paid["payee"]], ["first", "dev:acme"]);
+}
+
+#[test]
+fn a_genesis_names_its_assets() {
+    let home = &Home::new();
+    run(home, "certs request --cluster shop --node-id ann --dir ann");
+    let init = |more: &[&str]| {
+        let words = "rules init --cluster shop -t 1 --members ann -o genesis.rules --asset";
+        home.run(&[&Vec::from_iter(words.split(' ')), more].concat())
+    };
+    for (flags, words) in [
+        (&["1,000 USD"][..], "without thousands separators"),
+        (&["5 US$"], "1 to 8 capital letters"),
+        (&["5 USD", "--asset", "6 usd"], "named twice"),
+        (&["5 USD", "--chain", "none"], "remove --asset"),
+    ] {
+        let refused = init(flags).expect(2).stderr;
+        assert!(refused.contains(words), "{refused}");
+    }
+    let made = init(&["1000.00 usd", "--asset", "5 JPY"]).expect(0).stdout;
+    assert!(made.contains("opened with 1000.00 USD, 5 JPY"), "{made}");
+}

@@ -1,0 +1,171 @@
+//! Describes what a value pays, in the same terms for every chain.
+//!
+//! Policies, limits, signals, reviews, the address book and the pages see only these types. Each
+//! chain's [`PaymentFormat`] translates between them and the bytes that trustees sign.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::choice::Value;
+use crate::ids::TxId;
+
+/// A payee, a token or a contract, in the one spelling that its chain prints. Only a chain may
+/// construct an address, so two addresses are the same exactly if their texts are equal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Address(Arc<str>);
+
+impl Address {
+    /// Wraps a text that a chain has validated and brought into its canonical spelling.
+    pub fn canonical(text: &str) -> Self {
+        Self(text.into())
+    }
+
+    /// The canonical spelling.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A token, or `None` for the chain's native asset.
+pub type Token = Option<Address>;
+
+/// How people write the amounts of an asset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Denomination {
+    /// The symbol, such as `USDC`.
+    pub symbol: String,
+    /// Another word that is accepted for the symbol.
+    pub alias: Option<&'static str>,
+    /// The asset.
+    pub token: Token,
+    /// The number of decimal places of the smallest unit.
+    pub decimals: u32,
+}
+
+/// A plain payment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transfer {
+    /// Who is paid.
+    pub payee: Address,
+    /// The asset.
+    pub token: Token,
+    /// The amount in the asset's smallest unit.
+    pub units: u128,
+}
+
+/// The kinds of value that a policy tells apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A payment of the native asset or of a token.
+    Payment,
+    /// A permission to take tokens later.
+    Allowance,
+    /// Any other call of a contract.
+    Call,
+    /// A plain number.
+    Number,
+    /// Plain bytes.
+    Bytes,
+    /// A change of the cluster's rules.
+    Rules,
+}
+
+/// What an amount counts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Asset {
+    /// The smallest unit of an asset on the chain.
+    Money(Token),
+    /// The value itself, in a cluster that decides numbers.
+    Number,
+}
+
+/// A call of a contract.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContractCall {
+    /// The address that is called.
+    pub to: Address,
+    /// The function and its arguments. A plain payment may be a call without data.
+    pub data: Vec<u8>,
+}
+
+/// What a value does.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Action {
+    /// Its kind.
+    pub kind: Kind,
+    /// What it spends, if that is known.
+    pub asset: Option<Asset>,
+    /// Who receives the amount or may take it. For an unknown call, this is the contract.
+    pub payee: Option<Address>,
+    /// The amount. A larger one than this type holds becomes `u128::MAX`, which no limit allows.
+    pub units: u128,
+    /// The call, on a chain that has contracts.
+    pub call: Option<ContractCall>,
+    /// The earlier transaction whose payment marker it uses instead of its own.
+    pub again: Option<TxId>,
+}
+
+impl Action {
+    /// An action that pays nothing.
+    pub fn plain(kind: Kind) -> Self {
+        Self {
+            kind,
+            asset: None,
+            payee: None,
+            units: 0,
+            call: None,
+            again: None,
+        }
+    }
+
+    /// The payment, if the action does nothing else and its amount is known exactly.
+    pub fn transfer(&self) -> Option<Transfer> {
+        let (Kind::Payment, Some(Asset::Money(token))) = (self.kind, &self.asset) else {
+            return None;
+        };
+        let (payee, token, units) = (self.payee.clone()?, token.clone(), self.units);
+        (token.is_none() || units < u128::MAX).then_some(Transfer {
+            payee,
+            token,
+            units,
+        })
+    }
+}
+
+impl From<Transfer> for Action {
+    fn from(transfer: Transfer) -> Self {
+        Self {
+            asset: Some(Asset::Money(transfer.token)),
+            payee: Some(transfer.payee),
+            units: transfer.units,
+            ..Self::plain(Kind::Payment)
+        }
+    }
+}
+
+/// How addresses and payments are written on one network. Every error is a human-readable reason.
+pub trait PaymentFormat: fmt::Debug + Send + Sync {
+    /// The assets that need no entry in an address book. The first is the native asset.
+    fn assets(&self) -> Vec<Denomination>;
+
+    /// Whether a text is meant as an address and not as a name, even if it is not a valid address.
+    fn is_address(&self, text: &str) -> bool;
+
+    /// Reads an address in any spelling that the network accepts.
+    fn address(&self, text: &str) -> Result<Address, String>;
+
+    /// The value that makes a payment, unless the payee or the asset cannot be paid.
+    fn encode(&self, transfer: &Transfer) -> Result<Value, String>;
+
+    /// The value for an amount with its unit and an address, as people type them.
+    fn parse(&self, amount: &str, payee: &str) -> Result<Value, String>;
+
+    /// What a value does, or `None` if it neither pays nor calls anything.
+    fn decode(&self, value: &Value) -> Option<Action>;
+}
