@@ -11,9 +11,24 @@ QUORATE := $(TARGET)/debug/quorate
 # Slow tests that `make quick` skips. `make test` runs them.
 SLOW := gossip_network:: two_hundred_members
 
+# `make help` prints these groups, and fails if a documented target is in none of them.
+#: To try Quorate: build demo dev bridge sim cluster cluster-down help
+#: For every contributor: quick test verify fix
+#: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
+#: For changes to payments: invoices spreadsheet libreoffice bridge-load
+#: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
+#: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
+#: For maintainers who make a release: nightly upgrade-test deny sbom release
+#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-idle bench-requests bench-policy bench-signals bench-sdk
 .PHONY: help
 help: ## List all targets
-	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## |: ' ' \
+		NR == FNR { if (/^[a-z-]+:.*## /) text[$$1] = substr($$0, index($$0, "## ") + 3); next } \
+		/^#: / { \
+			print gap $$2 ":"; gap = "\n"; count = split($$3, names, " "); \
+			for (i = 1; i <= count; i++) { printf "  make %-15s %s\n", names[i], text[names[i]]; delete text[names[i]] } \
+		} \
+		END { for (name in text) { print "Add " name " to a group at the top of the Makefile." > "/dev/stderr"; exit 1 } }' Makefile Makefile
 
 .PHONY: build
 build: ## Build the binary target/debug/quorate
@@ -71,8 +86,22 @@ test: ## Run every test, and repeat the main node tests on etcd with PostgreSQL 
 
 .PHONY: limits
 limits: ## Check that PBFT orders 10,000 notes a second, and that a member catches up within 64 MiB
+	$(MAKE) limits-memory
+	$(MAKE) limits-speed
+
+.PHONY: limits-memory limits-speed
+limits-memory:
 	@tools/setup build
-	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft::
+	cargo test --workspace --locked --test cli -- --ignored --nocapture pbft::a_member_comes_back
+
+limits-speed:
+	@tools/setup build
+	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft:: --skip a_member_comes_back
+
+.PHONY: nightly
+nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 hunt fuzz load-test invoices spreadsheet bridge-load \
+		upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
 # starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.
@@ -120,6 +149,7 @@ spec-mutants: build-traces ## Check that the TLA+ specification refuses the runs
 verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencies, mutant patches, and that every command and setting has a test; changes no source file
 	@tools/setup verify
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
+	$(MAKE) help >/dev/null
 	tools/check-arrows
 	tools/check-circles
 	tools/check-protos
@@ -132,7 +162,8 @@ verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencie
 	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
 	$(MAKE) build-tested
 	tools/surface $(QUORATE)
-	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked
+	@# Naming an example selects the features of the tests, so cargo reuses what clippy has checked.
+	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked --lib --bins --example seeds
 
 .PHONY: fix
 fix: ## Fix formatting and simple lints automatically
