@@ -118,6 +118,18 @@ pub enum ApiError {
     Internal(String),
 }
 
+/// The error for an invalid field of a request.
+pub(crate) fn invalid(field: &'static str, detail: impl ToString) -> ApiError {
+    let detail = detail.to_string();
+    ApiError::Invalid { field, detail }
+}
+
+/// The error that tells the caller to repeat its request in one second.
+pub(crate) fn unavailable(reason: &'static str, why: impl ToString) -> ApiError {
+    let (why, retry) = (why.to_string(), Duration::from_secs(1));
+    ApiError::Unavailable { reason, why, retry }
+}
+
 impl From<Reject> for ApiError {
     fn from(reject: Reject) -> Self {
         Self::Rejected(reject)
@@ -178,7 +190,7 @@ impl From<ApiError> for Status {
     fn from(error: ApiError) -> Self {
         use ApiError as E;
         match error {
-            E::Invalid { field, detail } => invalid(field, &detail),
+            E::Invalid { field, detail } => invalid_field(field, &detail),
             E::Malformed(why) => Row::new(Code::InvalidArgument, "MALFORMED_REQUEST").status(why),
             E::TooLarge(why) => Row::new(Code::InvalidArgument, "REQUEST_TOO_LARGE").status(why),
             E::UnknownTransaction(tx_id) => Row::new(Code::NotFound, "UNKNOWN_TRANSACTION")
@@ -245,7 +257,7 @@ impl From<ApiError> for Status {
     }
 }
 
-fn invalid(field: &str, detail: &str) -> Status {
+fn invalid_field(field: &str, detail: &str) -> Status {
     Row::new(Code::InvalidArgument, "FIELD_INVALID")
         .with("field", field)
         .field(field, detail)
@@ -255,7 +267,7 @@ fn invalid(field: &str, detail: &str) -> Status {
 fn rejected(reject: Reject) -> Status {
     let message = reject.to_string();
     match reject {
-        Reject::Invalid { field, detail } => invalid(field, &detail),
+        Reject::Invalid { field, detail } => invalid_field(field, &detail),
         Reject::Statement(error) => statement(&error, message),
         Reject::OtherTrustee { own, found } => Row::new(Code::PermissionDenied, "OTHER_TRUSTEE")
             .with("node_id", own)

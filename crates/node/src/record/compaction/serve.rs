@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::record::journal::SegmentReader;
 use crate::shared::rules::InForce;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 /// The answer to `ReadLog`.
 pub(crate) type Pages = BoxStream<'static, Result<ReadLogResponse, Status>>;
@@ -56,10 +56,10 @@ impl History {
         position: u64,
     ) -> Result<Pages, ApiError> {
         if first == 0 || first > last || last > position {
-            return Err(ApiError::Invalid {
-                field: "last",
-                detail: format!("this node has segments 1 to {position}, not {first} to {last}"),
-            });
+            return Err(invalid(
+                "last",
+                format!("this node has segments 1 to {position}, not {first} to {last}"),
+            ));
         }
         let turn = self
             .turn(&caller.node_id)

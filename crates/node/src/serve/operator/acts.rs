@@ -18,7 +18,7 @@ use quorate_protocol::{NodeId, TxId};
 use super::{Operators, node_id, relay};
 use crate::serve::service::proposals;
 use crate::shared::mailbox::{Gone, Message};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// How long a call waits for the log to show an act. The act continues after that time.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
@@ -78,9 +78,11 @@ pub(super) async fn unban(
     let whom = node_id(&request.node_id)?;
     let pardoned = request.pardoned.iter().map(|digest| {
         let digest = <[u8; 32]>::try_from(&**digest);
-        digest.map_err(|_| ApiError::Invalid {
-            field: "pardoned",
-            detail: "must be digests of 32 bytes, as returned by Violations".to_owned(),
+        digest.map_err(|_| {
+            invalid(
+                "pardoned",
+                "must be digests of 32 bytes, as returned by Violations",
+            )
         })
     });
     let act = OperatorAct::Unban {
@@ -122,13 +124,11 @@ pub(super) async fn unban(
     if answer.act.is_some() {
         return Ok(answer);
     }
-    Err(ApiError::Unavailable {
-        reason: "NODE_KEY_AWAY",
-        why: "the node key did not sign the act: check /ready and the node's log output, then \
-             try again"
-            .to_owned(),
-        retry: Duration::from_secs(1),
-    })
+    Err(unavailable(
+        "NODE_KEY_AWAY",
+        "the node key did not sign the act: check /ready and the node's log output, then \
+             try again",
+    ))
 }
 
 /// Whether this trustee's act has reached other nodes, or will. Streams carry the act unless the
@@ -196,12 +196,10 @@ pub(super) async fn give_up(
     if answer.act.is_some() {
         return Ok(answer);
     }
-    Err(ApiError::Unavailable {
-        reason: "CHAIN_KEY_AWAY",
-        why: "the act was not signed by the node key and the chain key: see /ready for the reason"
-            .to_owned(),
-        retry: Duration::from_secs(1),
-    })
+    Err(unavailable(
+        "CHAIN_KEY_AWAY",
+        "the act was not signed by the node key and the chain key: see /ready for the reason",
+    ))
 }
 
 /// Why this transaction cannot be given up, if it cannot.
@@ -282,10 +280,11 @@ pub(super) async fn propose(
         .await?;
     tracing::warn!(operator = by, "operator.propose_rules");
     let shown = node.until(4 * SHOWN_WITHIN, shown).await?;
-    shown.ok_or_else(|| ApiError::Unavailable {
-        reason: "COORDINATOR_UNAVAILABLE",
-        why: "the replicated log does not show the proposal yet; repeating it is safe".to_owned(),
-        retry: Duration::from_secs(1),
+    shown.ok_or_else(|| {
+        unavailable(
+            "COORDINATOR_UNAVAILABLE",
+            "the replicated log does not show the proposal yet; repeating it is safe",
+        )
     })
 }
 

@@ -9,7 +9,7 @@ use quorate_protocol::wire::{
 use quorate_tls::{PeerInfo, Role};
 
 use super::Operators;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 pub(super) async fn peers(node: &Operators) -> Result<PeersResponse, ApiError> {
     let mut peers = node.look(seen).await?;
@@ -55,13 +55,13 @@ pub(super) async fn reputation(
     let rules = node.rules.get();
     if let Some(node_id) = of.as_ref().filter(|id| !rules.is_member(id)) {
         let members: Vec<_> = rules.members().map(|m| m.node_id.as_str()).collect();
-        return Err(ApiError::Invalid {
-            field: "node_id",
-            detail: format!(
+        return Err(invalid(
+            "node_id",
+            format!(
                 "{node_id} is not a trustee of this cluster: the trustees are {}",
                 members.join(", ")
             ),
-        });
+        ));
     }
     let trustees = node
         .look(move |engine| standing(engine, of.as_ref()))

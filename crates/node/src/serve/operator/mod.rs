@@ -38,7 +38,7 @@ use crate::record::seen::SeenAudit;
 use crate::serve::service::{in_time, tx_id};
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::rules::InForce;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 use crate::watch::alerts::Alerts;
 use crate::watch::health::Readiness;
 
@@ -96,10 +96,7 @@ impl Operators {
 
 /// The name of a trustee in a request.
 fn node_id(text: &str) -> Result<NodeId, ApiError> {
-    NodeId::new(text).map_err(|error| ApiError::Invalid {
-        field: "node_id",
-        detail: error.to_string(),
-    })
+    NodeId::new(text).map_err(|error| invalid("node_id", error))
 }
 
 /// Like [`node_id`], but an empty name means all trustees.

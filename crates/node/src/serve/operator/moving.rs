@@ -9,16 +9,13 @@ use quorate_protocol::state::StoreKind;
 use quorate_protocol::wire::MoveLogResponse;
 
 use super::Operators;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// How long a call waits for the log to show the request.
 const SHOWN_WITHIN: Duration = Duration::from_secs(4);
 
 fn refused(detail: impl ToString) -> ApiError {
-    ApiError::Invalid {
-        field: "coordinator",
-        detail: detail.to_string(),
-    }
+    invalid("coordinator", detail)
 }
 
 pub(super) async fn move_log(
@@ -40,16 +37,13 @@ pub(super) async fn move_log(
         (custody != before || agreed.contains(&engine.node_id().to_string()))
             .then_some((custody, agreed))
     };
-    let (custody, agreed) =
-        node.until(SHOWN_WITHIN, shown)
-            .await?
-            .ok_or_else(|| ApiError::Unavailable {
-                reason: "COORDINATOR_UNAVAILABLE",
-                why: "the replicated log does not show the request to move yet; repeating it is \
-                     safe"
-                    .to_owned(),
-                retry: Duration::from_secs(1),
-            })?;
+    let (custody, agreed) = node.until(SHOWN_WITHIN, shown).await?.ok_or_else(|| {
+        unavailable(
+            "COORDINATOR_UNAVAILABLE",
+            "the replicated log does not show the request to move yet; repeating it is \
+                     safe",
+        )
+    })?;
     let in_use = custody.store.unwrap_or(node.switch.kind());
     let mut answer = MoveLogResponse {
         coordinator: in_use.to_string(),
@@ -85,15 +79,14 @@ async fn check(node: &Operators, store: StoreKind) -> Result<(), ApiError> {
         StoreKind::Pbft if total > MAX_MEMBERS => Err(refused(format!(
             "PBFT supports at most {MAX_MEMBERS} members"
         ))),
-        StoreKind::Pbft if reached < quorum(total) => Err(ApiError::Unavailable {
-            reason: "PEER_AWAY",
-            why: format!(
+        StoreKind::Pbft if reached < quorum(total) => Err(unavailable(
+            "PEER_AWAY",
+            format!(
                 "PBFT needs {} of {total} nodes, but this node reaches only {reached}, counting \
                  itself: start or reconnect the others first",
                 quorum(total)
             ),
-            retry: Duration::from_secs(1),
-        }),
+        )),
         StoreKind::Pbft => Ok(()),
         StoreKind::Embedded if total > 1 && !node.shares_files => Err(refused(
             "all nodes must share one storage.embedded_dir, but this node does not set a shared \

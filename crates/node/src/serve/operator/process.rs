@@ -4,7 +4,7 @@ use quorate_protocol::wire::{DrainResponse, SetLogLevelRequest, SetLogLevelRespo
 use quorate_telemetry::LogSettings;
 
 use super::Operators;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 /// The longest time from the start of a drain until the node has stopped.
 const DRAIN_MS: u64 = 30_000;
@@ -28,10 +28,7 @@ pub(super) fn set_log_level(
         ..LogSettings::default()
     };
     log.set_level(&settings)
-        .map_err(|error| ApiError::Invalid {
-            field: "level",
-            detail: error.to_string(),
-        })?;
+        .map_err(|error| invalid("level", error))?;
     let level = log.level();
     tracing::warn!(operator = by, level, previous, "operator.log_level");
     Ok(SetLogLevelResponse { level, previous })

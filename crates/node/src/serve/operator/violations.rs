@@ -19,7 +19,7 @@ use quorate_protocol::{NodeId, Rules, TxId};
 
 use super::{Operators, any_node_id};
 use crate::serve::service::{MAX_RESPONSE, in_time};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 const USUAL: usize = 100;
 const MOST: usize = 1000;
@@ -39,10 +39,7 @@ impl Wanted {
             Ok(limit) if limit <= MOST => limit,
             _ => {
                 let detail = format!("must be 0 to {MOST}, not {}", request.limit);
-                return Err(ApiError::Invalid {
-                    field: "limit",
-                    detail,
-                });
+                return Err(invalid("limit", detail));
             }
         };
         let tx_id = match &*request.tx_id {

@@ -23,7 +23,7 @@ use crate::peers::clocks;
 use crate::peers::exchange::Admission;
 use crate::serve::limits::Limits;
 use crate::shared::clock::Clock;
-use crate::shared::status::{ApiError, refine};
+use crate::shared::status::{ApiError, refine, unavailable};
 use crate::watch::metrics::Meter;
 
 /// After this many calls, the rate limiter forgets identities that have been idle for long.
@@ -175,14 +175,13 @@ impl Rules {
             Allowed::Anybody => Ok(()),
             Allowed::Nodes | Allowed::AllNodes if caller.role != Role::Node => Err(wrong("nodes")),
             Allowed::Nodes | Allowed::AllNodes if self.admission.is_cut(&caller.node_id) => {
-                Err(ApiError::Unavailable {
-                    reason: "NETWORK_CUT",
-                    why: format!(
+                Err(unavailable(
+                    "NETWORK_CUT",
+                    format!(
                         "the network between {} and {} is cut",
                         self.own, caller.node_id
                     ),
-                    retry: std::time::Duration::from_secs(1),
-                })
+                ))
             }
             Allowed::Nodes if !self.admission.is_welcome(&caller.node_id) => {
                 Err(ApiError::Rejected(quorate_engine::Reject::Banned {

@@ -6,7 +6,7 @@ use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::{BallotState, ListRequest, ListResponse};
 
 use super::{Api, MAX_RESPONSE, ballot_of};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 const DEFAULT_PAGE: usize = 100;
 const LARGEST_PAGE: usize = 1000;
@@ -28,7 +28,6 @@ pub(super) struct Query {
 
 impl Query {
     pub(super) fn read(request: ListRequest) -> Result<Self, ApiError> {
-        let invalid = |field, detail: String| ApiError::Invalid { field, detail };
         let state = |number: i32| match BallotState::try_from(number) {
             Ok(state) if state != BallotState::Unspecified => Ok(state),
             _ => Err(invalid(
@@ -50,12 +49,11 @@ impl Query {
             token => Some(read_token(token).ok_or_else(|| {
                 let detail =
                     "is not a token that List returned: start again with an empty page_token";
-                invalid("page_token", detail.to_owned())
+                invalid("page_token", detail)
             })?),
         };
         if !request.tx_id_contains.is_empty() {
-            TxId::new(&request.tx_id_contains)
-                .map_err(|error| invalid("tx_id_contains", error.to_string()))?;
+            TxId::new(&request.tx_id_contains).map_err(|error| invalid("tx_id_contains", error))?;
         }
         Ok(Self {
             contains: request.tx_id_contains,

@@ -47,7 +47,7 @@ use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
 use crate::shared::rules::InForce;
-use crate::shared::status::{ApiError, no_room};
+use crate::shared::status::{ApiError, invalid, no_room, unavailable};
 use crate::watch::metrics::Meter;
 use crate::watch::payments::Payments;
 use crate::watch::payments::waits::Waits;
@@ -104,12 +104,10 @@ impl From<Gone> for ApiError {
 }
 
 pub(crate) fn shutting_down() -> ApiError {
-    ApiError::Unavailable {
-        reason: "SHUTTING_DOWN",
-        why: "the node is stopping: if this was a vote, it may be recorded; repeating it is safe"
-            .to_owned(),
-        retry: Duration::from_secs(1),
-    }
+    unavailable(
+        "SHUTTING_DOWN",
+        "the node is stopping: if this was a vote, it may be recorded; repeating it is safe",
+    )
 }
 
 /// Tells the engine that a request was abandoned, when its caller disconnects.
@@ -279,14 +277,10 @@ fn named(submit: &Submit) -> Option<TxId> {
 
 /// The name of a transaction in a request.
 pub(crate) fn tx_id(text: &str) -> Result<TxId, ApiError> {
-    TxId::new(text).map_err(|error| ApiError::Invalid {
-        field: "tx_id",
-        detail: error.to_string(),
-    })
+    TxId::new(text).map_err(|error| invalid("tx_id", error))
 }
 
 fn read_submit(request: SubmitRequest) -> Result<Submit, ApiError> {
-    let invalid = |field, detail: String| ApiError::Invalid { field, detail };
     let wait = match WaitFor::try_from(request.wait) {
         Ok(WaitFor::Unspecified | WaitFor::Recorded) => Wait::Recorded,
         Ok(WaitFor::Decided) => Wait::Decided,
@@ -302,11 +296,11 @@ fn read_submit(request: SubmitRequest) -> Result<Submit, ApiError> {
     let handed = match request.vote {
         None => {
             let detail = "must be a number, data, an abstention, or a statement";
-            return Err(invalid("vote", detail.to_owned()));
+            return Err(invalid("vote", detail));
         }
         Some(submit_request::Vote::Number(number)) => Handed::Choice(Value::Number(number).into()),
         Some(submit_request::Vote::Data(data)) => {
-            let value = Value::data(&data).map_err(|e| invalid("data", e.to_string()))?;
+            let value = Value::data(&data).map_err(|e| invalid("data", e))?;
             Handed::Choice(value.into())
         }
         Some(submit_request::Vote::Abstention(_)) => Handed::Choice(Choice::Abstention),

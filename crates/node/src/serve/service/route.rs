@@ -6,7 +6,6 @@ use std::future::{Future, Ready, ready};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_grpc::v1::vote_service_server::{SERVICE_NAME, VoteServiceServer};
@@ -21,7 +20,7 @@ use tracing::Instrument as _;
 
 use super::{Api, MAX_REQUEST, shutting_down};
 use crate::peers::exchange::{Ends, MAX_FRAME, PATH, RawCodec, Sessions, serve};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, unavailable};
 
 /// The service as the server mounts it.
 #[derive(Clone)]
@@ -77,11 +76,10 @@ impl Open {
             return Err(shutting_down());
         }
         if self.0.goes_first(&peer.identity.node_id) {
-            return Err(ApiError::Unavailable {
-                reason: "DIALLED",
-                why: "this node is already opening a stream to the caller".to_owned(),
-                retry: Duration::from_secs(1),
-            });
+            return Err(unavailable(
+                "DIALLED",
+                "this node is already opening a stream to the caller",
+            ));
         }
         let (outgoing, stream): (_, ReceiverStream<Bytes>) = Ends::outgoing();
         let incoming = request.into_inner();

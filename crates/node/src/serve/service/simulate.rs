@@ -9,7 +9,7 @@ use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::{SimulateRequest, SimulateResponse};
 use quorate_protocol::{Settlement, Value};
 
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 /// The most gas that can be signed for one transaction of the account, with room to spare.
 const MOST_SIGNED_GAS: u64 = 1 << 32;
@@ -19,7 +19,6 @@ pub(super) async fn simulate(
     settlement: &dyn Settlement,
     request: SimulateRequest,
 ) -> Result<SimulateResponse, ApiError> {
-    let invalid = |field, detail: String| ApiError::Invalid { field, detail };
     if settlement.account().is_none() && settlement.payments().is_none() {
         let why = format!(
             "this cluster pays {}, where nothing is simulated",
@@ -34,12 +33,10 @@ pub(super) async fn simulate(
     };
     let mut response = SimulateResponse::default();
     match request.subject {
-        None => return Err(invalid("subject", "give a value or an execution".into())),
+        None => return Err(invalid("subject", "give a value or an execution")),
         Some(Subject::Value(choice)) => {
-            let value = Value::try_from(&choice).map_err(|e| invalid("value", e.to_string()))?;
-            settlement
-                .check(&value)
-                .map_err(|e| invalid("value", e.to_string()))?;
+            let value = Value::try_from(&choice).map_err(|e| invalid("value", e))?;
+            settlement.check(&value).map_err(|e| invalid("value", e))?;
             if let Some(doubt) = chain.simulate(&value).await.map_err(unavailable)? {
                 (response.doubt, response.detail) = (doubt.reason, doubt.detail);
             }

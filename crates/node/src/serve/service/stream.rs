@@ -12,7 +12,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::gate::{REFUSED_AFTER, Rules};
 use super::{Api, DEADLINE, shutting_down};
-use crate::shared::status::{ApiError, unreadable};
+use crate::shared::status::{ApiError, unavailable, unreadable};
 
 /// The most votes of one stream that the node works on at once. Further votes are not read yet.
 const AT_ONCE: usize = 1024;
@@ -32,13 +32,10 @@ impl OpenStreams {
         open.retain(|_, streams| streams.strong_count() > 0);
         let streams = open.entry(client.clone()).or_default();
         if streams.strong_count() >= MOST_STREAMS {
-            return Err(ApiError::Unavailable {
-                reason: "TOO_MANY_STREAMS",
-                why: format!(
-                    "this client has {MOST_STREAMS} streams of votes open, which is the limit"
-                ),
-                retry: Duration::from_secs(1),
-            });
+            return Err(unavailable(
+                "TOO_MANY_STREAMS",
+                format!("this client has {MOST_STREAMS} streams of votes open, which is the limit"),
+            ));
         }
         let held = streams.upgrade().unwrap_or_default();
         *streams = Arc::downgrade(&held);

@@ -9,21 +9,17 @@ use quorate_protocol::wire::{RelayUnbanRequest, RelayUnbanResponse};
 
 use super::{Api, in_time};
 use crate::shared::mailbox::Message;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 /// Keeps the act, and answers with all acts that this node holds for the same ban.
 pub(super) async fn relayed(
     api: &Api,
     request: RelayUnbanRequest,
 ) -> Result<RelayUnbanResponse, ApiError> {
-    let invalid = |detail| ApiError::Invalid {
-        field: "act",
-        detail,
-    };
     let act = request.act.unwrap_or_default();
     let (_, body) =
-        parse::<OperatorActBody>(&act.statement).map_err(|error| invalid(error.to_string()))?;
-    let banned = NodeId::new(&body.subject).map_err(|error| invalid(error.to_string()))?;
+        parse::<OperatorActBody>(&act.statement).map_err(|error| invalid("act", error))?;
+    let banned = NodeId::new(&body.subject).map_err(|error| invalid("act", error))?;
     let id = RequestId(api.next_request.fetch_add(1, Ordering::Relaxed));
     let keep = Box::new(OperatorAct::KeepUnbans { acts: vec![act] });
     in_time(api.mailbox.ask(|answer| Message::Operate(id, keep, answer))).await???;

@@ -3,7 +3,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::Stream;
 use quorate_protocol::TxId;
@@ -15,7 +14,7 @@ use tonic::Status;
 
 use super::shutting_down;
 use crate::record::feed::{Feed, FeedError};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, unavailable};
 
 pub(super) type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
@@ -130,11 +129,7 @@ fn is_wanted(event: &BoardEvent, tx_id: Option<&TxId>) -> bool {
 
 fn broken(error: FeedError) -> ApiError {
     match error {
-        FeedError::Store(error) => ApiError::Unavailable {
-            reason: "COORDINATOR_UNAVAILABLE",
-            why: error.to_string(),
-            retry: Duration::from_secs(1),
-        },
+        FeedError::Store(error) => unavailable("COORDINATOR_UNAVAILABLE", error),
         FeedError::Differs(_) => ApiError::Tampering(error.to_string()),
     }
 }

@@ -17,7 +17,7 @@ use super::facts::{Facts, Viewer};
 use super::history;
 use crate::serve::service::Api;
 use crate::serve::service::list::{read_token, token};
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 const DEFAULT_PAGE: usize = 100;
 
@@ -92,10 +92,6 @@ pub(super) async fn list(
     api: &Api,
     mut request: ListPaymentsRequest,
 ) -> Result<ListPaymentsResponse, ApiError> {
-    let invalid = |field, detail: &str| ApiError::Invalid {
-        field,
-        detail: detail.to_owned(),
-    };
     let size = match request.page_size as usize {
         0 => DEFAULT_PAGE,
         size @ ..=MOST_ITEMS => size,

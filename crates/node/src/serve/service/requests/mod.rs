@@ -33,7 +33,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, tx_id};
 use crate::shared::book::Book;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 /// The most items in one call.
 const MOST_ITEMS: usize = 1_000;
@@ -50,10 +50,10 @@ const BALANCE: Duration = Duration::from_secs(3);
 fn check_count(field: &'static str, count: usize) -> Result<(), ApiError> {
     match count {
         1..=MOST_ITEMS => Ok(()),
-        _ => Err(ApiError::Invalid {
+        _ => Err(invalid(
             field,
-            detail: format!("must be 1 to {MOST_ITEMS}, not {count}"),
-        }),
+            format!("must be 1 to {MOST_ITEMS}, not {count}"),
+        )),
     }
 }
 

@@ -17,7 +17,7 @@ use super::limits::unit_of;
 use super::review::read_item;
 use crate::serve::service::{Api, in_time, name_of};
 use crate::shared::book::Book;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 fn limit_use(usage: &Usage, book: &Book, now_ms: u64) -> LimitUse {
     let (limit, paid) = (&usage.limit, usage.paid(now_ms));
@@ -86,10 +86,7 @@ impl PolicyService for Api {
         let ExplainPolicyRequest { item, client } = request.into_inner();
         let client = if client.is_empty() { caller } else { client };
         let item = read_item(&viewer, &item.unwrap_or_default());
-        let item = item.map_err(|it| ApiError::Invalid {
-            field: "item",
-            detail: it.message,
-        })?;
+        let item = item.map_err(|it| invalid("item", it.message))?;
         let mut payment = viewer
             .book
             .describe(&viewer.rules, &item.tx_id, &item.value);
@@ -132,10 +129,7 @@ impl PolicyService for Api {
             name_of(request.extensions().get()),
             request.into_inner().reason,
         );
-        check_memo(&reason).map_err(|detail| ApiError::Invalid {
-            field: "reason",
-            detail,
-        })?;
+        check_memo(&reason).map_err(|detail| invalid("reason", detail))?;
         tracing::warn!(client, reason, "policy.paused");
         self.set_paused(Some(Paused {
             client,

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_engine::{Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::id;
@@ -25,7 +24,7 @@ use super::review::{describe, error_of, read_item, standing};
 use super::{check_count, duplicates};
 use crate::serve::service::{Api, deadline, name_of, tx_id};
 
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// The shortest time for which a request stays open.
 const LEAST_LIFETIME_MS: u64 = 1_000;
@@ -37,11 +36,6 @@ pub(super) struct Call<'a> {
     until: Instant,
     /// Whether an approval leaves a request that this trustee has declined as it is.
     pub(super) keeps_declines: bool,
-}
-
-fn invalid(field: &'static str, detail: impl ToString) -> ApiError {
-    let detail = detail.to_string();
-    ApiError::Invalid { field, detail }
 }
 
 fn check_distinct<'a>(
@@ -56,14 +50,12 @@ fn check_distinct<'a>(
 }
 
 fn repeat() -> ApiError {
-    ApiError::Unavailable {
-        reason: "NOT_RECORDED",
-        why: "the replicated log has not recorded everything in time, but may still do so. \
+    unavailable(
+        "NOT_RECORDED",
+        "the replicated log has not recorded everything in time, but may still do so. \
               Repeating the call is safe, and helps only once this node's writes reach the log. \
-              The node's /ready says what keeps them from it"
-            .to_owned(),
-        retry: Duration::from_secs(1),
-    }
+              The node's /ready says what keeps them from it",
+    )
 }
 
 impl<'a> Call<'a> {

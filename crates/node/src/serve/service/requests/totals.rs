@@ -11,7 +11,7 @@ use quorate_protocol::wire::{Total, Warning};
 use super::AT_ONCE;
 use super::facts::Viewer;
 use super::known::Known;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, invalid};
 
 /// The sums of one asset, in its smallest unit.
 #[derive(Default)]
@@ -40,10 +40,7 @@ pub(super) async fn totals(
         let token = viewer.book.format.address(&total.token).ok();
         let read = |text: &str| {
             let units = amount::read(text, "", viewer.book.asset_of(&token).decimals);
-            units.map_err(|detail| ApiError::Invalid {
-                field: "earlier",
-                detail,
-            })
+            units.map_err(|detail| invalid("earlier", detail))
         };
         let (count, units, committed) =
             (total.count, read(&total.amount)?, read(&total.committed)?);
