@@ -82,7 +82,6 @@ impl ChainCheck {
 /// [`CheckError`] if the comparison cannot be made.
 pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
     let opened = blocking(move || {
-        let verifier = Arc::new(CachedVerifier::default());
         let (genesis, lineage) = rules_of(&config)?;
         let (store, audit, _) = open_stores(&config, &genesis, lineage.clone(), Purpose::Look)?;
         // Opening a ledger that is not there would make it.
@@ -90,13 +89,8 @@ pub async fn check_record(config: Config) -> Result<Checked, CheckError> {
         let is_there = file.is_none_or(|it| config.storage.embedded_dir.join(it).exists());
         let chain = is_there.then(|| look_at_chain(&config, &genesis));
         let chain = chain.transpose()?;
-        let log = Log::new(
-            genesis,
-            store,
-            audit.clone(),
-            verifier,
-            &config.node.data_dir,
-        );
+        let dir = &config.node.data_dir;
+        let log = Log::new(genesis, store, audit.clone(), Arc::default(), dir);
         Ok((log, audit, lineage, chain))
     });
     let (mut log, audit, lineage, chain) = opened.await?;
@@ -150,19 +144,7 @@ async fn check_chain(
 /// # Errors
 /// [`CheckError`] if the log cannot be read.
 pub async fn collectable(config: Config, now_ms: u64) -> Result<usize, CheckError> {
-    let opened = blocking(move || {
-        let verifier = Arc::new(CachedVerifier::default());
-        let (genesis, lineage) = rules_of(&config)?;
-        let (store, audit, _) = open_stores(&config, &genesis, lineage, Purpose::Look)?;
-        Ok(Log::new(
-            genesis,
-            store,
-            audit,
-            verifier,
-            &config.node.data_dir,
-        ))
-    });
-    let mut log = opened.await?;
+    let mut log = blocking(move || Log::open(&config)).await?;
     log.read_all().await.map_err(VerifyError::Log)?;
     let is_due = |ballot: &&Ballot| {
         is_final(ballot.state)
@@ -214,19 +196,7 @@ pub struct LogLook {
 /// # Errors
 /// [`StartError`] if the store cannot be read.
 pub async fn look_at_log(config: Config) -> Result<LogLook, StartError> {
-    let opened = blocking(move || {
-        let verifier = Arc::new(CachedVerifier::default());
-        let (genesis, lineage) = rules_of(&config)?;
-        let (store, audit, _) = open_stores(&config, &genesis, lineage, Purpose::Look)?;
-        Ok(Log::new(
-            genesis,
-            store,
-            audit,
-            verifier,
-            &config.node.data_dir,
-        ))
-    });
-    let mut log = opened.await?;
+    let mut log = blocking(move || Log::open(&config)).await?;
     let members = log.store.members().await.into_iter();
     let trouble = members.filter_map(|m| Some(format!("{}: {}", m.endpoint, m.trouble?)));
     let trouble = trouble.collect();
@@ -276,6 +246,14 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    /// Opens the configured stores read-only. This blocks.
+    fn open(config: &Config) -> Result<Self, StartError> {
+        let (genesis, lineage) = rules_of(config)?;
+        let (store, audit, _) = open_stores(config, &genesis, lineage, Purpose::Look)?;
+        let dir = &config.node.data_dir;
+        Ok(Self::new(genesis, store, audit, Arc::default(), dir))
+    }
+
     pub(crate) fn new(
         genesis: Arc<Rules>,
         store: Arc<dyn LogStore>,
