@@ -27,15 +27,6 @@ fn named<B: Body>(signed: &SignedStatement, tx_id: fn(B) -> TxId) -> Option<TxId
 }
 
 impl Traces {
-    fn ask(&mut self, ticket: Ticket, what: Asked) {
-        let question = Question {
-            span: self.ids.next_id(),
-            began: Instant::now(),
-            what,
-        };
-        self.questions.insert(ticket, question);
-    }
-
     /// This node appends a batch to the log.
     pub(crate) fn writes(&mut self, ticket: Ticket, batch: &LogBatch) {
         let lock = Stage::SubmissionLock.name();
@@ -104,7 +95,6 @@ impl Traces {
                     let span = self.span(root, &tx, (question.span, name), times);
                     self.emit(tx_id, vec![outcome(span, result)]);
                 }
-                Asked::Chain { .. } => {}
             }
         }
     }
@@ -124,15 +114,12 @@ impl Traces {
                 began: Instant::now(),
                 events: Vec::new(),
             });
-        self.ask(ticket, Asked::Chain { tx_id });
+        self.deliveries.insert(ticket, tx_id);
     }
 
     /// The chain has answered.
     pub(crate) fn chain_answered(&mut self, ticket: Ticket, answer: &ChainAnswer) {
-        let Some(question) = self.questions.remove(&ticket) else {
-            return;
-        };
-        let Asked::Chain { tx_id } = &question.what else {
+        let Some(tx_id) = self.deliveries.remove(&ticket) else {
             return;
         };
         let at_ns = self.ns(Instant::now());
@@ -140,7 +127,7 @@ impl Traces {
             ChainAnswer::Seen(_) | ChainAnswer::Delivered => "accepted",
             ChainAnswer::Unavailable(_) => "unavailable",
         };
-        if let Some(ballot) = self.ballots.get_mut(tx_id)
+        if let Some(ballot) = self.ballots.get_mut(&tx_id)
             && let Some(submission) = &mut ballot.submission
         {
             let attempt = submission.events.len() + 1;
@@ -164,15 +151,13 @@ impl Traces {
         let Some(submission) = ballot.submission.take() else {
             return;
         };
-        let (root, tx) = (ballot.root, ballot.tx.clone());
         let recovered = ballot.is_old || ballot.voters.is_empty();
         self.measure(Stage::SubmissionSubmit, submission.began, until);
-        if !self.is_on() {
+        let name = Stage::SubmissionSubmit.name();
+        let Some(span) = self.under_root(tx_id, name, (submission.began, until)) else {
             return;
-        }
-        let name = (self.ids.next_id(), Stage::SubmissionSubmit.name());
-        let mut span = self
-            .span(root, &tx, name, (submission.began, until))
+        };
+        let mut span = span
             .with("quorate.attempt", submission.events.len())
             .with("quorate.state", state)
             .with("quorate.recovered", recovered);

@@ -121,9 +121,7 @@ impl Traces {
             });
             span
         };
-        if let Some(ballot) = self.ballots.get_mut(tx_id)
-            && let Some(track) = ballot.track(voter, choice)
-        {
+        if let Some(track) = self.track(&key) {
             if second {
                 track.counted = Some((times.1, event.revision));
                 track.failed = Some("a second choice".into());
@@ -134,17 +132,10 @@ impl Traces {
         }
         // Recorded long before: its own spans are gone.
         self.measure(Stage::ByzantineCheck, times.0, times.1);
-        if !self.is_on() {
-            return;
+        if let Some(span) = self.under_root(tx_id, Stage::ByzantineCheck.name(), times) {
+            let span = found(span).with("quorate.voter", self.names.of(accused));
+            self.emit(tx_id, vec![span]);
         }
-        let Some(ballot) = self.ballots.get(tx_id) else {
-            return;
-        };
-        let (root, tx) = (ballot.root, ballot.tx.clone());
-        let id = (self.ids.next_id(), Stage::ByzantineCheck.name());
-        let span = self.span(root, &tx, id, times);
-        let span = found(span).with("quorate.voter", self.names.of(accused));
-        self.emit(tx_id, vec![span]);
     }
 
     /// The log shows a ban.
@@ -213,13 +204,7 @@ impl Traces {
             return;
         };
         let at = Instant::now();
-        let lies: Vec<_> = self
-            .lies
-            .get(&peer)
-            .into_iter()
-            .flatten()
-            .cloned()
-            .collect();
+        let lies = self.lies.get(&peer).cloned().unwrap_or_default();
         for tx_id in &lies {
             self.stream_closed(tx_id, &peer, at, reason.clone());
         }
@@ -245,15 +230,9 @@ impl Traces {
     }
 
     fn stream_closed(&mut self, tx_id: &TxId, peer: &NodeId, at: Instant, reason: Arc<str>) {
-        if !self.is_on() {
-            return;
-        }
-        let Some(ballot) = self.ballots.get(tx_id) else {
+        let Some(span) = self.under_root(tx_id, "stream.closed", (at, at)) else {
             return;
         };
-        let (root, tx) = (ballot.root, ballot.tx.clone());
-        let id = (self.ids.next_id(), "stream.closed");
-        let span = self.span(root, &tx, id, (at, at));
         let span = span
             .with("quorate.peer", self.names.of(peer))
             .with("quorate.reason", reason);

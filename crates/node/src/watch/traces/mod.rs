@@ -96,8 +96,6 @@ enum Asked {
     Vote(VoteKey),
     /// To move a ballot.
     Log { tx_id: TxId, name: &'static str },
-    /// The chain.
-    Chain { tx_id: TxId },
 }
 
 /// When the engine handled what it handled last.
@@ -123,7 +121,7 @@ pub(crate) struct Traces {
     ended: VecDeque<TxId>,
     held: usize,
     waits: BTreeSet<(u64, TxId)>,
-    questions: HashMap<Ticket, Question>,
+    deliveries: HashMap<Ticket, TxId>,
     /// What is in the batches on their way to the log.
     writing: HashMap<Ticket, Vec<Question>>,
     requests: HashMap<RequestId, VoteKey>,
@@ -162,7 +160,7 @@ impl Traces {
             ended: VecDeque::new(),
             held: 0,
             waits: BTreeSet::new(),
-            questions: HashMap::new(),
+            deliveries: HashMap::new(),
             writing: HashMap::new(),
             requests: HashMap::new(),
             streams: HashMap::new(),
@@ -223,10 +221,6 @@ impl Traces {
     /// The ballot of a transaction; a new one if it is not followed.
     fn ballot(&mut self, tx_id: &TxId) -> &mut Ballot {
         if !self.ballots.contains_key(tx_id) {
-            let root = TraceContext::decision(&self.cluster_id, tx_id);
-            let shown = self
-                .settings
-                .is_some_and(|settings| root.trace_id.is_sampled(settings.ratio));
             self.unopened.push_back(tx_id.clone());
             while self.unopened.len() > UNOPENED {
                 let Some(oldest) = self.unopened.pop_front() else {
@@ -237,13 +231,13 @@ impl Traces {
                     self.forget(&oldest);
                 }
             }
-            let ballot = Ballot::new(root, tx_id.as_str().into(), shown);
-            self.ballots.insert(tx_id.clone(), ballot);
         }
         self.ballots.entry(tx_id.clone()).or_insert_with(|| {
-            // It was inserted above.
             let root = TraceContext::decision(&self.cluster_id, tx_id);
-            Ballot::new(root, tx_id.as_str().into(), false)
+            let shown = self
+                .settings
+                .is_some_and(|settings| root.trace_id.is_sampled(settings.ratio));
+            Ballot::new(root, tx_id.as_str().into(), shown)
         })
     }
 
@@ -265,11 +259,23 @@ impl Traces {
         (from, until): (Instant, Instant),
     ) -> Span {
         let times = (self.ns(from), self.ns(until));
-        let own = self.own.clone();
-        let own = self.names.of(&own);
+        let own = self.names.of(&self.own);
         Span::new(parent, span_id, name, times)
             .with("quorate.tx_id", tx.clone())
             .with("quorate.node_id", own)
+    }
+
+    /// A new span under a ballot's root. `None` if tracing is off or the ballot is not followed.
+    fn under_root(
+        &mut self,
+        tx_id: &TxId,
+        name: &'static str,
+        times: (Instant, Instant),
+    ) -> Option<Span> {
+        let ballot = self.ballots.get(tx_id).filter(|_| self.is_on())?;
+        let (root, tx) = (ballot.root, ballot.tx.clone());
+        let span_id = self.ids.next_id();
+        Some(self.span(root, &tx, (span_id, name), times))
     }
 
     /// A span of what the log says: the same on every node.

@@ -272,7 +272,6 @@ impl Traces {
     }
 
     fn count(&mut self, key: &VoteKey, revision: u64, reading: &Reading) {
-        let (tx_id, voter, choice) = key;
         let times = (reading.read, reading.handled.ended);
         self.measure(Stage::Count, times.0, times.1);
         let leader = self.batch.map(|(_, leader)| leader);
@@ -286,9 +285,7 @@ impl Traces {
             self.batch = Some((reading.read, first));
         }
         // It belongs to the recording, where this node did that.
-        if let Some(ballot) = self.ballots.get_mut(tx_id)
-            && let Some(track) = ballot.track(voter, choice)
-        {
+        if let Some(track) = self.track(key) {
             let store = |span: &&Span| span.name == Stage::Store.name();
             if let Some(store) = track.spans.iter().find(store).map(|span| span.span_id)
                 && let Some(count) = track.spans.last_mut()

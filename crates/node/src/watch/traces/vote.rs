@@ -26,6 +26,11 @@ impl Traces {
         ours.then_some((body.tx_id, header.node_id, body.choice))
     }
 
+    /// The record of a vote that is still on its way.
+    pub(super) fn track(&mut self, (tx_id, voter, choice): &VoteKey) -> Option<&mut Track> {
+        self.ballots.get_mut(tx_id)?.track(voter, choice)
+    }
+
     /// A client handed a vote in; the engine handles it next.
     pub(crate) fn submitted(
         &mut self,
@@ -88,9 +93,7 @@ impl Traces {
         let Ok((header, body)) = statement::parse::<VoteBody>(statement) else {
             return;
         };
-        if let Some(ballot) = self.ballots.get_mut(&body.tx_id)
-            && let Some(track) = ballot.track(&header.node_id, &body.choice)
-        {
+        if let Some(track) = self.track(&(body.tx_id, header.node_id, body.choice)) {
             track.events.push(SpanEvent {
                 at_ns,
                 name: "guard.durable",
@@ -172,7 +175,7 @@ impl Traces {
     /// Under a vote's `vote.receive`: a finished span, and where it is.
     pub(super) fn under(
         &mut self,
-        (tx_id, voter, choice): &VoteKey,
+        key: &VoteKey,
         name: &'static str,
         times: (Instant, Instant),
         add: impl FnOnce(Span) -> Span,
@@ -180,6 +183,7 @@ impl Traces {
         if !self.is_on() {
             return None;
         }
+        let (tx_id, voter, choice) = key;
         let ballot = self.ballots.get_mut(tx_id)?;
         let (root, tx) = (ballot.root, ballot.tx.clone());
         let parent = TraceContext {
@@ -189,11 +193,7 @@ impl Traces {
         let span_id = self.ids.next_id();
         let span = self.span(parent, &tx, (span_id, name), times);
         let span = add(span.with("quorate.voter", self.names.of(voter)));
-        self.ballots
-            .get_mut(tx_id)?
-            .track(voter, choice)?
-            .spans
-            .push(span);
+        self.track(key)?.spans.push(span);
         Some(TraceContext { span_id, ..root })
     }
 
@@ -214,10 +214,7 @@ impl Traces {
     pub(super) fn writes_vote(&mut self, ticket: Ticket, signed: &SignedStatement) {
         let Some(key) = self.key(signed) else { return };
         self.arrive(&key, Way::Log, Instant::now(), None);
-        let (tx_id, voter, choice) = &key;
-        if let Some(ballot) = self.ballots.get_mut(tx_id)
-            && let Some(track) = ballot.track(voter, choice)
-        {
+        if let Some(track) = self.track(&key) {
             track.asked += 1;
         }
         self.write(ticket, Asked::Vote(key));
@@ -252,9 +249,7 @@ impl Traces {
             let name = (question.span, Stage::Store.name());
             let span = self.span(parent, &tx, name, (question.began, now));
             let span = outcome(span.with("quorate.voter", self.names.of(voter)), result);
-            if let Some(ballot) = self.ballots.get_mut(tx_id)
-                && let Some(track) = ballot.track(voter, choice)
-            {
+            if let Some(track) = self.track(key) {
                 // First, so that the count finds it.
                 track.spans.insert(0, span);
             }

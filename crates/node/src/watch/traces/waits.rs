@@ -23,18 +23,11 @@ impl Traces {
             Alert::Submission { tx_id, detail } => (tx_id, detail.as_str().into()),
             _ => return,
         };
-        if !self.is_on() {
-            return;
-        }
-        let Some(ballot) = self.ballots.get(tx_id) else {
-            return;
-        };
-        let (root, tx) = (ballot.root, ballot.tx.clone());
         let now = Instant::now();
-        let id = (self.ids.next_id(), "submission.alert");
-        let span = self.span(root, &tx, id, (now, now)).failed(why);
-        self.show(tx_id);
-        self.emit(tx_id, vec![span]);
+        if let Some(span) = self.under_root(tx_id, "submission.alert", (now, now)) {
+            self.show(tx_id);
+            self.emit(tx_id, vec![span.failed(why)]);
+        }
     }
 
     /// When to come back with [`Traces::waiting`], on the monotonic clock.
