@@ -223,12 +223,13 @@ impl Common {
             spans: self.exporter.clone(),
             turn: tokio::sync::Mutex::default(),
         };
-        let served = HealthServer::over(socket, self.node_id.clone(), readiness.clone(), sampler);
-        let served = served.and_then(|server| Ok((server.addr()?, server)));
-        let (addr, server) =
-            served.map_err(|e| cannot_listen("the given socket for health", &e))?;
-        tokio::spawn(server.serve());
-        Ok(addr)
+        let server = HealthServer {
+            node_id: self.node_id.clone(),
+            readiness: readiness.clone(),
+            sampler,
+        };
+        let started = server.start(socket);
+        started.map_err(|e| cannot_listen("the given socket for health", &e))
     }
 
     /// The streams with other nodes.

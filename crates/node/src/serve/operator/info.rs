@@ -16,29 +16,16 @@ use crate::watch::payments::trouble;
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;
 
-/// The values that are read from the engine.
-struct Seen {
-    wall_ms: u64,
-    generation: u64,
-    in_service: bool,
-    signing_stopped: Option<String>,
-    revision: u64,
-    protocol: u32,
-    holding_back: Vec<String>,
-    ballots: Vec<BallotCount>,
-    load: quorate_engine::Load,
-}
-
 pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
     let look = node.mailbox.look(|engine, now| {
         let ballots = engine.state().census().into_iter();
         let older = engine.state().holding_back(PROTOCOL_VERSION);
-        Seen {
-            wall_ms: now.wall_ms,
+        let seen = InfoResponse {
+            server_time_ms: now.wall_ms,
             generation: engine.generation(),
             in_service: engine.is_in_service(),
-            signing_stopped: engine.signing_stopped(now),
-            revision: engine.state().revision(),
+            signing_stopped: engine.signing_stopped(now).unwrap_or_default(),
+            board_revision: engine.state().revision(),
             protocol: engine.state().protocol(),
             holding_back: older.map(ToString::to_string).collect(),
             ballots: ballots
@@ -47,10 +34,11 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
                     count,
                 })
                 .collect(),
-            load: engine.load(),
-        }
+            ..InfoResponse::default()
+        };
+        (seen, engine.load())
     });
-    let seen = in_time(look).await??;
+    let (seen, load) = in_time(look).await??;
     let readiness = node.readiness.borrow().clone();
     let causes = readiness.findings.iter().map(|finding| NotReadyCause {
         cause: finding.cause.word().to_owned(),
@@ -66,7 +54,6 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
             advice: String::new(),
         });
     let audit_revision = node.audit.known().revision;
-    let load = seen.load;
     let rules = node.rules.get();
     let member = rules.member(&node.own);
     Ok(InfoResponse {
@@ -76,20 +63,13 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         cluster_name: rules.cluster_name().to_owned(),
         cluster_id: rules.cluster_id().0.to_vec(),
         rules: Some(rules.summary()),
-        server_time_ms: seen.wall_ms,
         started_ms: node.started_ms,
-        generation: seen.generation,
         protocol_min: PROTOCOL_MIN,
         protocol_max: PROTOCOL_VERSION,
-        protocol: seen.protocol,
-        holding_back: seen.holding_back,
-        in_service: seen.in_service,
-        signing_stopped: seen.signing_stopped.unwrap_or_default(),
         ready: readiness.is_ready(),
         causes: causes.collect(),
         coordinator: node.switch.kind().to_string(),
         pbft: node.streams.status(),
-        board_revision: seen.revision,
         audit_store: node.audit.store().backend().to_owned(),
         audit_revision,
         chain: node.chain.kind().to_owned(),
@@ -97,7 +77,6 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         health_addr: node.health_addr.map(|a| a.to_string()).unwrap_or_default(),
         certificate_not_after_ms: node.tls.own().not_after_ms,
         log_level: node.log.as_ref().map(LogHandle::level).unwrap_or_default(),
-        ballots: seen.ballots,
         queues: Some(Queues {
             mailbox: count(node.mailbox.waiting()),
             requests: count(load.requests),
@@ -108,12 +87,13 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
             questions: count(load.questions),
             transactions: count(load.transactions),
             streams: count(load.streams),
-            audit_lag: seen.revision.saturating_sub(audit_revision),
+            audit_lag: seen.board_revision.saturating_sub(audit_revision),
         }),
         warnings: warnings.collect(),
         lacks_revocation_list: !node.tls.has_revocation_list(),
         alerts: node.alerts.firing(),
         chain_status: node.chain.report().map(|report| status(node, report)),
+        ..seen
     })
 }
 

@@ -33,61 +33,40 @@ const CONNECTION_TIME: Duration = Duration::from_secs(30);
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The state that the handlers share.
-struct Shared {
-    node_id: NodeId,
-    readiness: watch::Receiver<Readiness>,
-    sampler: Sampler,
-}
-
-/// The HTTP server for health and metrics.
+/// The HTTP server for health and metrics, with the state that its handlers share.
 pub(crate) struct Server {
-    listener: TcpListener,
-    shared: Arc<Shared>,
+    pub(crate) node_id: NodeId,
+    pub(crate) readiness: watch::Receiver<Readiness>,
+    pub(crate) sampler: Sampler,
 }
 
 impl Server {
-    /// Takes over a bound socket.
+    /// Starts to serve on a bound socket, and returns its address.
     ///
     /// # Errors
     /// Any error of the operating system.
-    pub(crate) fn over(
-        socket: std::net::TcpListener,
-        node_id: NodeId,
-        readiness: watch::Receiver<Readiness>,
-        sampler: Sampler,
-    ) -> std::io::Result<Self> {
+    pub(crate) fn start(self, socket: std::net::TcpListener) -> std::io::Result<SocketAddr> {
         socket.set_nonblocking(true)?;
-        let shared = Shared {
-            node_id,
-            readiness,
-            sampler,
-        };
-        Ok(Self {
-            listener: TcpListener::from_std(socket)?,
-            shared: Arc::new(shared),
-        })
-    }
-
-    /// Where it listens.
-    pub(crate) fn addr(&self) -> std::io::Result<SocketAddr> {
-        self.listener.local_addr()
+        let listener = TcpListener::from_std(socket)?;
+        let addr = listener.local_addr()?;
+        tokio::spawn(self.serve(listener));
+        Ok(addr)
     }
 
     /// Answers for as long as the node's threads run: also while it drains.
-    pub(crate) async fn serve(self) {
+    async fn serve(self, listener: TcpListener) {
         let routes = Router::new()
             .route("/health", get(health))
             .route("/ready", get(ready))
             .route("/metrics", get(export))
             .fallback(elsewhere)
-            .with_state(self.shared);
+            .with_state(Arc::new(self));
         let service = TowerToHyperService::new(routes);
         // axum's own server takes any number of connections, and waits for each for ever.
         let server = Arc::new(Builder::new(TokioExecutor::new()).http1_only());
         let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
         while let Ok(place) = places.clone().acquire_owned().await {
-            let stream = match self.listener.accept().await {
+            let stream = match listener.accept().await {
                 Ok((stream, _)) => TokioIo::new(stream),
                 Err(error) => {
                     tracing::debug!(%error, "health.not_accepted");
@@ -115,7 +94,7 @@ fn answer(status: StatusCode, body: &serde_json::Value) -> Response {
 }
 
 /// Always succeeds, because a process that can answer is alive.
-async fn health(State(shared): State<Arc<Shared>>) -> Response {
+async fn health(State(shared): State<Arc<Server>>) -> Response {
     let body = json!({
         "alive": true,
         "node_id": shared.node_id.as_str(),
@@ -124,7 +103,7 @@ async fn health(State(shared): State<Arc<Shared>>) -> Response {
     answer(StatusCode::OK, &body)
 }
 
-async fn ready(State(shared): State<Arc<Shared>>) -> Response {
+async fn ready(State(shared): State<Arc<Server>>) -> Response {
     let readiness = shared.readiness.borrow().clone();
     let status = match readiness.is_ready() {
         true => StatusCode::OK,
@@ -133,7 +112,7 @@ async fn ready(State(shared): State<Arc<Shared>>) -> Response {
     answer(status, &readiness.json(shared.node_id.as_str()))
 }
 
-async fn export(State(shared): State<Arc<Shared>>) -> Response {
+async fn export(State(shared): State<Arc<Server>>) -> Response {
     let text = shared.sampler.export().await;
     ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }
