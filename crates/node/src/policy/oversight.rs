@@ -319,7 +319,7 @@ impl Oversight {
                 meter
                     .policy_trouble
                     .of([name.word()])
-                    .set(f64::from(u8::from(detail.is_some())));
+                    .set(f64::from(detail.is_some()));
                 let (about, after) = (self.alerts.this_node(), Duration::from_secs(seconds));
                 found.extend(detail.map(|detail| Found {
                     name,

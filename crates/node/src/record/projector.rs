@@ -510,7 +510,7 @@ impl Projector {
             tracing::debug!(node_id = %self.own.node_id, "audit.projects: this node has the lease");
         }
         self.prolonged = leads.then_some(asked);
-        self.meter.audit_projecting.set(f64::from(u8::from(leads)));
+        self.meter.audit_projecting.set(f64::from(leads));
         Ok(leads)
     }
 

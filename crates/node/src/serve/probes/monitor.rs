@@ -106,11 +106,9 @@ impl Monitor {
     }
 
     fn publish(&self, found: &watch::Sender<Readiness>, readiness: Readiness) {
-        self.meter
-            .ready
-            .set(f64::from(u8::from(readiness.is_ready())));
+        self.meter.ready.set(f64::from(readiness.is_ready()));
         for cause in Cause::ALL {
-            let found = f64::from(u8::from(readiness.has(*cause)));
+            let found = f64::from(readiness.has(*cause));
             self.meter.not_ready.of([cause.word()]).set(found);
         }
         found.send_if_modified(|old| {
@@ -283,10 +281,7 @@ impl Monitor {
             ("chain", Cause::ChainUnavailable),
         ] {
             let away = findings.iter().any(|finding| finding.cause == cause);
-            self.meter
-                .store_up
-                .of([store])
-                .set(f64::from(u8::from(!away)));
+            self.meter.store_up.of([store]).set(f64::from(!away));
         }
         let lacks = self.lacks.borrow().clone();
         findings.extend(lacks.map(|why| Finding::new(Cause::LogUnavailable, why)));
@@ -317,13 +312,13 @@ impl Monitor {
         }
         for member in members {
             let label = || [member.endpoint.clone()];
-            let up = f64::from(u8::from(member.trouble.is_none()));
+            let up = f64::from(member.trouble.is_none());
             self.meter.etcd_member_up.of(label()).set(up);
             if let Some(used) = member.used_bytes {
-                self.meter.etcd_db_size.of(label()).set(bytes(used));
+                self.meter.etcd_db_size.of(label()).set(used as f64);
             }
             if let Some(quota) = member.quota_bytes {
-                self.meter.etcd_db_quota.of(label()).set(bytes(quota));
+                self.meter.etcd_db_quota.of(label()).set(quota as f64);
             }
         }
         space(members, self.limits.quota_percent)
@@ -359,14 +354,12 @@ impl Monitor {
     async fn count(&self) {
         let asked = self.audit.store().submission_counts();
         if let Ok(Ok(counts)) = tokio::time::timeout(self.limits.answer, asked).await {
-            let of =
-                |count: u64| crate::watch::metrics::number(usize::try_from(count).unwrap_or(0));
             self.meter
                 .postgres_active_submissions
-                .set(of(counts.pending));
+                .set(counts.pending as f64);
             self.meter
                 .postgres_archived_submissions
-                .set(of(counts.archived));
+                .set(counts.archived as f64);
         }
     }
 }
@@ -441,11 +434,6 @@ fn space(members: &[MemberStatus], quota_percent: u64) -> Vec<Finding> {
 
 fn is_near(used: u64, quota: u64, percent: u64) -> bool {
     u128::from(used) * 100 >= u128::from(quota) * u128::from(percent)
-}
-
-#[allow(clippy::cast_precision_loss, reason = "no store has 2^53 bytes")]
-fn bytes(count: u64) -> f64 {
-    count as f64
 }
 
 /// Returns the seconds until each certificate and revocation list expires, by metric label,

@@ -82,15 +82,13 @@ impl Sampler {
                 raise_to(&meter.gossip_statements.of([what]), count);
             }
             self.connected(&seen.connected);
-            meter.boot_generation.set(revision(seen.generation));
-            meter
-                .signing_stopped
-                .set(f64::from(u8::from(seen.is_stopped)));
+            meter.boot_generation.set(seen.generation as f64);
+            meter.signing_stopped.set(f64::from(seen.is_stopped));
         }
         depth("alerts", self.alerts.waiting());
         meter.queues();
         let in_service = self.pulse.borrow().in_service;
-        meter.in_service.set(f64::from(u8::from(in_service)));
+        meter.in_service.set(f64::from(in_service));
         // While the node replays the log, an old submission may already have ended.
         let age_ms = match in_service {
             true => meter.submission_age_ms(wall_ms()),
@@ -98,10 +96,10 @@ impl Sampler {
         };
         meter.submission_age.set(seconds(age_ms));
         let (believed, projected) = (*self.feed.heads().borrow(), self.audit.known().revision);
-        meter.audit_revision.set(revision(projected));
+        meter.audit_revision.set(projected as f64);
         meter
             .audit_projection_lag
-            .set(revision(believed.saturating_sub(projected)));
+            .set(believed.saturating_sub(projected) as f64);
         raise_to(&meter.handshakes.of(["accepted"]), self.doors.accepted());
         for (why, count) in self.doors.refused() {
             raise_to(&meter.handshakes.of([why]), count);
@@ -131,8 +129,4 @@ impl Sampler {
 /// Brings a counter up to what somebody else has counted.
 fn raise_to(counter: &quorate_telemetry::metrics::Counter, count: u64) {
     counter.inc_by(count.saturating_sub(counter.get()));
-}
-
-fn revision(revision: u64) -> f64 {
-    number(usize::try_from(revision).unwrap_or(usize::MAX))
 }

@@ -165,10 +165,6 @@ impl Meter {
             rules.threshold().to_string(),
         ]);
         info.set(1.0);
-        #[allow(
-            clippy::cast_precision_loss,
-            reason = "epochs count up from 1, one decision each"
-        )]
         self.rules_epoch.set(rules.epoch() as f64);
     }
 
@@ -269,19 +265,11 @@ const ACCUSED: [ViolationType; 3] = [
 ];
 
 /// A count as a gauge or a histogram takes it.
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "what a node counts is far below 2^53"
-)]
 pub(crate) fn number(count: usize) -> f64 {
     count as f64
 }
 
 /// Milliseconds as seconds.
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "times since 1970 are exact up to 2^53 ms"
-)]
 pub(crate) fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }

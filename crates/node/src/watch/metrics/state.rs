@@ -37,8 +37,7 @@ impl Meter {
             self.ballots.of([state_name(state)]).set(count as f64);
         }
         for ballot in from.ballots().filter(|ballot| !is_final(ballot.state)) {
-            self.active_votes
-                .inc_by(f64::from(u8::from(collects(ballot.state))));
+            self.active_votes.inc_by(f64::from(collects(ballot.state)));
             self.etcd_active_transactions.inc();
             let has_voted = self
                 .own
@@ -54,7 +53,7 @@ impl Meter {
         let members = from.rules().members().map(|member| &member.node_id);
         for (node_id, member) in members.filter_map(|id| Some((id, from.member(id)?))) {
             let trustee = || [node_id.to_string()];
-            let banned = f64::from(u8::from(member.ban.is_some()));
+            let banned = f64::from(member.ban.is_some());
             self.member_banned.of(trustee()).set(banned);
             let reputation = f64::from(member.reputation) / 1000.0;
             self.peer_reputation.of(trustee()).set(reputation);
@@ -92,9 +91,7 @@ impl Meter {
             }
         }
         if let Some(last) = entries.last() {
-            self.board_revision.set(super::number(
-                usize::try_from(last.revision).unwrap_or(usize::MAX),
-            ));
+            self.board_revision.set(last.revision as f64);
         }
     }
 
@@ -226,7 +223,7 @@ impl Meter {
         }
         self.ballots.of([state_name(to)]).inc();
         let step = |gauge: &quorate_telemetry::metrics::Gauge, was: bool, is: bool| {
-            gauge.inc_by(f64::from(u8::from(is)) - f64::from(u8::from(was)));
+            gauge.inc_by(f64::from(is) - f64::from(was));
         };
         step(&self.active_votes, collects(from), collects(to));
         let open = |state| state != BallotState::Unspecified && !is_final(state);

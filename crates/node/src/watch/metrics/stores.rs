@@ -48,22 +48,6 @@ async fn timed<T>(
     answer
 }
 
-/// Each of several questions has waited as long as all.
-async fn timed_all<T>(
-    family: &Many<Histogram, 2>,
-    operations: Vec<&'static str>,
-    outcome: fn(&T) -> &'static str,
-    asked: impl Future<Output = Vec<T>>,
-) -> Vec<T> {
-    let began = Instant::now();
-    let answers = asked.await;
-    let took = began.elapsed();
-    for (operation, answer) in operations.into_iter().zip(&answers) {
-        family.of([operation, outcome(answer)]).took(took);
-    }
-    answers
-}
-
 fn of_writing(result: &Result<Written, StoreError>) -> &'static str {
     match result {
         Ok(Written::Here) => "ok",
@@ -176,9 +160,16 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
     }
 
     async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
-        let operations = asks.iter().map(chain_operation).collect();
+        let operations: Vec<_> = asks.iter().map(chain_operation).collect();
         let family = &self.meter.chain_operation_duration;
-        timed_all(family, operations, of_chain, self.inner.ask_all(asks)).await
+        let began = Instant::now();
+        let answers = self.inner.ask_all(asks).await;
+        // Each of several questions has waited as long as all.
+        let took = began.elapsed();
+        for (operation, answer) in operations.into_iter().zip(&answers) {
+            family.of([operation, of_chain(answer)]).took(took);
+        }
+        answers
     }
 
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {

@@ -17,7 +17,7 @@ use quorate_chain::{Chain, ChainError, Report};
 use crate::shared::clock::Clock;
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::health::{Cause, Finding};
-use crate::watch::metrics::{Meter, number};
+use crate::watch::metrics::Meter;
 use waits::{Passed, Waits};
 
 /// A failed approval is forgotten after this time without another request. The engine asks
@@ -178,26 +178,27 @@ impl Payments {
             ("latest", report.latest_block),
             ("final", report.final_block),
         ] {
-            let height = number(usize::try_from(height).unwrap_or(usize::MAX));
-            meter.chain_height.of([block]).set(height);
+            meter.chain_height.of([block]).set(height as f64);
         }
         for (method, sent) in &report.requests {
             let counter = meter.chain_requests.of([method.clone()]);
             counter.inc_by(sent.saturating_sub(counter.get()));
         }
         if let Some(wallet) = &report.wallet {
-            let payments = number(usize::try_from(wallet.payments).unwrap_or(usize::MAX));
             let label = || [wallet.address.clone()];
             meter
                 .wallet_balance
                 .of(label())
                 .set(of_wei(wallet.balance, 18));
-            meter.wallet_payments.of(label()).set(payments);
+            meter
+                .wallet_payments
+                .of(label())
+                .set(wallet.payments as f64);
         }
         for kind in trouble::KINDS {
             let is_so = report.troubles.iter().any(|trouble| trouble.kind == kind);
             let gauge = meter.chain_trouble.of([trouble::word(kind)]);
-            gauge.set(f64::from(u8::from(is_so)));
+            gauge.set(f64::from(is_so));
         }
     }
 
@@ -207,10 +208,6 @@ impl Payments {
 }
 
 /// Wei in a unit with so many decimals.
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "a gauge is looked at, not paid from"
-)]
 fn of_wei(wei: u128, decimals: i32) -> f64 {
     wei as f64 / 10_f64.powi(decimals)
 }
