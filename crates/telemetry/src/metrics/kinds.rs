@@ -56,10 +56,7 @@ impl fmt::Display for Kind {
 }
 
 /// A metric without labels: one counter, gauge or histogram.
-pub(super) trait Single: Clone + Metric + TypedMetric + TypedSingle {}
-
-/// The part of [`Single`] that gives the metric's kind and constructs it.
-pub trait TypedSingle: 'static {
+pub trait Single: Clone + Metric + TypedMetric {
     /// Which kind it is.
     const KIND: Kind;
 
@@ -67,7 +64,7 @@ pub trait TypedSingle: 'static {
     fn make(edges: &'static [f64]) -> Self;
 }
 
-impl TypedSingle for Counter {
+impl Single for Counter {
     const KIND: Kind = Kind::Counter;
 
     fn make(_: &'static [f64]) -> Self {
@@ -75,7 +72,7 @@ impl TypedSingle for Counter {
     }
 }
 
-impl TypedSingle for Gauge {
+impl Single for Gauge {
     const KIND: Kind = Kind::Gauge;
 
     fn make(_: &'static [f64]) -> Self {
@@ -83,7 +80,7 @@ impl TypedSingle for Gauge {
     }
 }
 
-impl TypedSingle for Histogram {
+impl Single for Histogram {
     const KIND: Kind = Kind::Histogram;
 
     fn make(edges: &'static [f64]) -> Self {
@@ -105,10 +102,6 @@ impl TypedMetric for Histogram {
     const TYPE: MetricType = MetricType::Histogram;
 }
 
-impl Single for Counter {}
-impl Single for Gauge {}
-impl Single for Histogram {}
-
 /// The value of a label.
 pub type Value = Cow<'static, str>;
 
@@ -118,7 +111,7 @@ type Labels<const N: usize> = [(&'static str, Value); N];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Make(&'static [f64]);
 
-impl<M: TypedSingle> MetricConstructor<M> for Make {
+impl<M: Single> MetricConstructor<M> for Make {
     fn new_metric(&self) -> M {
         M::make(self.0)
     }
@@ -131,7 +124,7 @@ pub struct Many<M, const N: usize> {
     family: Family<Labels<N>, M, Make>,
 }
 
-impl<M: TypedSingle + Clone, const N: usize> Many<M, N> {
+impl<M: Single, const N: usize> Many<M, N> {
     /// Returns the metric with these label values, and creates it at zero if it does not exist.
     /// Give the values in the order in which the list names the labels.
     pub fn of<V: Into<Value>>(&self, values: [V; N]) -> M {
@@ -167,7 +160,7 @@ pub(super) trait Field: Clone {
 }
 
 impl<M: Single> Field for M {
-    const KIND: Kind = <M as TypedSingle>::KIND;
+    const KIND: Kind = <M as Single>::KIND;
     const LABELS: usize = 0;
 
     fn touch(&self) {}
@@ -182,7 +175,7 @@ impl<M: Single> Field for M {
 }
 
 impl<M: Single, const N: usize> Field for Many<M, N> {
-    const KIND: Kind = <M as TypedSingle>::KIND;
+    const KIND: Kind = <M as Single>::KIND;
     const LABELS: usize = N;
 
     fn touch(&self) {
