@@ -76,6 +76,13 @@ impl Failure {
         Self::new(Exit::Usage, message)
     }
 
+    /// A node's configuration is not valid.
+    pub fn bad_config(message: impl fmt::Display) -> Self {
+        Self::usage(message).hint(
+            "check the configuration. `quorate run --print-default-config` explains every key",
+        )
+    }
+
     /// The input is wrong, and the failure has a machine-readable reason.
     pub fn named(reason: &str, message: impl fmt::Display) -> Self {
         let mut failure = Self::usage(message);

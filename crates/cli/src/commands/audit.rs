@@ -108,11 +108,7 @@ pub(crate) async fn run(args: AuditArgs, out: Out) -> Outcome {
 }
 
 async fn verify(args: VerifyArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
     // Read this before the record, because a running node sees the record grow in the meantime.
     let seen = last_seen(&config).await.map_err(Failure::failed)?;
     let Checked { report, chain } = check_record(config)

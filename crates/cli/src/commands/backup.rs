@@ -59,11 +59,7 @@ pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
         return Err(Failure::usage("--encrypt-to was given a private key")
             .hint("give the public key, which `age-keygen -y FILE` prints"));
     }
-    let explained = Explained::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let explained = Explained::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
     let to = args.dir.display();
     out.line(format!(
         "copying {} …",

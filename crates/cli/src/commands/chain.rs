@@ -88,9 +88,5 @@ pub(super) async fn check(config: &Config, rules: &Arc<Rules>) -> Outcome<Vec<Fi
 }
 
 fn load(path: &Path) -> Outcome<Config> {
-    Config::load(Some(path), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })
+    Config::load(Some(path), &[]).map_err(Failure::bad_config)
 }

@@ -43,11 +43,7 @@ pub(crate) struct GcArgs {
 }
 
 pub(crate) async fn run(args: GcArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = since.map_or(0, |since| since.as_millis() as u64);
     let ballots = match args.dry_run {

@@ -57,11 +57,7 @@ pub(crate) struct ReconcileArgs {
 }
 
 pub(crate) async fn run(args: ReconcileArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
     let options = Options {
         dry_run: args.dry_run,
         accept_loss: args.accept_loss,

@@ -81,11 +81,7 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
     ] {
         flags.extend(value.map(|value| (key.to_owned(), value)));
     }
-    let config = Config::load(args.config.as_deref(), &flags).map_err(|e| {
-        Failure::usage(e).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let config = Config::load(args.config.as_deref(), &flags).map_err(Failure::bad_config)?;
     let log = quorate_telemetry::init(&config.logging).map_err(Failure::usage)?;
     let handle = log.clone();
     let reread = move || reread(&log, args.config.as_deref(), &flags);
@@ -171,9 +167,7 @@ fn not_started(error: &StartError) -> Failure {
         | StartError::Tls(_)
         | StartError::Notify(_)
         | StartError::Policy(_)
-        | StartError::OtherIdentity { .. } => Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        ),
+        | StartError::OtherIdentity { .. } => Failure::bad_config(error),
         other => Failure::failed(other),
     }
 }

@@ -183,11 +183,7 @@ fn missing(ballot: &Ballot) -> Vec<String> {
 
 /// The rows of the audit store, in the order of their times.
 async fn from_record(config: PathBuf, tx_id: &TxId) -> Outcome<Story> {
-    let config = Config::load(Some(&config), &[]).map_err(|error| {
-        Failure::usage(error).hint(
-            "check the configuration. `quorate run --print-default-config` explains every key",
-        )
-    })?;
+    let config = Config::load(Some(&config), &[]).map_err(Failure::bad_config)?;
     let cluster_id = config.consensus.cluster_id;
     let rules = read_genesis(&config.consensus.rules_path);
     let encoding = rules.map(|rules| rules.chain().encoding());
