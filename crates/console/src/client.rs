@@ -10,13 +10,10 @@ use quorate_protocol::{ClusterId, Rules};
 use quorate_review::{Interrupted, Session};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
-    Ballot, ExplainPolicyRequest, ExplainPolicyResponse, GetAddressBookRequest,
-    GetAddressBookResponse, GetCertificateRequest, GetCertificateResponse, GetPaymentRequest,
-    GetPaymentResponse, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse,
-    ListPaymentsRequest, ListPaymentsResponse, ListRequest, ListResponse, PauseRequest,
-    PauseResponse, PayloadEncoding, ResumeRequest, ResumeResponse, SimulateRequest,
-    SimulateResponse, StatusRequest, SubmitRequest, SubmitResponse, SubmitStreamRequest,
-    SubmitStreamResponse, WatchRequest, WatchResponse,
+    self, Ballot, GetAddressBookRequest, GetAddressBookResponse, GetCertificateRequest,
+    GetCertificateResponse, GetPaymentRequest, GetPaymentResponse, GetRulesRequest,
+    GetRulesResponse, PayloadEncoding, SimulateRequest, SimulateResponse, StatusRequest,
+    SubmitStreamRequest, SubmitStreamResponse, WatchRequest, WatchResponse,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
@@ -25,7 +22,7 @@ use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::remote::Target;
 
-/// A client of one node.
+/// A client of one node. The calls of `OperatorService` need an operator certificate.
 #[derive(Clone, Debug)]
 pub struct Client {
     endpoint: String,
@@ -43,11 +40,6 @@ impl Client {
             endpoint: target.context.endpoint.clone(),
             inner: quorate_client::Client::new(channel, target.timeout),
         })
-    }
-
-    /// Submits a vote.
-    pub async fn submit(&self, request: SubmitRequest) -> Outcome<SubmitResponse> {
-        self.explained(self.inner.submit(request).await)
     }
 
     /// Opens a stream of votes. Each request must carry [`Self::timeout`].
@@ -72,11 +64,6 @@ impl Client {
         answer
             .ballot
             .ok_or_else(|| Failure::failed("the node answered without a ballot"))
-    }
-
-    /// Ballots, newest first.
-    pub async fn list(&self, request: ListRequest) -> Outcome<ListResponse> {
-        self.explained(self.inner.list(request).await)
     }
 
     /// The proofs for a ballot.
@@ -115,15 +102,13 @@ impl Client {
         let request = GetPaymentRequest {
             tx_id: tx_id.to_owned(),
         };
-        let answer = self.explained(self.inner.get_payment(request).await);
-        answer.map_err(explain_old_node)
+        self.explained_with_upgrade(self.inner.get_payment(request).await)
     }
 
     /// The trustee's address book, with the account's balances.
     pub async fn get_address_book(&self) -> Outcome<GetAddressBookResponse> {
         let request = GetAddressBookRequest { balances: true };
-        let answer = self.explained(self.inner.get_address_book(request).await);
-        answer.map_err(explain_old_node)
+        self.explained_with_upgrade(self.inner.get_address_book(request).await)
     }
 
     /// The calls for a list of requests.
@@ -147,16 +132,20 @@ impl Client {
     fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
         explained(&self.endpoint, answer)
     }
+
+    /// Explains the answer of a service that older nodes lack.
+    fn explained_with_upgrade<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
+        self.explained(answer).map_err(explain_old_node)
+    }
 }
 
 macro_rules! methods {
-    ($($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
+    ($explain:ident: $($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
         impl Client {
             $(
                 $(#[$doc])*
-                pub async fn $name(&self, request: $request) -> Outcome<$answer> {
-                    let answer = self.explained(self.inner.$name(request).await);
-                    answer.map_err(explain_old_node)
+                pub async fn $name(&self, request: v1::$request) -> Outcome<v1::$answer> {
+                    self.$explain(self.inner.$name(request).await)
                 }
             )*
         }
@@ -164,7 +153,39 @@ macro_rules! methods {
 }
 
 methods! {
+    explained:
+    /// Submits a vote.
+    submit: SubmitRequest -> SubmitResponse;
+    /// Ballots, newest first.
+    list: ListRequest -> ListResponse;
+    /// The node's identity, health and queues.
+    info: InfoRequest -> InfoResponse;
+    /// The other trustees' nodes.
+    peers: PeersRequest -> PeersResponse;
+    /// The trustees' reputations and bans.
+    reputation: ReputationRequest -> ReputationResponse;
+    /// Violations, accusations and bans.
+    violations: ViolationsRequest -> ViolationsResponse;
+    /// Refuses and accuses a trustee.
+    ban: BanRequest -> BanResponse;
+    /// Asks to lift a ban.
+    unban: UnbanRequest -> UnbanResponse;
+    /// Asks to cancel a payment.
+    give_up: GiveUpRequest -> GiveUpResponse;
+    /// Puts the next rules up for a vote.
+    propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
+    /// Asks to move the replicated log to another store.
+    move_log: MoveLogRequest -> MoveLogResponse;
+    /// Hands a message to another node.
+    send: SendRequest -> SendResponse;
+    /// Changes what the process logs.
+    set_log_level: SetLogLevelRequest -> SetLogLevelResponse;
+    /// Shuts the node down gracefully.
+    drain: DrainRequest -> DrainResponse;
+}
 
+methods! {
+    explained_with_upgrade:
     /// One page of the inbox, the open requests or the history.
     list_payments: ListPaymentsRequest -> ListPaymentsResponse;
     /// The state of the trustee's policy.

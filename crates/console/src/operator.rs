@@ -1,20 +1,10 @@
-//! Calls a node's `OperatorService` for commands. This module also selects the nodes that an
-//! operator command acts on, and the operator certificate to use for each.
+//! Selects the nodes that an operator command acts on, and the operator certificate for each.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_client::Client;
-use quorate_wire::v1::{
-    BanRequest, BanResponse, DrainRequest, DrainResponse, GiveUpRequest, GiveUpResponse,
-    InfoRequest, InfoResponse, MoveLogRequest, MoveLogResponse, PeersRequest, PeersResponse,
-    ProposeRulesRequest, ProposeRulesResponse, ReputationRequest, ReputationResponse, SendRequest,
-    SendResponse, SetLogLevelRequest, SetLogLevelResponse, UnbanRequest, UnbanResponse,
-    ViolationsRequest, ViolationsResponse,
-};
 
-use crate::client::{channel, explained};
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::remote::{RemoteArgs, Target};
@@ -107,12 +97,8 @@ fn no_certificate(message: &str) -> Failure {
 ///
 /// # Errors
 /// When there is none.
-pub fn as_operator(target: Target) -> Outcome<Target> {
-    let Target {
-        name,
-        mut context,
-        timeout,
-    } = target;
+pub fn as_operator(mut target: Target) -> Outcome<Target> {
+    let Target { name, context, .. } = &mut target;
     match (&context.operator_cert, &context.operator_key) {
         (Some(cert), Some(key)) => (context.cert, context.key) = (cert.clone(), key.clone()),
         _ => {
@@ -121,72 +107,7 @@ pub fn as_operator(target: Target) -> Outcome<Target> {
             )));
         }
     }
-    Ok(Target {
-        name,
-        context,
-        timeout,
-    })
-}
-
-/// An operator of one node.
-#[derive(Clone, Debug)]
-pub struct Operator {
-    endpoint: String,
-    inner: Client,
-}
-
-macro_rules! methods {
-    ($($(#[$doc:meta])* $name:ident: $request:ident -> $answer:ident;)*) => {
-        impl Operator {
-            $(
-                $(#[$doc])*
-                pub async fn $name(&self, request: $request) -> Outcome<$answer> {
-                    explained(&self.endpoint, self.inner.$name(request).await)
-                }
-            )*
-        }
-    };
-}
-
-methods! {
-    /// The node's identity, health and queues.
-    info: InfoRequest -> InfoResponse;
-    /// The other trustees' nodes.
-    peers: PeersRequest -> PeersResponse;
-    /// The trustees' reputations and bans.
-    reputation: ReputationRequest -> ReputationResponse;
-    /// Violations, accusations and bans.
-    violations: ViolationsRequest -> ViolationsResponse;
-    /// Refuses and accuses a trustee.
-    ban: BanRequest -> BanResponse;
-    /// Asks to lift a ban.
-    unban: UnbanRequest -> UnbanResponse;
-    /// Asks to cancel a payment.
-    give_up: GiveUpRequest -> GiveUpResponse;
-    /// Puts the next rules up for a vote.
-    propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
-    /// Asks to move the replicated log to another store.
-    move_log: MoveLogRequest -> MoveLogResponse;
-    /// Hands a message to another node.
-    send: SendRequest -> SendResponse;
-    /// Changes what the process logs.
-    set_log_level: SetLogLevelRequest -> SetLogLevelResponse;
-    /// Shuts the node down gracefully.
-    drain: DrainRequest -> DrainResponse;
-}
-
-impl Operator {
-    /// Reads the certificates; the connection is made by the first call.
-    ///
-    /// # Errors
-    /// Fails if a certificate or key file cannot be read or is not valid.
-    pub fn connect(target: &Target) -> Outcome<Self> {
-        let channel = channel(&target.context)?;
-        Ok(Self {
-            endpoint: target.context.endpoint.clone(),
-            inner: Client::new(channel, target.timeout),
-        })
-    }
+    Ok(target)
 }
 
 #[cfg(test)]

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::client::channel;
+use crate::client::{Client, channel};
 use crate::failure::{Failure, Outcome};
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::remote::Target;
 
 /// The flag that links the pages to Jaeger.
@@ -46,7 +46,7 @@ impl Ui {
             // For a certificate that was given with --cert, ask the node whether it is an
             // operator's.
             Ok(operator) if operator.context.cert == target.context.cert => {
-                match Operator::connect(&operator)?
+                match Client::connect(&operator)?
                     .info(quorate_wire::v1::InfoRequest {})
                     .await
                 {

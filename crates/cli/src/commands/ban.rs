@@ -7,8 +7,9 @@ use quorate_wire::v1::{BanRequest, BanResponse};
 use serde_json::json;
 
 use crate::args::parse_node_id;
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::Target;
 use crate::rounds::each;
@@ -47,7 +48,7 @@ pub(crate) async fn run(args: BanArgs, out: Out) -> Outcome {
     let node_id = args.trustee.to_string();
     let act = async |target: &Target| {
         let node_id = node_id.clone();
-        Operator::connect(target)?.ban(BanRequest { node_id }).await
+        Client::connect(target)?.ban(BanRequest { node_id }).await
     };
     let round = each(targets, act).await;
     out.json_pretty(&json!({

@@ -6,8 +6,9 @@ use quorate_protocol::state::StoreKind;
 use quorate_wire::v1::{MoveLogRequest, MoveLogResponse};
 use serde_json::json;
 
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::Target;
 use crate::rounds::each;
@@ -47,7 +48,7 @@ enum Command {
 pub(crate) async fn run(args: ClusterArgs, out: Out) -> Outcome {
     let Command::Move { to, operator } = args.command;
     let act = async |target: &Target| {
-        Operator::connect(target)?
+        Client::connect(target)?
             .move_log(MoveLogRequest {
                 coordinator: to.to_string(),
             })

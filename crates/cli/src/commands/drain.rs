@@ -4,8 +4,9 @@ use clap::Args;
 use quorate_wire::v1::DrainRequest;
 use serde_json::json;
 
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::Target;
 use crate::rounds::each;
@@ -27,7 +28,7 @@ pub(crate) struct DrainArgs {
 }
 
 pub(crate) async fn run(args: DrainArgs, out: Out) -> Outcome {
-    let act = async |target: &Target| Operator::connect(target)?.drain(DrainRequest {}).await;
+    let act = async |target: &Target| Client::connect(target)?.drain(DrainRequest {}).await;
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("DrainResponse") }));
     round.shown(out, |answer| {

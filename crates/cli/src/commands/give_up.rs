@@ -6,8 +6,9 @@ use quorate_wire::v1::{GiveUpRequest, GiveUpResponse};
 use serde_json::json;
 
 use crate::args::TxArg;
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::Target;
 use crate::rounds::each;
@@ -41,7 +42,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     let act = async |target: &Target| {
         let tx_id = tx_id.clone();
         let request = GiveUpRequest { tx_id };
-        Operator::connect(target)?.give_up(request).await
+        Client::connect(target)?.give_up(request).await
     };
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({

@@ -5,8 +5,9 @@ use quorate_invoice::amount::ether;
 use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse};
 use serde_json::json;
 
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::{Out, Tone, ago, clock, clock_ms, pbft_text, short_hex, state_word};
 use crate::remote::Target;
 use crate::rounds::{Round, each};
@@ -26,7 +27,7 @@ pub(crate) struct InfoArgs {
 }
 
 pub(crate) async fn run(args: InfoArgs, out: Out) -> Outcome {
-    let ask = async |target: &Target| Operator::connect(target)?.info(InfoRequest {}).await;
+    let ask = async |target: &Target| Client::connect(target)?.info(InfoRequest {}).await;
     let round = each(args.operator.targets()?, ask).await;
     out.json_pretty(&json!({ "nodes": round.json("InfoResponse") }));
     match round.answers.as_slice() {

@@ -4,8 +4,9 @@ use clap::Args;
 use quorate_wire::v1::SetLogLevelRequest;
 use serde_json::json;
 
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::Target;
 use crate::rounds::each;
@@ -34,7 +35,7 @@ pub(crate) async fn run(args: LogLevelArgs, out: Out) -> Outcome {
     let act = async |target: &Target| {
         let level = args.level.clone();
         let request = SetLogLevelRequest { level };
-        Operator::connect(target)?.set_log_level(request).await
+        Client::connect(target)?.set_log_level(request).await
     };
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("SetLogLevelResponse") }));

@@ -16,7 +16,7 @@ use super::info::how_it_is;
 use super::reputation::{reputation_text, reputation_tone, standing};
 use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::output::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, message_json, state_word,
     stream_word,
@@ -64,7 +64,7 @@ struct Look {
 
 pub(crate) async fn run(args: MonitorArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
-    let (operator, client) = (Operator::connect(&target)?, Client::connect(&target)?);
+    let (operator, client) = (Client::connect(&target)?, Client::connect(&target)?);
     // If the first poll fails, the command fails. Later failures are only displayed.
     let mut look = Ok(look(&operator, &client).await?);
     let screen = match out.is_live() {
@@ -96,7 +96,7 @@ pub(crate) async fn run(args: MonitorArgs, out: Out) -> Outcome {
     }
 }
 
-async fn look(operator: &Operator, client: &Client) -> Outcome<Look> {
+async fn look(operator: &Client, client: &Client) -> Outcome<Look> {
     let list = ListRequest {
         page_size: BALLOTS,
         ..ListRequest::default()

@@ -3,8 +3,9 @@
 use clap::Args;
 use quorate_wire::v1::{PeerNode, PeersRequest};
 
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::output::{Out, Tone, message_json, short_hex, stream_word};
 use crate::remote::RemoteArgs;
 
@@ -24,7 +25,7 @@ pub(crate) struct PeersArgs {
 
 pub(crate) async fn run(args: PeersArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
-    let seen = Operator::connect(&target)?.peers(PeersRequest {}).await?;
+    let seen = Client::connect(&target)?.peers(PeersRequest {}).await?;
     out.json_pretty(&message_json("PeersResponse", &seen));
     let mut table = out.table(&["node", "stream", "address", "generation", "peer id"]);
     for peer in &seen.peers {

@@ -7,8 +7,9 @@ use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{ReputationRequest, TrusteeReputation};
 
 use crate::args::parse_node_id;
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::output::{Out, Tone, ago, clock_ms, message_json};
 use crate::remote::RemoteArgs;
 
@@ -35,7 +36,7 @@ pub(crate) async fn run(args: ReputationArgs, out: Out) -> Outcome {
     let request = ReputationRequest {
         node_id: args.trustee.map(|id| id.to_string()).unwrap_or_default(),
     };
-    let said = Operator::connect(&target)?.reputation(request).await?;
+    let said = Client::connect(&target)?.reputation(request).await?;
     out.json_pretty(&message_json("ReputationResponse", &said));
     let headings = [
         "trustee",

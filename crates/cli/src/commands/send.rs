@@ -9,9 +9,10 @@ use quorate_wire::v1::SendRequest;
 use serde_json::json;
 
 use crate::args::parse_node_id;
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::files;
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::output::Out;
 use crate::remote::RemoteArgs;
 
@@ -49,7 +50,7 @@ pub(crate) async fn run(args: SendArgs, out: Out) -> Outcome {
         node_id: args.to.to_string(),
         data,
     };
-    let answer = Operator::connect(&target)?.send(request).await?;
+    let answer = Client::connect(&target)?.send(request).await?;
     let took_ms = answer.round_trip_ms;
     out.line(format!(
         "{} has acknowledged {bytes} bytes after {took_ms} ms",

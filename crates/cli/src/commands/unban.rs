@@ -8,8 +8,9 @@ use quorate_wire::v1::{SignedStatement, UnbanRequest, UnbanResponse};
 use serde_json::json;
 
 use crate::args::parse_node_id;
+use crate::client::Client;
 use crate::failure::Outcome;
-use crate::operator::{Operator, OperatorArgs};
+use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::Target;
 use crate::rounds::in_turn;
@@ -77,7 +78,7 @@ pub(crate) async fn run(args: UnbanArgs, out: Out) -> Outcome {
             pardoned: args.pardon.iter().map(|digest| digest.to_vec()).collect(),
             acts: acts.clone(),
         };
-        let answer = Operator::connect(target)?.unban(request).await?;
+        let answer = Client::connect(target)?.unban(request).await?;
         acts.extend(answer.act.clone());
         hand_on.extend(to_hand_on(&answer));
         Ok(answer)

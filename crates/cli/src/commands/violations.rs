@@ -9,9 +9,10 @@ use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_wire::v1::{Proof, ViolationsRequest, ViolationsResponse};
 
 use crate::args::{OptionalTxArg, parse_node_id};
+use crate::client::Client;
 use crate::failure::Outcome;
 use crate::files::write_atomically;
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::output::{Out, Tone, clock, message_json};
 use crate::remote::RemoteArgs;
 
@@ -55,7 +56,7 @@ pub(crate) async fn run(args: ViolationsArgs, out: Out) -> Outcome {
         tx_id: args.tx.tx_id().unwrap_or_default(),
         limit: args.limit,
     };
-    let found = Operator::connect(&target)?.violations(request).await?;
+    let found = Client::connect(&target)?.violations(request).await?;
     if let Some(dir) = &args.save {
         save(dir, &found, out)?;
     }

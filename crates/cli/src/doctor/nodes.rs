@@ -7,8 +7,8 @@ use std::time::Instant;
 use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse, PeerNode, PeersRequest};
 
 use super::{Findings, Level, expiry};
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::operator::Operator;
 use crate::output::{clock_ms, short_hex};
 use crate::remote::Target;
 
@@ -85,7 +85,7 @@ fn unreachable_node(name: &str, failure: &Failure, findings: &mut Findings) {
 }
 
 async fn ask(target: &Target) -> Outcome<Seen> {
-    let node = Operator::connect(target)?;
+    let node = Client::connect(target)?;
     // The first call opens the connection, so only the second is used to compare clocks.
     let peers = node.peers(PeersRequest {}).await?.peers;
     let (began, wall_ms) = (Instant::now(), clock_ms());

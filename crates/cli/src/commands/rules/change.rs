@@ -23,7 +23,7 @@ use super::review::Review;
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::operator::{Operator, as_operator};
+use crate::operator::as_operator;
 use crate::output::Out;
 use crate::remote::RemoteArgs;
 use crate::setup_files::{Enrolment, SetupFile as _};
@@ -210,7 +210,7 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
     let now = current(&Client::connect(&target)?.rules().await?)?;
     let document = args.document(&now)?;
-    let node = Operator::connect(&target)?;
+    let node = Client::connect(&target)?;
     let (info, peers) = (
         node.info(InfoRequest {}).await?,
         node.peers(PeersRequest {}).await?.peers,
