@@ -18,7 +18,7 @@ const USUAL_HEIGHT: u16 = 24;
 /// The whole terminal, until it is dropped.
 pub(crate) struct Screen;
 
-fn cannot(error: &io::Error) -> Failure {
+fn cannot(error: io::Error) -> Failure {
     Failure::failed(format!("cannot draw on the terminal: {error}"))
         .hint("pipe the output through `cat` to get plain lines")
 }
@@ -29,12 +29,12 @@ impl Screen {
     /// # Errors
     /// Fails if the output is not a terminal.
     pub(crate) fn enter() -> Outcome<Self> {
-        enable_raw_mode().map_err(|e| cannot(&e))?;
+        enable_raw_mode().map_err(cannot)?;
         // From here on, dropping `screen` restores the terminal, even after an error.
         let screen = Self;
         let mut out = io::stdout().lock();
-        queue!(out, EnterAlternateScreen, DisableLineWrap, Hide).map_err(|e| cannot(&e))?;
-        out.flush().map_err(|e| cannot(&e))?;
+        queue!(out, EnterAlternateScreen, DisableLineWrap, Hide).map_err(cannot)?;
+        out.flush().map_err(cannot)?;
         Ok(screen)
     }
 
@@ -46,7 +46,7 @@ impl Screen {
         // Some terminals do not know their size.
         let height = terminal::size().map_or(0, |(_, height)| height);
         let height = if height == 0 { USUAL_HEIGHT } else { height };
-        draw(&mut io::stdout().lock(), lines, height).map_err(|e| cannot(&e))
+        draw(&mut io::stdout().lock(), lines, height).map_err(cannot)
     }
 }
 

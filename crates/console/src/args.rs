@@ -1,7 +1,7 @@
 //! Command-line arguments and value parsers that many commands share.
 
 use clap::Args;
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::TxId;
 
 /// A transaction id, given either as a positional argument or with `--tx-id`.
 #[derive(Clone, Debug, Args)]
@@ -51,9 +51,4 @@ impl OptionalTxArg {
 /// Parses a transaction id on the command line.
 pub fn parse_tx_id(text: &str) -> Result<TxId, String> {
     TxId::new(&quorate_invoice::id::typed(text)).map_err(|e| e.to_string())
-}
-
-/// Parses a node id on the command line.
-pub fn parse_node_id(text: &str) -> Result<NodeId, String> {
-    NodeId::new(text).map_err(|e| e.to_string())
 }

@@ -1,6 +1,7 @@
 //! Defines [`Failure`], the error of every command. A failure has a message, advice on what to do
 //! next, and an exit code that scripts rely on. This module also turns gRPC errors into failures.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 
@@ -47,7 +48,7 @@ struct Inner {
     hint: Option<String>,
     code: Option<Code>,
     reason: Option<String>,
-    metadata: Vec<(String, String)>,
+    metadata: BTreeMap<String, String>,
 }
 
 /// What a command returns.
@@ -62,7 +63,7 @@ impl Failure {
             hint: None,
             code: None,
             reason: None,
-            metadata: Vec::new(),
+            metadata: BTreeMap::new(),
         }))
     }
 
@@ -137,7 +138,6 @@ impl Failure {
         failure.0.metadata = info
             .map(|info| info.metadata.clone().into_iter().collect())
             .unwrap_or_default();
-        failure.0.metadata.sort();
         if info.is_none() && is_connection_trouble(status.code()) {
             let cause = root_cause(status);
             failure.0.exit = Exit::Unavailable;
@@ -190,18 +190,13 @@ impl Failure {
     /// The failure as JSON.
     pub fn to_json(&self) -> serde_json::Value {
         let inner = &self.0;
-        let metadata: serde_json::Map<_, _> = inner
-            .metadata
-            .iter()
-            .map(|(key, value)| (key.clone(), value.clone().into()))
-            .collect();
         serde_json::json!({
             "exit_code": inner.exit as u8,
             "code": inner.code.map(code_name),
             "reason": inner.reason,
             "message": inner.message,
             "hint": inner.hint,
-            "metadata": metadata,
+            "metadata": inner.metadata,
         })
     }
 }

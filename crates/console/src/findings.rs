@@ -1,12 +1,14 @@
 //! Collects and prints the results of checks, for `quorate doctor` and `quorate chain check`.
 
+use serde::Serialize;
 use serde_json::json;
 
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 
 /// The severity of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Level {
     /// The check passed.
     Good,
@@ -28,7 +30,7 @@ impl Level {
 }
 
 /// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// The severity.
     pub level: Level,
@@ -94,20 +96,11 @@ impl Findings {
             .sort_by_key(|finding| std::cmp::Reverse(finding.level));
         let (bad, warnings) = (self.count(Level::Bad), self.count(Level::Warn));
         let good = self.count(Level::Good);
-        let listed = self.0.iter().map(|finding| {
-            json!({
-                "level": finding.level.word(),
-                "check": finding.check,
-                "subject": finding.subject,
-                "found": finding.found,
-                "advice": finding.advice,
-            })
-        });
         out.json_pretty(&json!({
             "bad": bad,
             "warnings": warnings,
             "good": good,
-            "findings": listed.collect::<Vec<_>>(),
+            "findings": self.0,
         }));
         self.print(out, verbose);
         let sum = format!("{bad} bad, {warnings} with a warning, {good} good");

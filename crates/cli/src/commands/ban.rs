@@ -6,7 +6,6 @@ use quorate_protocol::NodeId;
 use quorate_wire::v1::{BanRequest, BanResponse};
 use serde_json::json;
 
-use crate::args::parse_node_id;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
@@ -32,7 +31,7 @@ the ban. It is safe to repeat the command.";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct BanArgs {
     /// The trustee to accuse
-    #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
+    #[arg(value_name = "NODE_ID")]
     trustee: NodeId,
 
     #[command(flatten)]

@@ -125,17 +125,13 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
         }
     }
     let mut json = message_json("GetCertificateResponse", &answer);
-    if let Some(map) = json.as_object_mut() {
-        map.insert("files".into(), json!(files));
-    }
+    json["files"] = json!(files);
     if args.transaction {
         let (mut sendable, before) = sendable(&source, &tx_id, &answer).await?;
         sendable
             .measure(endpoint, client.map(Box::as_ref), out)
             .await;
-        if let Some(map) = json.as_object_mut() {
-            map.insert("transaction".into(), sendable.json(&before));
-        }
+        json["transaction"] = sendable.json(&before);
         out.json_pretty(&json);
         sendable.print(out, &before);
         return Ok(());

@@ -41,6 +41,7 @@ pub(crate) struct CheckArgs {
 }
 
 /// The result of one check.
+#[derive(serde::Serialize)]
 struct Finding {
     what: String,
     trouble: Option<String>,
@@ -148,12 +149,8 @@ fn print(out: Out, explained: &Explained, findings: &[Finding], all: bool) {
             })
         })
         .collect();
-    let looked_at: Vec<_> = findings
-        .iter()
-        .map(|finding| json!({ "what": finding.what, "trouble": finding.trouble }))
-        .collect();
     let ok = findings.iter().all(|finding| finding.trouble.is_none());
-    out.json_pretty(&json!({ "ok": ok, "settings": settings, "findings": looked_at }));
+    out.json_pretty(&json!({ "ok": ok, "settings": settings, "findings": findings }));
     let mut table = out.table(&["key", "in force", "from"]);
     for setting in &explained.settings {
         let (origin, place) = origin_of(setting);

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_chain::Finding;
@@ -17,7 +17,7 @@ use tokio::process::{Child, Command};
 use super::chain::{check, configured, findings};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::absolute;
-use crate::output::Out;
+use crate::output::{Out, clock_ms};
 use crate::signals;
 
 const EXAMPLES: &str = "\
@@ -115,10 +115,7 @@ impl Run {
             .map(|name| self.start(name))
             .collect::<Outcome<Vec<_>>>()?;
 
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let tx_id = format!("dry-run-{}", now.as_secs());
+        let tx_id = format!("dry-run-{}", clock_ms() / 1000);
         let payee = text(&rules["members"][0]["chain_address"]);
         let client = |i: usize| {
             let (name, port) = (TRUSTEES[i], ports[i]);

@@ -1,7 +1,6 @@
 //! `quorate gc` moves old rows of the audit record to the archive tables, or counts them.
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use quorate_audit::archive::{Archived, Horizon};
@@ -12,7 +11,7 @@ use serde_json::json;
 
 use super::audit::{not_opened, not_told, of_store};
 use crate::failure::{Failure, Outcome};
-use crate::output::Out;
+use crate::output::{Out, clock_ms};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -44,8 +43,7 @@ pub(crate) struct GcArgs {
 
 pub(crate) async fn run(args: GcArgs, out: Out) -> Outcome {
     let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_ms = since.map_or(0, |since| since.as_millis() as u64);
+    let now_ms = clock_ms();
     let ballots = match args.dry_run {
         true => {
             let ballots = collectable(config.clone(), now_ms).await;

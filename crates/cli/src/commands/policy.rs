@@ -7,7 +7,6 @@ mod unpaid;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_chains::genesis::read_rules;
 use quorate_chains::payment_format;
 use quorate_crypto::file;
 use quorate_engine::policy::{Action, Case, Kind, Policy, Verdict};
@@ -140,11 +139,8 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
             Ok(())
         }
         Command::Check { file: args, rules } => {
-            let read = |path: PathBuf| {
-                read_rules(&path)
-                    .map_err(|why| Failure::usage(format!("{}: {why}", path.display())))
-            };
-            let mut loaded = args.load(rules.map(read).transpose()?.as_deref())?;
+            let rules = rules.as_deref().map(super::rules::read).transpose()?;
+            let mut loaded = args.load(rules.as_deref())?;
             loaded.warnings.extend(about_rules(&loaded.policy));
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
             out.json_pretty(&json!({

@@ -6,7 +6,6 @@ use quorate_protocol::NodeId;
 use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{ReputationRequest, TrusteeReputation};
 
-use crate::args::parse_node_id;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
@@ -24,7 +23,7 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReputationArgs {
     /// Show only this trustee
-    #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
+    #[arg(value_name = "NODE_ID")]
     trustee: Option<NodeId>,
 
     #[command(flatten)]

@@ -171,15 +171,10 @@ async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
     let answer = Client::connect(&target)?.rules().await?;
     let rules = current(&answer)?;
     let mut json = rules_json(&rules);
-    if let Some(map) = json.as_object_mut() {
-        map.insert("node_id".into(), answer.node_id.clone().into());
-        map.insert("peer_id".into(), hex::encode(&answer.peer_id).into());
-        map.insert("server_time_ms".into(), answer.server_time_ms.into());
-        map.insert(
-            "summary".into(),
-            message_json("RulesSummary", &rules.summary()),
-        );
-    }
+    json["node_id"] = json!(answer.node_id);
+    json["peer_id"] = json!(hex::encode(&answer.peer_id));
+    json["server_time_ms"] = json!(answer.server_time_ms);
+    json["summary"] = message_json("RulesSummary", &rules.summary());
     out.json_pretty(&json);
     out.line(format!(
         "current rules of {}, according to {}",

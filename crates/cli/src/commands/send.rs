@@ -8,7 +8,6 @@ use quorate_protocol::NodeId;
 use quorate_wire::v1::SendRequest;
 use serde_json::json;
 
-use crate::args::parse_node_id;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::files;
@@ -31,7 +30,7 @@ is running `quorate watch` there. The message is not stored.";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SendArgs {
     /// The trustee whose node receives the message
-    #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
+    #[arg(value_name = "NODE_ID")]
     to: NodeId,
 
     /// The message: text, @FILE for a file's content, or - for standard input

@@ -7,7 +7,6 @@ use quorate_protocol::NodeId;
 use quorate_wire::v1::{SignedStatement, UnbanRequest, UnbanResponse};
 use serde_json::json;
 
-use crate::args::parse_node_id;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
@@ -29,7 +28,7 @@ own ban. A pardoned proof cannot cause a ban again. `quorate violations` shows a
 #[command(after_help = EXAMPLES)]
 pub(crate) struct UnbanArgs {
     /// The banned trustee
-    #[arg(value_name = "NODE_ID", value_parser = parse_node_id)]
+    #[arg(value_name = "NODE_ID")]
     trustee: NodeId,
 
     /// The digest of the ban's proof, as 64 hexadecimal digits; may be repeated [default: the

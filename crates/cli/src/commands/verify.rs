@@ -143,8 +143,8 @@ fn print(out: Out, verified: &Verified, pinned: bool, sendable: Option<&Sendable
         "kind": kind,
         "fact": fact,
     });
-    if let (Some(map), Some(sendable)) = (json.as_object_mut(), sendable) {
-        map.insert("transaction".into(), sendable.json(&[]));
+    if let Some(sendable) = sendable {
+        json["transaction"] = sendable.json(&[]);
     }
     out.json_pretty(&json);
     let holds = match pinned {

@@ -8,7 +8,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_wire::v1::{Proof, ViolationsRequest, ViolationsResponse};
 
-use crate::args::{OptionalTxArg, parse_node_id};
+use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::files::write_atomically;
@@ -33,7 +33,7 @@ pub(crate) struct ViolationsArgs {
     tx: OptionalTxArg,
 
     /// Show only this trustee
-    #[arg(long, value_name = "NODE_ID", value_parser = parse_node_id)]
+    #[arg(long, value_name = "NODE_ID")]
     trustee: Option<NodeId>,
 
     /// Show at most this many of the latest entries of each kind

@@ -281,9 +281,7 @@ fn vote_json(target: &Target, answer: &Outcome<SubmitResponse>) -> serde_json::V
         Ok(answer) => message_json("SubmitResponse", answer),
         Err(failure) => json!({ "error": failure.to_json() }),
     };
-    if let Some(map) = json.as_object_mut() {
-        map.insert("node".into(), target.name.clone().into());
-        map.insert("endpoint".into(), target.context.endpoint.clone().into());
-    }
+    json["node"] = json!(target.name);
+    json["endpoint"] = json!(target.context.endpoint);
     json
 }

@@ -1,8 +1,9 @@
 //! `quorate watch` streams the events of the replicated log as they happen.
 
 use clap::Args;
+use quorate_protocol::ballot::is_final;
 use quorate_wire::v1::board_event::Event;
-use quorate_wire::v1::{BallotState, BoardEvent, WatchRequest};
+use quorate_wire::v1::{BoardEvent, WatchRequest};
 use serde_json::json;
 use tokio_stream::StreamExt;
 
@@ -78,10 +79,7 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
         let Some(event) = answer.event else { continue };
         out.line(event_line(out, encoding, &event));
         out.json(&message_json_as(encoding, "BoardEvent", &event));
-        if is_closed() {
-            return Ok(());
-        }
-        if args.until_final && is_end(&event) {
+        if is_closed() || (args.until_final && is_end(&event)) {
             return Ok(());
         }
     }
@@ -95,14 +93,7 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
 
 fn is_end(event: &BoardEvent) -> bool {
     match &event.event {
-        Some(Event::StateChanged(change)) => matches!(
-            change.to(),
-            BallotState::Confirmed
-                | BallotState::Failed
-                | BallotState::AbortedByzantine
-                | BallotState::AbortedSplit
-                | BallotState::AbortedTimeout
-        ),
+        Some(Event::StateChanged(change)) => is_final(change.to()),
         Some(Event::Expired(_)) => true,
         _ => false,
     }

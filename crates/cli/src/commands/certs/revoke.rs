@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use quorate_protocol::NodeId;
-use quorate_tls::pki::{self, CRL_DAYS, CrlFacts, IssuedRecord, PkiError, Revoke, Validity};
+use quorate_tls::pki::{self, CRL_DAYS, CrlFacts, IssuedRecord, Revoke, Validity};
 use quorate_tls::{Role, Serial};
 use serde_json::{Value, json};
 
@@ -103,13 +103,15 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         }
         issuer = this;
         trustee = (role != Role::Node).then_some(node_id);
-        serials.push(pki::serial_issued_by(file, &issuer.cert).map_err(failed)?);
+        serials.push(pki::serial_issued_by(file, &issuer.cert).map_err(Failure::failed)?);
         IssuedRecord::beside(&issuer.key)
             .learn(file)
-            .map_err(failed)?;
+            .map_err(Failure::failed)?;
     }
     let record = IssuedRecord::beside(&issuer.key);
-    let cover = record.cover(&serials, clock_ms()).map_err(failed)?;
+    let cover = record
+        .cover(&serials, clock_ms())
+        .map_err(Failure::failed)?;
     let crl = args.crl.unwrap_or_else(|| issuer.crl.clone());
     let facts = pki::revoke(&Revoke {
         ca_cert: issuer.cert,
@@ -118,7 +120,7 @@ pub(super) fn revoke(args: RevokeArgs, out: Out) -> Outcome {
         crl: crl.clone(),
         validity: Validity::days(SystemTime::now(), args.days),
     })
-    .map_err(failed)?;
+    .map_err(Failure::failed)?;
     let hex: Vec<_> = cover.serials.iter().map(ToString::to_string).collect();
     let warnings = warnings(&cover, &facts);
     out.json_pretty(&json!({
@@ -182,10 +184,10 @@ pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
             crl: crl.clone(),
             validity: Validity::days(SystemTime::now(), args.days.unwrap_or(CRL_DAYS)),
         };
-        vec![pki::sign_again(&list, args.days.is_some()).map_err(failed)?]
+        vec![pki::sign_again(&list, args.days.is_some()).map_err(Failure::failed)?]
     } else {
         pki::show_crls(&crl).map_err(|error| {
-            failed(error).hint(
+            Failure::failed(error).hint(
                 "create an empty list with `quorate certs crl --renew`, or revoke a certificate \
                  with `quorate certs revoke`, which also creates the list",
             )
@@ -202,10 +204,6 @@ pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
         out.line(format!("written   {}", crl.display()));
     }
     Ok(())
-}
-
-fn failed(error: PkiError) -> Failure {
-    Failure::failed(error)
 }
 
 fn print_list(out: Out, list: &CrlFacts) {

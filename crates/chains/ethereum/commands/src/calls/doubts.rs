@@ -5,12 +5,12 @@ use std::io::{IsTerminal as _, stdin};
 
 use quorate_chain_ethereum::{Endpoints, simulate_call};
 use quorate_ethereum_rules::{Call, Safe};
+use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::{TxId, Value};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{Ballot, Choice, DissentPolicy, ListRequest, choice};
 use tonic::Code;
 
-use super::is_lost;
 use quorate_console::client::Client;
 use quorate_console::failure::{Exit, Failure, Outcome};
 use quorate_console::output::{Out, state_word};
@@ -156,8 +156,7 @@ pub(super) fn same_call(
             && (other.to, other.amount, &other.data) == (call.to, call.amount, &call.data)
     };
     // A FAILED ballot still counts, because somebody may have kept its approval and may send it.
-    let is_aborted = is_lost(ballot) && ballot.state() != quorate_wire::v1::BallotState::Failed;
-    let is_other = ballot.tx_id != tx_id.as_str() && !is_aborted;
+    let is_other = ballot.tx_id != tx_id.as_str() && !is_aborted(ballot.state());
     (is_other && calls(ballot).any(is_same))
         .then(|| (ballot.tx_id.clone(), state_word(ballot.state()).0))
 }

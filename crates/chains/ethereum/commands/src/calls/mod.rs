@@ -20,6 +20,7 @@ use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::{Amount, Call, Safe};
+use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::choice::MAX_DATA_LEN;
 use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::{Rules, TxId, Value};
@@ -230,13 +231,7 @@ impl Earlier {
 /// Whether the ballot has failed or was aborted. It will not pay unless somebody kept an approval,
 /// and the payment marker prevents a second payment in that case.
 fn is_lost(ballot: &Ballot) -> bool {
-    matches!(
-        ballot.state(),
-        BallotState::Failed
-            | BallotState::AbortedByzantine
-            | BallotState::AbortedSplit
-            | BallotState::AbortedTimeout
-    )
+    ballot.state() == BallotState::Failed || is_aborted(ballot.state())
 }
 
 /// The value decided, or the one that all votes so far are for.
