@@ -219,22 +219,14 @@ impl TrusteeKeys<'_> {
 
     /// The settings with which a node finds these keys.
     pub fn settings(&self) -> Vec<Setting> {
-        let mut all = [
-            settings_of("keys.vote", &self.vote),
-            settings_of("keys.node", &self.node),
-        ]
-        .concat();
-        all.extend(
-            self.args
-                .chain_signer
-                .iter()
-                .map(|url| text("keys.chain_signer_url", url)),
-        );
-        all.extend(
-            self.chain
-                .iter()
-                .flat_map(|key| settings_of("keys.chain", key)),
-        );
+        let mut all = settings_of("keys.vote", &self.vote);
+        all.extend(settings_of("keys.node", &self.node));
+        if let Some(url) = &self.args.chain_signer {
+            all.push(text("keys.chain_signer_url", url));
+        }
+        if let Some(key) = &self.chain {
+            all.extend(settings_of("keys.chain", key));
+        }
         all
     }
 

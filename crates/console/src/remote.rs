@@ -110,16 +110,10 @@ impl RemoteArgs {
     /// # Errors
     /// When they name none.
     pub fn targets(&self) -> Outcome<Vec<Target>> {
-        let timeout = Duration::from_secs(self.timeout);
         // The endpoint often comes from the environment as a default, so --node overrides it.
         if let Some(endpoint) = self.endpoint.as_ref().filter(|_| self.nodes.is_empty()) {
             let context = self.by_flags(endpoint)?;
-            let name = endpoint.clone();
-            return Ok(vec![Target {
-                name,
-                context,
-                timeout,
-            }]);
+            return Ok(vec![self.target_at(endpoint.clone(), context)]);
         }
         let contexts = Contexts::load(&Contexts::path()?)?;
         let mut names = self.nodes.clone();
@@ -142,13 +136,17 @@ impl RemoteArgs {
                 true => self.with_flags(&known.endpoint, Some(known))?,
                 false => known.clone(),
             };
-            Ok(Target {
-                name,
-                context,
-                timeout,
-            })
+            Ok(self.target_at(name, context))
         };
         names.into_iter().map(target).collect()
+    }
+
+    fn target_at(&self, name: String, context: Context) -> Target {
+        Target {
+            name,
+            context,
+            timeout: Duration::from_secs(self.timeout),
+        }
     }
 
     /// The nodes that are named; else all whose contexts are of the current one's cluster.
@@ -159,20 +157,12 @@ impl RemoteArgs {
         if !self.nodes.is_empty() || self.endpoint.is_some() {
             return self.targets();
         }
-        let Target {
-            context: own,
-            timeout,
-            ..
-        } = self.target()?;
+        let own = self.target()?.context;
         let mut targets: Vec<Target> = Vec::new();
         for (name, context) in Contexts::load(&Contexts::path()?)?.contexts {
             let is_known = |other: &Target| other.context.endpoint == context.endpoint;
             if context.cluster_id == own.cluster_id && !targets.iter().any(is_known) {
-                targets.push(Target {
-                    name,
-                    context,
-                    timeout,
-                });
+                targets.push(self.target_at(name, context));
             }
         }
         Ok(targets)

@@ -356,6 +356,7 @@ fn print_facts(out: Out, facts: &CertFacts) {
         Err(error) => error.to_string(),
     };
     let uses = match (facts.server_auth, facts.client_auth) {
+        _ if facts.is_ca => "issues other certificates",
         (true, true) => "server and client",
         (true, false) => "server",
         (false, true) => "client",
@@ -376,14 +377,7 @@ fn print_facts(out: Out, facts: &CertFacts) {
     if !names.is_empty() {
         out.line(format!("names     {}", names.join(", ")));
     }
-    out.line(format!(
-        "use       {}",
-        if facts.is_ca {
-            "issues other certificates"
-        } else {
-            uses
-        }
-    ));
+    out.line(format!("use       {uses}"));
     out.line(format!("digest    {}", hex::encode(facts.digest)));
 }
 

@@ -124,9 +124,7 @@ pub(crate) fn run(args: ConfigArgs, out: Out) -> Outcome {
         ConfigCommand::DeleteContext { name } => {
             contexts.named(&name)?;
             contexts.contexts.remove(&name);
-            if contexts.current.as_deref() == Some(&name) {
-                contexts.current = None;
-            }
+            contexts.current.take_if(|current| *current == name);
             contexts.save(&path)?;
         }
     }
@@ -136,35 +134,29 @@ pub(crate) fn run(args: ConfigArgs, out: Out) -> Outcome {
 
 /// Creates a context, or changes the given settings of an existing one.
 fn set(contexts: &mut Contexts, args: SetContextArgs) -> Outcome {
-    let old = contexts.contexts.get(&args.name).cloned();
+    let old = contexts.contexts.get(&args.name);
     let missing = |flag: &str| {
         Failure::usage(format!("a new context needs --{flag}")).hint(
             "give --endpoint, --cacert, --cert and --key. You can leave them out only when you \
              change an existing context",
         )
     };
-    let file = |flag: &str, given: Option<PathBuf>, old: Option<PathBuf>| {
-        let given = given.map(|path| absolute(&path));
-        given.or(old).ok_or_else(|| missing(flag))
+    let file = |given: Option<PathBuf>, old: Option<&PathBuf>| {
+        given.as_deref().map(absolute).or_else(|| old.cloned())
     };
-    let endpoint = args
-        .endpoint
-        .or_else(|| old.as_ref().map(|c| c.endpoint.clone()));
+    let endpoint = args.endpoint.or_else(|| old.map(|c| c.endpoint.clone()));
     let context = Context {
         endpoint: endpoint.ok_or_else(|| missing("endpoint"))?,
-        cacert: file(
-            "cacert",
-            args.cacert,
-            old.as_ref().map(|c| c.cacert.clone()),
-        )?,
-        cert: file("cert", args.cert, old.as_ref().map(|c| c.cert.clone()))?,
-        key: file("key", args.key, old.as_ref().map(|c| c.key.clone()))?,
-        operator_cert: (args.operator_cert.map(|path| absolute(&path)))
-            .or_else(|| old.as_ref().and_then(|c| c.operator_cert.clone())),
-        operator_key: (args.operator_key.map(|path| absolute(&path)))
-            .or_else(|| old.as_ref().and_then(|c| c.operator_key.clone())),
+        cacert: file(args.cacert, old.map(|c| &c.cacert)).ok_or_else(|| missing("cacert"))?,
+        cert: file(args.cert, old.map(|c| &c.cert)).ok_or_else(|| missing("cert"))?,
+        key: file(args.key, old.map(|c| &c.key)).ok_or_else(|| missing("key"))?,
+        operator_cert: file(
+            args.operator_cert,
+            old.and_then(|c| c.operator_cert.as_ref()),
+        ),
+        operator_key: file(args.operator_key, old.and_then(|c| c.operator_key.as_ref())),
         rpc_url: None,
-        cluster_id: args.cluster_id.or_else(|| old.and_then(|c| c.cluster_id)),
+        cluster_id: args.cluster_id.or_else(|| old?.cluster_id.clone()),
     };
     if context.operator_cert.is_some() != context.operator_key.is_some() {
         return Err(Failure::usage(

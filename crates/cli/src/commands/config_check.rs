@@ -170,17 +170,10 @@ fn print(out: Out, explained: &Explained, findings: &[Finding], all: bool) {
     wrap(&mut table);
     out.line(table);
     for finding in findings {
-        match &finding.trouble {
-            None => out.line(format!(
-                "{}  {}",
-                out.paint(Tone::Good, "ok  "),
-                finding.what
-            )),
-            Some(why) => out.line(format!(
-                "{}  {}: {why}",
-                out.paint(Tone::Bad, "bad "),
-                finding.what
-            )),
-        }
+        let what = &finding.what;
+        out.line(match &finding.trouble {
+            None => format!("{}  {what}", out.paint(Tone::Good, "ok  ")),
+            Some(why) => format!("{}  {what}: {why}", out.paint(Tone::Bad, "bad ")),
+        });
     }
 }

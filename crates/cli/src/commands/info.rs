@@ -62,74 +62,41 @@ fn print(info: &InfoResponse, out: Out) {
             format!("{}: {}", warning.cause, warning.detail),
         ));
     }
-    rows.extend([
-        ("version", Tone::Plain, version(info)),
-        (
-            "cluster",
-            Tone::Plain,
-            format!("{}, {}", info.cluster_name, hex::encode(&info.cluster_id)),
-        ),
-        (
-            "rules",
-            Tone::Plain,
-            format!(
-                "epoch {}, N = {}, t = {}, digest {}",
-                rules.epoch,
-                rules.total_nodes,
-                rules.threshold,
-                short_hex(&rules.digest)
-            ),
-        ),
-        (
-            "clock",
-            Tone::Plain,
-            format!(
-                "{}, {} ms from this machine's",
-                clock(info.server_time_ms),
-                i128::from(info.server_time_ms) - i128::from(now)
-            ),
-        ),
-        (
-            "started",
-            Tone::Plain,
-            format!(
-                "{}, generation {}",
-                ago(info.started_ms, info.server_time_ms),
-                info.generation
-            ),
-        ),
-        ("listens at", Tone::Plain, listens(info)),
-        (
-            "certificate",
-            Tone::Plain,
-            format!("until {}", clock(info.certificate_not_after_ms)),
-        ),
-        (
-            "log",
-            Tone::Plain,
-            format!("{}, revision {}", info.coordinator, info.board_revision),
-        ),
-        (
-            "audit record",
-            Tone::Plain,
-            format!("{}, revision {}", info.audit_store, info.audit_revision),
-        ),
-        ("chain", Tone::Plain, info.chain.clone()),
-        ("ballots", Tone::Plain, or_none(&ballots.join(", "))),
-        (
-            "waiting",
-            Tone::Plain,
-            format!(
-                "{} messages, {} requests, {} own votes, {} held votes, {} questions",
-                queues.mailbox,
-                queues.requests,
-                queues.own_votes,
-                queues.held_votes,
-                queues.questions
-            ),
-        ),
-        ("logs", Tone::Plain, or_none(&info.log_level)),
-    ]);
+    let cluster = format!("{}, {}", info.cluster_name, hex::encode(&info.cluster_id));
+    let rules = format!(
+        "epoch {}, N = {}, t = {}, digest {}",
+        rules.epoch,
+        rules.total_nodes,
+        rules.threshold,
+        short_hex(&rules.digest)
+    );
+    let time = clock(info.server_time_ms);
+    let off = i128::from(info.server_time_ms) - i128::from(now);
+    let started = ago(info.started_ms, info.server_time_ms);
+    let generation = info.generation;
+    let expiry = clock(info.certificate_not_after_ms);
+    let log = format!("{}, revision {}", info.coordinator, info.board_revision);
+    let audit = format!("{}, revision {}", info.audit_store, info.audit_revision);
+    let waiting = format!(
+        "{} messages, {} requests, {} own votes, {} held votes, {} questions",
+        queues.mailbox, queues.requests, queues.own_votes, queues.held_votes, queues.questions
+    );
+    let facts = [
+        ("version", version(info)),
+        ("cluster", cluster),
+        ("rules", rules),
+        ("clock", format!("{time}, {off} ms from this machine's")),
+        ("started", format!("{started}, generation {generation}")),
+        ("listens at", listens(info)),
+        ("certificate", format!("until {expiry}")),
+        ("log", log),
+        ("audit record", audit),
+        ("chain", info.chain.clone()),
+        ("ballots", or_dash(&ballots.join(", "))),
+        ("waiting", waiting),
+        ("logs", or_dash(&info.log_level)),
+    ];
+    rows.extend(facts.map(|(name, text)| (name, Tone::Plain, text)));
     if let Some(pbft) = &info.pbft {
         let tone = if pbft.active { Tone::Plain } else { Tone::Bad };
         rows.push(("pbft", tone, pbft_text(pbft)));
@@ -159,7 +126,7 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
             "account",
             format!("{}, next nonce {}", chain.account, chain.next_nonce),
         ),
-        plain("approves as", or_none(&chain.approver)),
+        plain("approves as", or_dash(&chain.approver)),
     ];
     if let Some(wallet) = &chain.wallet {
         let has = ether(u128::from(wallet.balance_gwei) * 1_000_000_000);
@@ -235,7 +202,7 @@ fn listens(info: &InfoResponse) -> String {
     }
 }
 
-fn or_none(text: &str) -> String {
+pub(super) fn or_dash(text: &str) -> String {
     match text {
         "" => "-".into(),
         text => text.into(),

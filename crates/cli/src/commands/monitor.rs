@@ -12,7 +12,7 @@ use quorate_wire::v1::{
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::info::how_it_is;
+use super::info::{how_it_is, or_dash};
 use super::reputation::{reputation_text, reputation_tone, standing};
 use crate::client::Client;
 use crate::failure::Outcome;
@@ -186,10 +186,7 @@ fn line(look: &Look) -> String {
         counts(info),
         look.peers.iter().filter(|peer| peer.connected).count(),
         look.peers.len(),
-        match banned.as_slice() {
-            [] => "-".to_owned(),
-            names => names.join(","),
-        },
+        or_dash(&banned.join(",")),
         queues(info),
     )
 }

@@ -8,6 +8,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_wire::v1::{Proof, ViolationsRequest, ViolationsResponse};
 
+use super::info::or_dash;
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
@@ -149,13 +150,6 @@ fn save(dir: &Path, found: &ViolationsResponse, out: Out) -> Outcome {
         out.note("nothing was written, because no entry has a proof that a third party can check");
     }
     Ok(())
-}
-
-fn or_dash(text: &str) -> &str {
-    match text {
-        "" => "-",
-        text => text,
-    }
 }
 
 fn yes(is: bool) -> &'static str {

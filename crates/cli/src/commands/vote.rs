@@ -221,36 +221,24 @@ fn print(out: Out, targets: &[Target], answers: &[Outcome<SubmitResponse>]) {
     }
     let mut table = out.table(&["trustee's node", "endpoint", "vote", "ballot"]);
     for (target, answer) in targets.iter().zip(answers) {
-        let (tone, vote, ballot) = match answer {
-            Err(failure) => (
-                Tone::Bad,
-                failure.to_string(),
-                (Tone::Faint, "-".to_owned()),
-            ),
+        let (tone, vote, (state, state_tone)) = match answer {
+            Err(failure) => (Tone::Bad, failure.to_string(), ("-", Tone::Faint)),
             Ok(answer) => {
                 let done = if answer.repeated {
                     "already recorded"
                 } else {
                     "recorded"
                 };
-                let ballot = answer
-                    .ballot
-                    .as_ref()
-                    .map(v1::Ballot::state)
-                    .unwrap_or_default();
-                let (word, tone) = state_word(ballot);
-                (
-                    Tone::Good,
-                    format!("{}, {done}", own_choice(answer)),
-                    (tone, word.to_owned()),
-                )
+                let state = answer.ballot.as_ref().map(v1::Ballot::state);
+                let vote = format!("{}, {done}", own_choice(answer));
+                (Tone::Good, vote, state_word(state.unwrap_or_default()))
             }
         };
         table.add_row([
             out.cell(Tone::Plain, &target.name),
             out.cell(Tone::Faint, &target.context.endpoint),
             out.cell(tone, vote),
-            out.cell(ballot.0, ballot.1),
+            out.cell(state_tone, state),
         ]);
     }
     out.line(table);

@@ -232,26 +232,22 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
         }
     }
     names(config, &facts, findings);
-    match std::fs::read(&config.mtls.clients_ca_path) {
+    let own_ca = &config.mtls.clients_ca_path;
+    match std::fs::read(own_ca) {
         Err(error) => findings.bad(
             "certificate",
-            (config.mtls.clients_ca_path.display(), error),
+            (own_ca.display(), error),
             "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate certs \
              request` created. Without it, the node accepts no client and no operator",
         ),
         Ok(pem) => match pki::show(&pem) {
             Err(error) => findings.bad(
                 "certificate",
-                (config.mtls.clients_ca_path.display(), error),
+                (own_ca.display(), error),
                 "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate \
                  certs request` created",
             ),
-            Ok(facts) => expiry(
-                findings,
-                config.mtls.clients_ca_path.display(),
-                facts.not_after_ms,
-                clock_ms(),
-            ),
+            Ok(facts) => expiry(findings, own_ca.display(), facts.not_after_ms, clock_ms()),
         },
     }
 }

@@ -23,19 +23,13 @@ pub(crate) fn expiry(
     let left = not_after_ms.saturating_sub(now_ms);
     let advice = "renew the certificate with `quorate certs renew`, and replace the file. A \
          running node loads the new file within a second";
-    match left {
-        0 => findings.bad(
-            "certificate",
-            (subject, format!("expired at {until}")),
-            advice,
-        ),
-        1..SOON_MS => findings.warn(
-            "certificate",
-            (subject, format!("expires at {until}")),
-            advice,
-        ),
-        _ => findings.good("certificate", subject, format!("valid until {until}")),
-    }
+    let (level, state, advice) = match left {
+        0 => (Level::Bad, "expired at", advice),
+        1..SOON_MS => (Level::Warn, "expires at", advice),
+        _ => (Level::Good, "valid until", ""),
+    };
+    let found = format!("{state} {until}");
+    findings.add(level, "certificate", (subject, found), advice);
 }
 
 #[cfg(test)]

@@ -85,18 +85,12 @@ pub(super) async fn run(args: ExplainArgs, out: Out) -> Outcome {
 fn print_value(out: Out, answer: ExplainPolicyResponse) {
     let payment = answer.payment.unwrap_or_default();
     let mut rows = vec![("value", Tone::Plain, payment.description)];
-    rows.extend(
-        payment
-            .signals
-            .into_iter()
-            .map(|it| ("signal", Tone::Warn, it.message)),
-    );
-    rows.extend(
-        answer
-            .skipped
-            .into_iter()
-            .map(|it| ("skipped", Tone::Faint, it)),
-    );
+    for signal in payment.signals {
+        rows.push(("signal", Tone::Warn, signal.message));
+    }
+    for skipped in answer.skipped {
+        rows.push(("skipped", Tone::Faint, skipped));
+    }
     for (name, ruling) in [
         ("as a request", payment.policy),
         ("as a direct vote", answer.direct_vote),
@@ -110,12 +104,9 @@ fn print_value(out: Out, answer: ExplainPolicyResponse) {
             (name, tone, format!("{}: {}", it.result, it.message))
         }));
     }
-    rows.extend(
-        answer
-            .limits
-            .into_iter()
-            .map(|it| ("counts against", Tone::Plain, it)),
-    );
+    for limit in answer.limits {
+        rows.push(("counts against", Tone::Plain, limit));
+    }
     out.line(format!("{}\n", out.pairs(rows)));
 }
 
@@ -126,41 +117,24 @@ fn print_state(out: Out, policy: &GetPolicyResponse) {
         ("fingerprint", Tone::Plain, policy.fingerprint.clone()),
         ("error", Tone::Bad, policy.error.clone()),
     ];
-    rows.extend(
-        policy
-            .warnings
-            .iter()
-            .map(|it| ("warning", Tone::Warn, it.clone())),
-    );
-    let paused = policy.paused.iter();
-    rows.extend(paused.map(|it| {
-        (
-            "paused",
-            Tone::Bad,
-            format!("by {} at {}. {}", it.client, clock(it.since_ms), it.reason),
-        )
-    }));
-    for program in &policy.programs {
-        rows.push(match (&*program.trouble, program.block) {
-            ("", 0) => (&program.name, Tone::Plain, "is running".into()),
-            ("", block) => (
-                &program.name,
-                Tone::Plain,
-                format!("has read up to block {block}"),
-            ),
-            (why, _) => (
-                &program.name,
-                Tone::Bad,
-                format!("is held up, because {why}"),
-            ),
-        });
+    for warning in &policy.warnings {
+        rows.push(("warning", Tone::Warn, warning.clone()));
     }
-    rows.extend(
-        policy
-            .signals
-            .iter()
-            .map(|it| ("signal", Tone::Warn, it.message.clone())),
-    );
+    if let Some(it) = &policy.paused {
+        let text = format!("by {} at {}. {}", it.client, clock(it.since_ms), it.reason);
+        rows.push(("paused", Tone::Bad, text));
+    }
+    for program in &policy.programs {
+        let (tone, text) = match (&*program.trouble, program.block) {
+            ("", 0) => (Tone::Plain, "is running".to_owned()),
+            ("", block) => (Tone::Plain, format!("has read up to block {block}")),
+            (why, _) => (Tone::Bad, format!("is held up, because {why}")),
+        };
+        rows.push((&program.name, tone, text));
+    }
+    for signal in &policy.signals {
+        rows.push(("signal", Tone::Warn, signal.message.clone()));
+    }
     rows.retain(|(.., text)| !text.is_empty());
     out.line(out.pairs(rows));
     if !policy.limits.is_empty() {

@@ -65,31 +65,22 @@ pub(super) fn warnings(next: &Rules) -> Vec<String> {
     let new = next
         .previous()
         .map_or(0, |now| next.members_not_in(now).count());
-    let all = [
-        (
-            t == n,
-            format!(
-                "t = N = {n}: if one trustee is unavailable or loses a key, nobody can decide a \
-                 ballot or change the rules any more"
-            ),
-        ),
-        (
-            n - new < t,
-            format!(
-                "only {} of the trustees keep their keys, but t = {t}: nothing can be decided \
-                 until nodes with the new keys run",
-                n - new
-            ),
-        ),
-    ];
-    let others = all
-        .into_iter()
-        .filter_map(|(is_so, text)| is_so.then_some(text));
-    weak_threshold(t, n)
-        .into_iter()
-        .chain(others)
-        .chain(settings_warnings(next))
-        .collect()
+    let mut all = Vec::from_iter(weak_threshold(t, n));
+    if t == n {
+        all.push(format!(
+            "t = N = {n}: if one trustee is unavailable or loses a key, nobody can decide a \
+             ballot or change the rules any more"
+        ));
+    }
+    if n - new < t {
+        all.push(format!(
+            "only {} of the trustees keep their keys, but t = {t}: nothing can be decided \
+             until nodes with the new keys run",
+            n - new
+        ));
+    }
+    all.extend(settings_warnings(next));
+    all
 }
 
 /// Consequences of new timeouts and policies that a trustee may not expect.

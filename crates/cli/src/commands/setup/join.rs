@@ -306,17 +306,12 @@ impl<'a> Joining<'a> {
         if self.args.keys != KeyArgs::default() {
             asked.extend(self.keys()?.settings());
         }
-        asked.extend(
-            self.given_wallet()?
-                .iter()
-                .flat_map(|it| keys::settings_of("chain.wallet", it)),
-        );
-        asked.extend(
-            self.args
-                .data_dir
-                .iter()
-                .map(|dir| path("node.data_dir", dir)),
-        );
+        if let Some(wallet) = self.given_wallet()? {
+            asked.extend(keys::settings_of("chain.wallet", &wallet));
+        }
+        if let Some(dir) = &self.args.data_dir {
+            asked.push(path("node.data_dir", dir));
+        }
         asked.extend(self.args.policy.iter().map(|it| path("node.policy", it)));
         match asked
             .iter()
