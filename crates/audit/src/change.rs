@@ -9,29 +9,23 @@ use quorate_protocol::statement::{AbortBody, VoteBody, parse};
 use quorate_protocol::wire::ban_proof::Kind as BanKind;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{
-    self, AbortProof, AccusationKind, BallotState, BanProof, BoardEntry, BoardEvent, Certificate,
-    ChainOutcome, Proof, Reservation, SignedStatement, ViolationType, proof,
+    self, AbortProof, BallotState, BoardEntry, BoardEvent, Certificate, ChainOutcome, Proof,
+    Reservation, SignedStatement, ViolationType, proof,
 };
 use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value};
 
 use crate::error::AuditError;
-use crate::evidence;
 use crate::lineage::Lineage;
-use crate::rows::{ProofKind, SubmissionState};
+use crate::rows::{AccusationRow, BanRow, ProofKind, SubmissionState, ViolationRow, VoteRow};
+use crate::{evidence, time};
 
-/// One change to the tables. The time of the change is passed separately.
+/// One change to the tables. A new row has its own time. For other changes, the time is passed
+/// separately.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Change {
     /// Adds a row to `vote_history` and counts it in `node_reputation`. An existing vote is kept,
     /// unless its ballot expired.
-    Vote {
-        tx_id: TxId,
-        node_id: NodeId,
-        key: Option<Key>,
-        choice: Choice,
-        late: bool,
-        vote: SignedStatement,
-    },
+    Vote(VoteRow),
     /// Marks the ballot's existing votes as expired.
     Expired { tx_id: TxId },
     /// `decisions` gets its row: t votes for the value.
@@ -64,33 +58,15 @@ pub(crate) enum Change {
         state: SubmissionState,
         value: Option<Value>,
     },
-    /// `byzantine_violations` gets a row, unless it has the same proven one.
-    Violation {
-        peer_id: Option<PeerId>,
-        node_id: NodeId,
-        tx_id: Option<TxId>,
-        kind: ViolationType,
-        proof_kind: ProofKind,
-        evidence: serde_json::Value,
-    },
+    /// `byzantine_violations` gets a row, unless it has the same proven one. The page sets the
+    /// row's `id` and `hash` when it adds the row.
+    Violation(ViolationRow),
     /// `bans` gets a row, and `node_reputation` says so.
-    Banned {
-        peer_id: Option<PeerId>,
-        node_id: NodeId,
-        kind: ViolationType,
-        proof_kind: ProofKind,
-        proof: BanProof,
-    },
+    Banned(BanRow),
     /// The ban is lifted.
     Unbanned { node_id: NodeId },
     /// `accusations` gets a row.
-    Accused {
-        accused: NodeId,
-        by: NodeId,
-        kind: AccusationKind,
-        tx_id: Option<TxId>,
-        accusation: SignedStatement,
-    },
+    Accused(AccusationRow),
     /// `node_reputation` gets a score, in thousandths.
     Reputation { node_id: NodeId, thousandths: u32 },
     /// The member was seen in the replicated log.
@@ -105,7 +81,7 @@ impl Change {
     /// The transaction that it is about, if about one.
     pub(crate) fn tx_id(&self) -> Option<&TxId> {
         match self {
-            Self::Vote { tx_id, .. }
+            Self::Vote(VoteRow { tx_id, .. })
             | Self::Expired { tx_id }
             | Self::Threshold { tx_id, .. }
             | Self::BelowThreshold { tx_id }
@@ -116,21 +92,15 @@ impl Change {
             | Self::Superseded { tx_id, .. }
             | Self::Undone { tx_id }
             | Self::Aborted { tx_id, .. } => Some(tx_id),
-            Self::Violation { tx_id, .. } | Self::Accused { tx_id, .. } => tx_id.as_ref(),
-            Self::Banned { .. }
+            Self::Violation(row) => row.tx_id.as_ref(),
+            Self::Accused(row) => row.tx_id.as_ref(),
+            Self::Banned(_)
             | Self::Unbanned { .. }
             | Self::Reputation { .. }
             | Self::Joined { .. }
             | Self::Heard { .. } => None,
         }
     }
-}
-
-/// A vote key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Key {
-    pub(crate) peer_id: PeerId,
-    pub(crate) public_key: Vec<u8>,
 }
 
 /// Returns the changes that an entry makes, in order.
@@ -157,6 +127,7 @@ fn of_event(
     lineage: &Lineage,
     out: &mut Vec<Change>,
 ) -> Result<(), Wrong> {
+    let at = entry.time_ms.min(time::LAST_MS);
     let tx_id = || TxId::new(&event.tx_id).map_err(|_| "has no valid tx_id");
     let some_tx = || match event.tx_id.as_str() {
         "" => Ok(None),
@@ -167,14 +138,18 @@ fn of_event(
             let node_id = node(&recorded.node_id)?;
             let vote = recorded.vote.clone().ok_or("lacks its vote")?;
             let choice = recorded.choice.as_ref().ok_or("lacks its choice")?;
-            out.push(Change::Vote {
+            let (peer_id, public_key) = key_of(&vote, &node_id, lineage).unzip();
+            out.push(Change::Vote(VoteRow {
                 tx_id: tx_id()?,
-                key: key_of(&vote, &node_id, lineage),
+                peer_id,
+                public_key,
                 node_id,
                 choice: Choice::try_from(choice).map_err(|_| "has an invalid choice")?,
                 late: recorded.late,
+                expired: false,
+                received_at_ms: at,
                 vote,
-            });
+            }));
         }
         Event::StateChanged(changed) => {
             let value = changed.value.as_ref().map(value_of).transpose()?;
@@ -246,14 +221,17 @@ fn of_event(
                     (ProofKind::Accused, evidence)
                 }
             };
-            out.push(Change::Violation {
+            out.push(Change::Violation(ViolationRow {
+                id: 0,
                 peer_id: culprit(found.misbehaviour.as_ref(), &node_id, lineage),
                 node_id,
                 tx_id: some_tx()?,
-                kind: found.r#type(),
+                violation_type: found.r#type(),
                 proof_kind,
                 evidence,
-            });
+                detected_at_ms: at,
+                hash: [0; 32],
+            }));
         }
         Event::Banned(banned) => {
             let node_id = node(&banned.node_id)?;
@@ -266,37 +244,43 @@ fn of_event(
             let proof_kind = match proof.kind.as_ref().ok_or("lacks its proof")? {
                 BanKind::Misbehaviour(it) => {
                     // Usually the violation is already recorded, and is then not added again.
-                    out.push(Change::Violation {
+                    out.push(Change::Violation(ViolationRow {
+                        id: 0,
                         peer_id,
                         node_id: node_id.clone(),
                         tx_id: evidence::tx_of(it),
-                        kind: banned.r#type(),
+                        violation_type: banned.r#type(),
                         proof_kind: ProofKind::Proven,
                         evidence: evidence::proven(it, lineage),
-                    });
+                        detected_at_ms: at,
+                        hash: [0; 32],
+                    }));
                     ProofKind::Proven
                 }
                 BanKind::Accusations(_) => ProofKind::Accused,
                 BanKind::Silence(_) => ProofKind::Counted,
             };
-            out.push(Change::Banned {
+            out.push(Change::Banned(BanRow {
                 peer_id,
                 node_id,
-                kind: banned.r#type(),
+                violation_type: banned.r#type(),
                 proof_kind,
                 proof: proof.clone(),
-            });
+                banned_at_ms: at,
+                lifted_at_ms: None,
+            }));
         }
         Event::Unbanned(unbanned) => out.push(Change::Unbanned {
             node_id: node(&unbanned.node_id)?,
         }),
-        Event::Accused(accused) => out.push(Change::Accused {
+        Event::Accused(accused) => out.push(Change::Accused(AccusationRow {
             accused: node(&accused.node_id)?,
             by: node(&accused.by)?,
             kind: accused.kind(),
             tx_id: some_tx()?,
             accusation: accused.accusation.clone().ok_or("lacks its accusation")?,
-        }),
+            at_ms: at,
+        })),
         Event::ReputationChanged(changed) => out.push(Change::Reputation {
             node_id: node(&changed.node_id)?,
             thousandths: changed.thousandths,
@@ -355,32 +339,19 @@ fn moved(
             BallotState::Confirmed | BallotState::Failed => out.push(Change::Undone { tx_id }),
             _ => {}
         },
-        BallotState::Confirmed => out.push(Change::Ended {
-            tx_id,
-            state: SubmissionState::Confirmed,
-        }),
         BallotState::Failed if from != BallotState::Submitted => {
             out.push(Change::Superseded { tx_id, value })
         }
-        BallotState::Failed => out.push(Change::Ended {
-            tx_id,
-            state: SubmissionState::Failed,
-        }),
-        BallotState::AbortedByzantine => out.push(Change::Aborted {
-            tx_id,
-            state: SubmissionState::AbortedByzantine,
-            value,
-        }),
-        BallotState::AbortedSplit => out.push(Change::Aborted {
-            tx_id,
-            state: SubmissionState::AbortedSplit,
-            value,
-        }),
-        BallotState::AbortedTimeout => out.push(Change::Aborted {
-            tx_id,
-            state: SubmissionState::AbortedTimeout,
-            value,
-        }),
+        BallotState::Confirmed | BallotState::Failed => {
+            out.extend(SubmissionState::of(to).map(|state| Change::Ended { tx_id, state }));
+        }
+        BallotState::AbortedByzantine | BallotState::AbortedSplit | BallotState::AbortedTimeout => {
+            out.extend(SubmissionState::of(to).map(|state| Change::Aborted {
+                tx_id,
+                state,
+                value,
+            }));
+        }
     }
     Ok(())
 }
@@ -402,13 +373,14 @@ fn value_of(choice: &wire::Choice) -> Result<Value, Wrong> {
 
 /// Returns the key that signed a vote, or `None` if the store does not know the vote's rules. The
 /// vote itself is stored in either case.
-fn key_of(vote: &SignedStatement, node_id: &NodeId, lineage: &Lineage) -> Option<Key> {
+fn key_of(
+    vote: &SignedStatement,
+    node_id: &NodeId,
+    lineage: &Lineage,
+) -> Option<(PeerId, Vec<u8>)> {
     let (header, _) = parse::<VoteBody>(&vote.statement).ok()?;
     let member = lineage.member(&header.rules_digest, node_id)?;
-    Some(Key {
-        peer_id: member.peer_id,
-        public_key: member.vote_key.bytes.to_vec(),
-    })
+    Some((member.peer_id, member.vote_key.bytes.to_vec()))
 }
 
 /// Returns the key that signed the misbehaviour, or else the member's latest key.
@@ -421,7 +393,7 @@ fn culprit(
         .and_then(accused_vote)
         .and_then(|vote| key_of(vote, node_id, lineage));
     signed
-        .map(|key| key.peer_id)
+        .map(|(peer_id, _)| peer_id)
         .or_else(|| Some(lineage.latest(node_id)?.peer_id))
 }
 

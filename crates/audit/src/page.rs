@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_protocol::wire::ViolationType;
+use quorate_protocol::wire::{Reservation, ViolationType};
 use quorate_protocol::{ClusterId, NodeId, PeerId, TxId, Value};
 
 use crate::change::Change;
@@ -167,15 +167,18 @@ impl Page {
         Self::new(Head::before_all(cluster_id))
     }
 
-    /// Loads a stored violation of one of the transactions. Do not load violations of lost forks.
-    pub(crate) fn load_violation(
-        &mut self,
-        tx_id: TxId,
-        node_id: NodeId,
-        kind: ViolationType,
-        proof_kind: ProofKind,
-    ) {
-        self.known.insert((tx_id, node_id, kind, proof_kind));
+    /// Notes a stored or new violation, and returns false if its transaction already has the same
+    /// one. Do not pass violations of lost forks.
+    pub(crate) fn note_violation(&mut self, row: &ViolationRow) -> bool {
+        let Some(tx_id) = row.tx_id.clone() else {
+            return true;
+        };
+        self.known.insert((
+            tx_id,
+            row.node_id.clone(),
+            row.violation_type,
+            row.proof_kind,
+        ))
     }
 
     /// The votes to be removed.
@@ -210,7 +213,7 @@ impl Page {
         // Clamp the time to the latest value that a column can hold.
         let at = at.min(time::LAST_MS);
         match change {
-            Change::Vote { .. } => self.voted(change, at),
+            Change::Vote(row) => self.voted(row),
             Change::Expired { tx_id } => {
                 if let Some(votes) = self.votes.get_mut(&tx_id) {
                     votes.change_each(|vote| !vote.expired, |vote| vote.expired = true);
@@ -220,7 +223,11 @@ impl Page {
             Change::BelowThreshold { tx_id } => {
                 self.decisions.remove(tx_id);
             }
-            Change::Reserved { .. } => return self.reserved(change, at),
+            Change::Reserved {
+                tx_id,
+                value,
+                reservation,
+            } => return self.reserved(tx_id, value, reservation, at),
             Change::Certified { tx_id, proof } => {
                 if let Some(decision) = self.decisions.change(&tx_id) {
                     decision.certificate = Some(proof);
@@ -248,24 +255,10 @@ impl Page {
                 state,
                 value,
             } => return self.aborted(tx_id, state, value, at),
-            Change::Violation { .. } => self.violated(change, at),
-            Change::Banned {
-                peer_id,
-                node_id,
-                kind,
-                proof_kind,
-                proof,
-            } => {
-                self.each_member(&node_id, |member| member.banned = true);
-                self.bans.push(BanRow {
-                    peer_id,
-                    node_id,
-                    violation_type: kind,
-                    proof_kind,
-                    proof,
-                    banned_at_ms: at,
-                    lifted_at_ms: None,
-                });
+            Change::Violation(row) => self.violated(row),
+            Change::Banned(row) => {
+                self.each_member(&row.node_id, |member| member.banned = true);
+                self.bans.push(row);
             }
             Change::Unbanned { node_id } => {
                 self.each_member(&node_id, |member| member.banned = false);
@@ -274,20 +267,7 @@ impl Page {
                 }
                 self.lifted.entry(node_id).or_insert(at);
             }
-            Change::Accused {
-                accused,
-                by,
-                kind,
-                tx_id,
-                accusation,
-            } => self.accusations.push(AccusationRow {
-                accused,
-                by,
-                kind,
-                tx_id,
-                accusation,
-                at_ms: at,
-            }),
+            Change::Accused(row) => self.accusations.push(row),
             Change::Reputation {
                 node_id,
                 thousandths,
@@ -304,38 +284,15 @@ impl Page {
 
     /// A vote that is there stays. A ballot that expired may open again; its trustees
     /// then sign the same choice with another time.
-    fn voted(&mut self, change: Change, at: u64) {
-        let Change::Vote {
-            tx_id,
-            node_id,
-            key,
-            choice,
-            late,
-            vote,
-        } = change
-        else {
-            return;
-        };
-        let votes = self.votes.entry(tx_id.clone()).or_default();
-        let new = votes.row(&node_id).is_none_or(|vote| vote.expired);
-        let (peer_id, public_key) = key.map(|key| (key.peer_id, key.public_key)).unzip();
-        if let Some(member) = peer_id.and_then(|peer_id| self.members.change(&peer_id)) {
+    fn voted(&mut self, row: VoteRow) {
+        let votes = self.votes.entry(row.tx_id.clone()).or_default();
+        let new = votes.row(&row.node_id).is_none_or(|vote| vote.expired);
+        if let Some(member) = row.peer_id.and_then(|id| self.members.change(&id)) {
             member.total_votes += u64::from(new);
-            member.last_seen_ms = Some(at);
+            member.last_seen_ms = Some(row.received_at_ms);
         }
         if new {
-            let row = VoteRow {
-                tx_id,
-                node_id: node_id.clone(),
-                peer_id,
-                public_key,
-                choice,
-                late,
-                expired: false,
-                vote,
-                received_at_ms: at,
-            };
-            votes.put(node_id, row);
+            votes.put(row.node_id.clone(), row);
         }
     }
 
@@ -376,15 +333,13 @@ impl Page {
     }
 
     /// The row may be there already, because nodes of earlier versions write it before they send.
-    fn reserved(&mut self, change: Change, at: u64) -> Result<(), Wrong> {
-        let Change::Reserved {
-            tx_id,
-            value,
-            reservation,
-        } = change
-        else {
-            return Ok(());
-        };
+    fn reserved(
+        &mut self,
+        tx_id: TxId,
+        value: Value,
+        reservation: Reservation,
+        at: u64,
+    ) -> Result<(), Wrong> {
         let mut row = SubmissionRow {
             tx_id: tx_id.clone(),
             state: SubmissionState::Pending,
@@ -501,38 +456,12 @@ impl Page {
         self.keys.put(tx_id, row);
     }
 
-    fn violated(&mut self, change: Change, at: u64) {
-        let Change::Violation {
-            peer_id,
-            node_id,
-            tx_id,
-            kind,
-            proof_kind,
-            evidence,
-        } = change
-        else {
+    fn violated(&mut self, mut row: ViolationRow) {
+        // A ban names the violation that was found before it.
+        if !self.note_violation(&row) && row.proof_kind == ProofKind::Proven {
             return;
-        };
-        if let Some(tx_id) = &tx_id {
-            let place = (tx_id.clone(), node_id.clone(), kind, proof_kind);
-            let new = self.known.insert(place);
-            // A ban names the violation that was found before it.
-            if !new && proof_kind == ProofKind::Proven {
-                return;
-            }
         }
-        self.each_member(&node_id, |member| member.violations_count += 1);
-        let mut row = ViolationRow {
-            id: 0,
-            peer_id,
-            node_id,
-            tx_id,
-            violation_type: kind,
-            proof_kind,
-            evidence,
-            detected_at_ms: at,
-            hash: [0; 32],
-        };
+        self.each_member(&row.node_id, |member| member.violations_count += 1);
         self.head.add(&mut row);
         self.violations.push(row);
     }

@@ -52,9 +52,7 @@ pub(super) async fn page(
     )?;
     votes.into_iter().for_each(|row| page.load_vote(row));
     for row in violations {
-        if let Some(tx_id) = row.tx_id {
-            page.load_violation(tx_id, row.node_id, row.violation_type, row.proof_kind);
-        }
+        page.note_violation(&row);
     }
     for row in decisions {
         page.decisions.load(row.tx_id.clone(), row);

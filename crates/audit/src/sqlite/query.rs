@@ -38,12 +38,7 @@ pub(super) fn page(connection: &Connection, tx_ids: &BTreeSet<TxId>) -> Result<P
             page.load_vote(vote);
         }
         for row in many(connection, &known, tx, violation_row)? {
-            page.load_violation(
-                tx_id.clone(),
-                row.node_id,
-                row.violation_type,
-                row.proof_kind,
-            );
+            page.note_violation(&row);
         }
         if let Some(row) = decision(connection, tx_id)? {
             page.decisions.load(tx_id.clone(), row);
