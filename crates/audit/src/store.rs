@@ -14,8 +14,8 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PolicyResult, ReputationRow, SubmissionCounts,
+    SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 
@@ -145,10 +145,7 @@ pub trait AuditStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// The same as for [`Self::record_transactions`].
-    async fn record_policy_results(
-        &self,
-        rows: &[crate::rows::PolicyResult],
-    ) -> Result<(), AuditError>;
+    async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError>;
 
     /// How many submissions are PENDING, and how many are archived. Counts rows: ask it
     /// seldom.

@@ -3,6 +3,8 @@
 //! This format sorts correctly as text, can be compared with a plain date, and means the same to
 //! SQLite's date functions and to PostgreSQL.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use quorate_date::Style;
 
 /// 9999-12-31T23:59:59.999Z, the last time that has four digits of a year.
@@ -16,6 +18,12 @@ pub(crate) fn to_text(ms: u64) -> String {
 /// The opposite of [`to_text`]; none for any other text.
 pub(crate) fn from_text(text: &str) -> Option<u64> {
     quorate_date::read_time(text).filter(|ms| to_text(*ms) == text)
+}
+
+/// Milliseconds since the Unix epoch, for what the log gives no time for.
+pub(crate) fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| since.as_millis() as u64)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use deadpool_postgres::Client;
@@ -24,11 +24,12 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PolicyResult, ReputationRow, SubmissionCounts,
+    SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::store::AuditStore;
+use crate::time::now_ms;
 
 mod archive;
 mod breaker;
@@ -240,12 +241,6 @@ fn is_constraint(error: &tokio_postgres::Error) -> bool {
         .is_some_and(|code| code.code().starts_with("23"))
 }
 
-/// Milliseconds since the Unix epoch, for what the log gives no time for.
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
-}
-
 #[async_trait]
 impl AuditStore for PostgresAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
@@ -258,10 +253,7 @@ impl AuditStore for PostgresAudit {
             .await
     }
 
-    async fn record_policy_results(
-        &self,
-        rows: &[crate::rows::PolicyResult],
-    ) -> Result<(), AuditError> {
+    async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError> {
         self.run(async |client| write::policy_results(client, rows).await)
             .await
     }

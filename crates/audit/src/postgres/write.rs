@@ -113,6 +113,19 @@ pub(super) async fn run(all: &Transaction<'_>, sql: &str, params: &[&(dyn ToSql 
     all.execute(&statement, params).await.map(drop)
 }
 
+/// Inserts `rows` rows, which are given column by column. Without rows, no statement is sent.
+async fn insert(
+    all: &Transaction<'_>,
+    sql: &str,
+    columns: &[&(dyn ToSql + Sync)],
+    rows: usize,
+) -> Done {
+    if rows == 0 {
+        return Ok(());
+    }
+    run(all, sql, columns).await
+}
+
 /// One column of some rows.
 pub(super) fn column<'a, R, C>(rows: &'a [&'a R], of: impl Fn(&'a R) -> C) -> Vec<C> {
     rows.iter().map(|row| of(row)).collect()
@@ -152,9 +165,6 @@ async fn delete(all: &Transaction<'_>, table: &str, tx_ids: impl Iterator<Item =
 
 /// Writes which entries were projected.
 async fn projected(all: &Transaction<'_>, entries: &[Marked]) -> Done {
-    if entries.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO projected_entries (revision, digest, tx_ids, time_ms, operation)
                SELECT * FROM unnest($1::numeric[], $2::bytea[], $3::text[], $4::numeric[],
                    $5::bytea[])";
@@ -164,13 +174,10 @@ async fn projected(all: &Transaction<'_>, entries: &[Marked]) -> Done {
     let times: Vec<_> = entries.iter().map(|entry| Wide(entry.time_ms)).collect();
     let operations: Vec<_> = entries.iter().map(|entry| &entry.operation[..]).collect();
     let params: &[&(dyn ToSql + Sync)] = &[&revisions, &digests, &tx_ids, &times, &operations];
-    run(all, sql, params).await
+    insert(all, sql, params, entries.len()).await
 }
 
 async fn votes(all: &Transaction<'_>, rows: &[&VoteRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO vote_history (tx_id, node_id, peer_id, public_key, value, data,
                    abstained, late, expired, statement, signature, received_at)
                SELECT * FROM unnest($1::text[], $2::text[], $3::bytea[], $4::bytea[],
@@ -199,7 +206,7 @@ async fn votes(all: &Transaction<'_>, rows: &[&VoteRow]) -> Done {
         &column(rows, |row| &row.vote.signature[..]),
         &column(rows, |row| Utc(row.received_at_ms)),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn removed_votes(all: &Transaction<'_>, page: &Page) -> Done {
@@ -217,9 +224,6 @@ async fn removed_votes(all: &Transaction<'_>, page: &Page) -> Done {
 }
 
 async fn decisions(all: &Transaction<'_>, rows: &[&DecisionRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO decisions (tx_id, value, data, participating_nodes, total_votes,
                    threshold_reached, certificate)
                SELECT * FROM unnest($1::text[], $2::numeric[], $3::bytea[], $4::jsonb[],
@@ -244,13 +248,10 @@ async fn decisions(all: &Transaction<'_>, rows: &[&DecisionRow]) -> Done {
         &column(rows, |row| row.threshold_reached),
         &column(rows, |row| row.certificate.as_deref()),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn submissions(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO blockchain_submissions (tx_id, value, data, state, account, nonce,
                    tx_hash, payload, submitted_at, confirmed_at, block_number, attempts)
                SELECT * FROM unnest($1::text[], $2::numeric[], $3::bytea[], $4::text[],
@@ -277,13 +278,10 @@ async fn submissions(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
         &column(rows, |row| row.block_number.map(Wide)),
         &column(rows, |row| i64::from(row.attempts)),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn variants(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO submission_variants
                    (attempt, tx_id, account, nonce, tx_hash, raw, signed_at)
                SELECT 0, * FROM unnest($1::text[], $2::text[], $3::numeric[], $4::bytea[],
@@ -297,13 +295,10 @@ async fn variants(all: &Transaction<'_>, rows: &[&SubmissionRow]) -> Done {
         &column(rows, |row| row.payload.as_deref()),
         &column(rows, |row| Utc(row.submitted_at_ms)),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn keys(all: &Transaction<'_>, rows: &[&KeyRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO submission_keys (tx_id, final_state, at)
                SELECT * FROM unnest($1::text[], $2::text[], $3::timestamptz[])
                ON CONFLICT (tx_id) DO UPDATE SET
@@ -313,13 +308,10 @@ async fn keys(all: &Transaction<'_>, rows: &[&KeyRow]) -> Done {
         &column(rows, |row| row.final_state.as_str()),
         &column(rows, |row| Utc(row.at_ms)),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn violations(all: &Transaction<'_>, rows: &[&ViolationRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO byzantine_violations (id, peer_id, node_id, tx_id, violation_type,
                    proof_kind, evidence_json, detected_at, hash, past)
                SELECT row.*, (SELECT past FROM audit_cursor)
@@ -338,13 +330,10 @@ async fn violations(all: &Transaction<'_>, rows: &[&ViolationRow]) -> Done {
         &column(rows, |row| Utc(row.detected_at_ms)),
         &column(rows, |row| &row.hash[..]),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn bans(all: &Transaction<'_>, rows: &[&BanRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO bans (peer_id, node_id, violation_type, proof_kind, proof,
                    banned_at, lifted_at)
                SELECT * FROM unnest($1::bytea[], $2::text[], $3::text[], $4::text[],
@@ -360,13 +349,10 @@ async fn bans(all: &Transaction<'_>, rows: &[&BanRow]) -> Done {
         &column(rows, |row| Utc(row.banned_at_ms)),
         &column(rows, |row| row.lifted_at_ms.map(Utc)),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn accusations(all: &Transaction<'_>, rows: &[&AccusationRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO accusations (accused, by, kind, tx_id, statement, signature, at)
                SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::text[],
                    $5::bytea[], $6::bytea[], $7::timestamptz[])";
@@ -379,13 +365,10 @@ async fn accusations(all: &Transaction<'_>, rows: &[&AccusationRow]) -> Done {
         &column(rows, |row| &row.accusation.signature[..]),
         &column(rows, |row| Utc(row.at_ms)),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 async fn members(all: &Transaction<'_>, rows: &[&ReputationRow]) -> Done {
-    if rows.is_empty() {
-        return Ok(());
-    }
     let sql = "INSERT INTO node_reputation (peer_id, reputation_score, total_votes,
                    violations_count, banned, last_seen, node_id)
                SELECT * FROM unnest($1::bytea[], $2::float8[], $3::bigint[], $4::bigint[],
@@ -403,7 +386,7 @@ async fn members(all: &Transaction<'_>, rows: &[&ReputationRow]) -> Done {
         &column(rows, |row| row.last_seen_ms.map(Utc)),
         &column(rows, |row| row.node_id.as_str()),
     ];
-    run(all, sql, params).await
+    insert(all, sql, params, rows.len()).await
 }
 
 /// Records which Ethereum transaction carried each of the account's transactions.
@@ -440,25 +423,20 @@ pub(super) async fn vote_requests(
 ) -> Result<(), AuditError> {
     let all = client.transaction().await.map_err(away)?;
     super::schema::need_unversioned(&all, "vote_requests").await?;
-    let tx_ids: Vec<_> = rows.iter().map(|it| it.tx_id.as_str()).collect();
-    let node_ids: Vec<_> = rows.iter().map(|it| it.node_id.as_str()).collect();
-    let clients: Vec<_> = rows.iter().map(|it| it.client.as_str()).collect();
-    let serials: Vec<_> = rows.iter().map(|it| it.serial.as_str()).collect();
-    let choices: Vec<_> = rows.iter().map(|it| it.choice.as_str()).collect();
-    let times: Vec<_> = rows
-        .iter()
-        .map(|it| it.requested_ms.cast_signed())
-        .collect();
+    let rows: Vec<_> = rows.iter().collect();
     let sql = "INSERT INTO vote_requests
                SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[],
                    $6::bigint[])
                ON CONFLICT DO NOTHING";
-    all.execute(
-        sql,
-        &[&tx_ids, &node_ids, &clients, &serials, &choices, &times],
-    )
-    .await
-    .map_err(away)?;
+    let params: &[&(dyn ToSql + Sync)] = &[
+        &column(&rows, |row| row.tx_id.as_str()),
+        &column(&rows, |row| row.node_id.as_str()),
+        &column(&rows, |row| row.client.as_str()),
+        &column(&rows, |row| row.serial.as_str()),
+        &column(&rows, |row| row.choice.as_str()),
+        &column(&rows, |row| row.requested_ms.cast_signed()),
+    ];
+    all.execute(sql, params).await.map_err(away)?;
     all.commit().await.map_err(away)
 }
 
@@ -482,8 +460,7 @@ pub(super) async fn policy_results(
                    $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[],
                    $12::bigint[])
                ON CONFLICT DO NOTHING";
-    let mut params: Vec<&(dyn tokio_postgres::types::ToSql + Sync)> =
-        columns.iter().map(|it| it as _).collect();
+    let mut params: Vec<&(dyn ToSql + Sync)> = columns.iter().map(|it| it as _).collect();
     params.push(&times);
     all.execute(sql, &params).await.map_err(away)?;
     all.commit().await.map_err(away)

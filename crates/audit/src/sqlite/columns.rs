@@ -1,9 +1,11 @@
 //! Converts between Rust types and SQLite column values.
 
+use quorate_protocol::wire::{AccusationKind, ViolationType};
 use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value, words};
 use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ToSql, ToSqlOutput, ValueRef};
 use rusqlite::{Result, Row};
 
+use crate::rows::{ProofKind, SubmissionState};
 use crate::time;
 
 /// A `u64` as 20 decimal digits: exact, and sorted like the number.
@@ -61,23 +63,15 @@ macro_rules! named {
 
 named!(TxId, |text| TxId::new(text).ok(), "not a valid tx_id");
 named!(NodeId, |text| NodeId::new(text).ok(), "not a valid node_id");
+named!(SubmissionState, SubmissionState::parse, "not a valid state");
+named!(ProofKind, ProofKind::parse, "not a valid proof kind");
 named!(
-    crate::rows::SubmissionState,
-    crate::rows::SubmissionState::parse,
-    "not a valid state"
-);
-named!(
-    crate::rows::ProofKind,
-    crate::rows::ProofKind::parse,
-    "not a valid proof kind"
-);
-named!(
-    quorate_protocol::wire::ViolationType,
+    ViolationType,
     words::violation_of,
     "not a valid violation type"
 );
 named!(
-    quorate_protocol::wire::AccusationKind,
+    AccusationKind,
     words::accusation_of,
     "not a valid accusation kind"
 );

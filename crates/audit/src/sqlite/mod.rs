@@ -6,13 +6,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
-use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior, params};
+use rusqlite::{Connection, ErrorCode, OptionalExtension, params};
 use tokio::sync::Mutex;
 
 use crate::archive::{Archived, Horizon};
@@ -21,11 +21,12 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, ReputationRow, SubmissionCounts, SubmissionRow,
-    SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PolicyResult, ReputationRow, SubmissionCounts,
+    SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::store::AuditStore;
+use crate::time::now_ms;
 
 mod archive;
 mod columns;
@@ -125,9 +126,7 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
 
 /// Binds the store to the cluster and gives every member its row.
 fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditError> {
-    let all = connection
-        .transaction_with_behavior(TransactionBehavior::Immediate)
-        .map_err(away)?;
+    let all = write::immediate(connection)?;
     all.execute_batch(&include_str!("../unversioned.sql").replace("BYTEA", "BLOB"))
         .map_err(away)?;
     let own = lineage.cluster_id();
@@ -183,12 +182,6 @@ fn is_constraint(error: &rusqlite::Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation)
 }
 
-/// Milliseconds since the Unix epoch, for what the log gives no time for.
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
-}
-
 #[async_trait]
 impl AuditStore for SqliteAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
@@ -203,10 +196,7 @@ impl AuditStore for SqliteAudit {
             .await
     }
 
-    async fn record_policy_results(
-        &self,
-        rows: &[crate::rows::PolicyResult],
-    ) -> Result<(), AuditError> {
+    async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
         self.run(move |connection| write::policy_results(connection, &rows).map_err(away))
             .await

@@ -6,7 +6,7 @@ use prost::Message;
 use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::words::{accusation_word, violation_word};
-use quorate_protocol::{NodeId, PeerId, TxId};
+use quorate_protocol::{NodeId, TxId};
 use rusqlite::{Connection, Params, Transaction, TransactionBehavior, params};
 
 use super::columns::{Utc, Wide, split};
@@ -15,8 +15,8 @@ use crate::batch::{Batch, Marked};
 use crate::error::AuditError;
 use crate::lineage::Lineage;
 use crate::mark::Mark;
-use crate::page::{Page, Table};
-use crate::rows::{ReputationRow, SubmissionRow, ViolationRow, VoteRow};
+use crate::page::Page;
+use crate::rows::{SubmissionRow, ViolationRow, VoteRow};
 
 /// How far a projection is, for tests that stop it there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,7 +238,24 @@ impl Writer<'_> {
                 ],
             ))?;
         }
-        self.members(&page.members, &mut one)
+        page.members.written().try_for_each(|row| {
+            one(self.run(
+                "INSERT INTO node_reputation (peer_id, reputation_score, total_votes,
+                     violations_count, banned, last_seen, node_id)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+                 ON CONFLICT (peer_id) DO UPDATE SET reputation_score = ?2, total_votes = ?3,
+                     violations_count = ?4, banned = ?5, last_seen = ?6",
+                params![
+                    row.peer_id.0,
+                    f64::from(row.thousandths) / 1000.0,
+                    row.total_votes.cast_signed(),
+                    row.violations_count.cast_signed(),
+                    row.banned,
+                    row.last_seen_ms.map(Utc),
+                    row.node_id.as_str(),
+                ],
+            ))
+        })
     }
 
     /// Writes which entries were projected.
@@ -334,31 +351,6 @@ impl Writer<'_> {
                 fork,
             ],
         )
-    }
-
-    fn members(
-        &self,
-        members: &Table<PeerId, ReputationRow>,
-        one: &mut dyn FnMut(rusqlite::Result<()>) -> rusqlite::Result<()>,
-    ) -> rusqlite::Result<()> {
-        members.written().try_for_each(|row| {
-            one(self.run(
-                "INSERT INTO node_reputation (peer_id, reputation_score, total_votes,
-                     violations_count, banned, last_seen, node_id)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
-                 ON CONFLICT (peer_id) DO UPDATE SET reputation_score = ?2, total_votes = ?3,
-                     violations_count = ?4, banned = ?5, last_seen = ?6",
-                params![
-                    row.peer_id.0,
-                    f64::from(row.thousandths) / 1000.0,
-                    row.total_votes.cast_signed(),
-                    row.violations_count.cast_signed(),
-                    row.banned,
-                    row.last_seen_ms.map(Utc),
-                    row.node_id.as_str(),
-                ],
-            ))
-        })
     }
 
     fn delete(&self, table: &str, tx_id: &TxId) -> rusqlite::Result<()> {
