@@ -474,22 +474,16 @@ impl Findings {
             }
             (Some(expected), Some(found)) => (expected, found),
         };
-        let mut wrong = Vec::new();
-        let mut same = |equal: bool, column: &'static str| {
-            if !equal {
-                wrong.push(column);
-            }
-        };
-        same(found.value == expected.value, "value");
-        same(
-            found.participating_nodes == expected.participating_nodes,
-            "participating_nodes",
-        );
-        same(found.total_votes == expected.total_votes, "total_votes");
+        let nodes = found.participating_nodes == expected.participating_nodes;
         let threshold = found.threshold_reached == expected.threshold_reached;
-        same(threshold, "threshold_reached");
-        same(found.certificate == expected.certificate, "certificate");
-        self.columns(DECISIONS, tx_id, &wrong);
+        let same = [
+            ("value", found.value == expected.value),
+            ("participating_nodes", nodes),
+            ("total_votes", found.total_votes == expected.total_votes),
+            ("threshold_reached", threshold),
+            ("certificate", found.certificate == expected.certificate),
+        ];
+        self.columns(DECISIONS, tx_id, &same);
     }
 
     /// Compares a submission with the log. Ignores the columns that earlier versions wrote
@@ -512,28 +506,26 @@ impl Findings {
             }
             (Some(expected), Some(found)) => (expected, found),
         };
-        let mut wrong = Vec::new();
-        let mut same = |equal: bool, column: &'static str| {
-            if !equal {
-                wrong.push(column);
-            }
-        };
-        same(found.state == expected.state, "state");
-        same(found.value == expected.value, "value");
-        same(found.account == expected.account, "account");
-        same(found.nonce == expected.nonce, "nonce");
-        same(found.payload == expected.payload, "payload");
         let submitted = found.submitted_at_ms == expected.submitted_at_ms;
-        same(submitted, "submitted_at");
         let confirmed = found.confirmed_at_ms == expected.confirmed_at_ms;
-        same(confirmed, "confirmed_at");
-        same(found.block_number == expected.block_number, "block_number");
         let pending = expected.state == SubmissionState::Pending;
-        same(pending || found.tx_hash == expected.tx_hash, "tx_hash");
-        self.columns(SUBMISSIONS, tx_id, &wrong);
+        let same = [
+            ("state", found.state == expected.state),
+            ("value", found.value == expected.value),
+            ("account", found.account == expected.account),
+            ("nonce", found.nonce == expected.nonce),
+            ("payload", found.payload == expected.payload),
+            ("submitted_at", submitted),
+            ("confirmed_at", confirmed),
+            ("block_number", found.block_number == expected.block_number),
+            ("tx_hash", pending || found.tx_hash == expected.tx_hash),
+        ];
+        self.columns(SUBMISSIONS, tx_id, &same);
     }
 
-    fn columns(&mut self, table: &'static str, tx_id: &TxId, wrong: &[&'static str]) {
+    fn columns(&mut self, table: &'static str, tx_id: &TxId, same: &[(&str, bool)]) {
+        let wrong = same.iter().filter(|(_, is_same)| !is_same);
+        let wrong: Vec<_> = wrong.map(|(column, _)| *column).collect();
         if !wrong.is_empty() {
             let why = format!("these columns differ from the log: {}", wrong.join(", "));
             self.add(FindingKind::Edited, table, tx_id, why);
