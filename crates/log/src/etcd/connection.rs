@@ -13,7 +13,7 @@ use super::Options;
 use super::client::{Client, Member};
 use super::members::Alarms;
 use super::signed;
-use super::wire::{RangeRequest, RangeResponse, StatusRequest, WatchCreateRequest, WatchResponse};
+use super::wire::{RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse};
 use crate::api::StoreError;
 
 /// How often a silent connection is asked whether it lives. Etcd ends one that asks more
@@ -228,12 +228,6 @@ impl Connection {
             start_revision: signed(from),
         };
         Ok(self.run(create, Client::watch).await?)
-    }
-
-    pub(super) async fn version(&self) -> Result<String, StoreError> {
-        let ask = |mut client: Client, ask| async move { client.maintenance.status(ask).await };
-        let status = self.run(StatusRequest {}, ask).await?;
-        Ok(status.into_inner().version)
     }
 }
 

@@ -127,14 +127,6 @@ impl Etcd {
         })
     }
 
-    /// The version of the etcd member that answers.
-    ///
-    /// # Errors
-    /// [`StoreError::Unavailable`].
-    pub async fn server_version(&self) -> Result<String, StoreError> {
-        self.connection.version().await
-    }
-
     async fn last(&self) -> Result<u64, StoreError> {
         let known = self.recent.whole();
         let (last, _) = last(&self.connection, known.up_to).await?;
