@@ -311,7 +311,7 @@ impl Target {
         let mut stream = TlsStream::Client(stream);
         let new = NewConnection::of(&stream, remote_addr, side.own.digest)
             .map_err(|e: IdentityError| self.refused(e.into()))?;
-        self.expect(&new.identity)?;
+        self.expect(&new.info.identity)?;
         let first = self.first_word(&mut stream).await?;
         Ok(Connection::new(stream, first, registry.register(new)))
     }
@@ -378,14 +378,9 @@ impl Target {
 /// Describes the connection failure behind a failed call on a channel from [`connect`]. Returns
 /// `None` if the call failed for another reason.
 pub fn explain(error: &(dyn std::error::Error + 'static)) -> Option<String> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(dial) = error.downcast_ref::<DialError>() {
-            return Some(dial.to_string());
-        }
-        next = error.source();
-    }
-    None
+    std::iter::successors(Some(error), |&error| error.source())
+        .find_map(|error| error.downcast_ref::<DialError>())
+        .map(DialError::to_string)
 }
 
 /// Describes the TLS alert with which a server ended the connection.

@@ -98,8 +98,12 @@ pub(crate) fn client_side(
         .with_client_auth_cert(leaf.chain.clone(), leaf.key.clone_key())?;
     config.alpn_protocols = vec![H2.to_vec()];
     config.resumption = Resumption::disabled();
-    let (config, own) = (Arc::new(config), leaf.own.clone());
-    Ok(ClientTls::new(config, own, own_revoked))
+    let current = ArcSwap::from_pointee(Side {
+        config: Arc::new(config),
+        own: leaf.own.clone(),
+        revoked: own_revoked,
+    });
+    Ok(ClientTls { current })
 }
 
 /// `--cacert --cert --key`.
@@ -142,17 +146,6 @@ impl ClientTls {
             });
         }
         Ok(Arc::new(client_side(&cas, &[], &leaf, false)?))
-    }
-
-    pub(crate) fn new(config: Arc<ClientConfig>, own: OwnCertificate, revoked: bool) -> Self {
-        let side = Side {
-            config,
-            own,
-            revoked,
-        };
-        Self {
-            current: ArcSwap::from_pointee(side),
-        }
     }
 
     pub(crate) fn replace(&self, with: Self) {

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::identity::{self, Identity, IdentityError, Role, Serial};
 use crate::material::TlsMaterial;
-use crate::pki::inspect::serial;
+use crate::pki::inspect::{millis, serial};
 use crate::places::group;
 use crate::refused::Refused;
 
@@ -44,16 +44,6 @@ impl Registry {
         self.cancel_where(|peer| {
             peer.identity.role == Role::Node && peer.identity.node_id == *node_id
         })
-    }
-
-    /// Closes all connections of this identity, and returns their number.
-    pub fn cancel_identity(&self, identity: &Identity) -> usize {
-        self.cancel_where(|peer| peer.identity == *identity)
-    }
-
-    /// Closes all connections whose certificate has this serial number, and returns their number.
-    pub fn cancel_serial(&self, serial: &Serial) -> usize {
-        self.cancel_where(|peer| peer.serial == *serial)
     }
 
     /// Closes all connections that match the predicate, and returns their number.
@@ -111,20 +101,20 @@ impl Registry {
         share: &Share,
     ) -> Result<Registration, Refused> {
         let mut live = self.lock();
-        let from = group(new.remote_addr.ip());
+        let from = group(new.info.remote_addr.ip());
         let (mut same, mut people, mut neighbours) = (0, 0, 0);
         for entry in live.connections.values() {
             let info = &entry.info;
             if info.outgoing {
                 continue;
             }
-            same += usize::from(info.identity == new.identity);
+            same += usize::from(info.identity == new.info.identity);
             if info.identity.role != Role::Node {
                 people += 1;
                 neighbours += usize::from(group(info.remote_addr.ip()) == from);
             }
         }
-        let identity = new.identity.clone();
+        let identity = new.info.identity.clone();
         let is_person = identity.role != Role::Node;
         if same >= share.per_identity {
             let limit = share.per_identity;
@@ -143,18 +133,8 @@ impl Registry {
 
     fn enter(&self, live: &mut Live, new: NewConnection) -> Registration {
         live.last_id += 1;
-        let info = PeerInfo {
-            connection_id: live.last_id,
-            identity: new.identity,
-            certificate_digest: new.certificate_digest,
-            serial: new.serial,
-            not_after_ms: new.not_after_ms,
-            local_certificate_digest: new.local_certificate_digest,
-            remote_addr: new.remote_addr,
-            outgoing: new.outgoing,
-            key_exchange: new.key_exchange,
-            cancel: CancellationToken::new(),
-        };
+        let mut info = new.info;
+        info.connection_id = live.last_id;
         let entry = Entry {
             info: info.clone(),
             chain: new.chain.into(),
@@ -189,14 +169,8 @@ pub(crate) struct Share {
 
 /// What a finished handshake tells.
 pub(crate) struct NewConnection {
-    pub(crate) identity: Identity,
-    certificate_digest: [u8; 32],
-    serial: Serial,
-    not_after_ms: u64,
-    local_certificate_digest: [u8; 32],
-    remote_addr: SocketAddr,
-    outgoing: bool,
-    key_exchange: String,
+    /// Its `connection_id` is assigned when the connection is registered.
+    pub(crate) info: PeerInfo,
     chain: Vec<CertificateDer<'static>>,
 }
 
@@ -216,18 +190,19 @@ impl NewConnection {
         let leaf = chain.first().ok_or(IdentityError::Unreadable)?;
         let parsed = identity::parse(leaf)?;
         let group = session.negotiated_key_exchange_group();
-        Ok(Self {
+        let info = PeerInfo {
+            connection_id: 0,
             identity: Identity::of_parsed(&parsed)?,
             certificate_digest: *blake3::hash(leaf).as_bytes(),
             serial: serial(&parsed),
-            not_after_ms: u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0)
-                * 1000,
+            not_after_ms: millis(parsed.validity().not_after.timestamp()),
             local_certificate_digest,
             remote_addr,
             outgoing: matches!(stream, TlsStream::Client(_)),
             key_exchange: group.map_or_else(String::new, |g| format!("{:?}", g.name())),
-            chain,
-        })
+            cancel: CancellationToken::new(),
+        };
+        Ok(Self { info, chain })
     }
 }
 

@@ -292,7 +292,10 @@ async fn an_outgoing_connection_can_be_cancelled_by_the_dialler() {
     let registry = Registry::new();
     let two = dialled(&world.material("node2").client(), &node1, &registry).await;
     check(&two.channel).await.unwrap();
-    assert_eq!(registry.cancel_identity(&two.peer.identity), 1);
+    assert_eq!(
+        registry.cancel_where(|peer| peer.identity == two.peer.identity),
+        1
+    );
     assert!(check(&two.channel).await.is_err());
     until_len(&registry, 0).await;
     until_len(&node1.registry, 0).await;
@@ -311,7 +314,12 @@ async fn a_ban_of_a_node_spares_its_clients() {
     check(&a.channel).await.unwrap();
     check(&b.channel).await.unwrap();
     assert_eq!(node1.registry.cancel_node(&node("node1")), 0);
-    assert_eq!(node1.registry.cancel_serial(&alice.own().serial), 1);
+    assert_eq!(
+        node1
+            .registry
+            .cancel_where(|peer| peer.serial == alice.own().serial),
+        1
+    );
     assert!(check(&a.channel).await.is_err());
     check(&b.channel).await.unwrap();
 }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::issued::{Issued, IssuedRecord};
 use super::{PkiError, Validity, cluster_ca_cert, cluster_ca_key};
-use crate::identity;
+use crate::identity::{self, Identity, Role};
 
 /// What a CA of ours is for, by the single URI name in its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,19 @@ pub(crate) struct AuthorityName {
 }
 
 impl AuthorityName {
+    /// The CA that may certify this identity.
+    pub(super) fn issuer_of(identity: &Identity) -> Self {
+        Self {
+            cluster: identity.cluster.clone(),
+            kind: match identity.role {
+                Role::Node => AuthorityKind::Cluster,
+                Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
+                    AuthorityKind::Clients(identity.node_id.clone())
+                }
+            },
+        }
+    }
+
     fn uri(&self) -> String {
         match &self.kind {
             AuthorityKind::Cluster => format!("spiffe://{}", self.cluster),

@@ -142,15 +142,7 @@ pub fn verify(params: &Verify) -> Result<CertFacts, VerifyError> {
     let tls = |e: crate::TlsError| VerifyError::Tls(e.to_string());
     let ca_ders = quorate_crypto::pem::certificates(&params.ca).map_err(PkiError::from)?;
     let crls = read_crls(params.crl.as_deref()).map_err(tls)?;
-    let wanted = AuthorityName {
-        cluster: identity.cluster.clone(),
-        kind: match identity.role {
-            Role::Node => AuthorityKind::Cluster,
-            Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
-                AuthorityKind::Clients(identity.node_id.clone())
-            }
-        },
-    };
+    let wanted = AuthorityName::issuer_of(&identity);
     // A CA that was not made by us carries no name of ours to compare.
     let fitting: Vec<_> = ca_ders
         .into_iter()

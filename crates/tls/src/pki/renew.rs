@@ -7,7 +7,7 @@ use rcgen::{CertificateParams, KeyPair, SanType, SubjectPublicKeyInfo};
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::X509Certificate;
 
-use super::authority::{Authority, AuthorityKind, base, new_key, read_certificate, write_key};
+use super::authority::{Authority, AuthorityName, base, new_key, read_certificate, write_key};
 use super::crl::show_crls;
 use super::enroll::{common_name, san, uri, usages};
 use super::inspect::{facts, serial};
@@ -49,13 +49,7 @@ pub fn renew(params: &Renew) -> Result<CertFacts, PkiError> {
             ca: params.ca_cert.clone(),
         });
     }
-    let wanted = match old.identity.role {
-        Role::Node => AuthorityKind::Cluster,
-        Role::Reader | Role::Requester | Role::Approver | Role::Client | Role::Operator => {
-            AuthorityKind::Clients(old.identity.node_id.clone())
-        }
-    };
-    if authority.name.kind != wanted || authority.name.cluster != old.identity.cluster {
+    if authority.name != AuthorityName::issuer_of(&old.identity) {
         return Err(PkiError::WrongAuthority {
             path: params.ca_cert.clone(),
             wanted: format!("the CA of {}", old.identity),
