@@ -276,55 +276,39 @@ pub(super) async fn check(
         return Ok(findings);
     };
     let t = rules.threshold() as u64;
-    let is =
-        |good: bool, is: &str, wrong: String| if good { Ok(is.to_owned()) } else { Err(wrong) };
-    findings.extend([
-        Finding::new(
-            "threshold",
-            match number_in(threshold) {
-                Some(found) if found == t => Ok(t.to_string()),
-                found => Err(format!(
-                    "it is {}, and this node's rules say {t}. {OTHER_OWNERS}",
-                    found.unwrap_or(u64::MAX)
-                )),
-            },
-        ),
-        Finding::new(
-            "guard",
-            is(
-                *guard == [0; 32],
-                "none",
-                format!(
-                    "{} can block payments: remove it in the Safe app",
-                    address_in(guard)
-                ),
-            ),
-        ),
-        Finding::new(
-            "modules",
-            is(
-                *module == abi::address(&SENTINEL),
-                "none",
-                format!(
-                    "{} can pay without the owners: remove it in the Safe app",
-                    address_in(module)
-                ),
-            ),
-        ),
-        Finding::new(
-            "fallback handler",
-            is(
-                *fallback == abi::address(&FALLBACK.address),
-                "the published one",
-                format!(
-                    "{} can act in the account's name: set the fallback handler back to {} in the \
-                     Safe app",
-                    address_in(fallback),
-                    FALLBACK.address
-                ),
-            ),
-        ),
-    ]);
+    let is = match number_in(threshold) {
+        Some(found) if found == t => Ok(t.to_string()),
+        found => Err(format!(
+            "it is {}, and this node's rules say {t}. {OTHER_OWNERS}",
+            found.unwrap_or(u64::MAX)
+        )),
+    };
+    findings.push(Finding::new("threshold", is));
+    let is = match *guard == [0; 32] {
+        true => Ok("none".to_owned()),
+        false => Err(format!(
+            "{} can block payments: remove it in the Safe app",
+            address_in(guard)
+        )),
+    };
+    findings.push(Finding::new("guard", is));
+    let is = match *module == abi::address(&SENTINEL) {
+        true => Ok("none".to_owned()),
+        false => Err(format!(
+            "{} can pay without the owners: remove it in the Safe app",
+            address_in(module)
+        )),
+    };
+    findings.push(Finding::new("modules", is));
+    let is = match *fallback == abi::address(&FALLBACK.address) {
+        true => Ok("the published one".to_owned()),
+        false => Err(format!(
+            "{} can act in the account's name: set the fallback handler back to {} in the Safe app",
+            address_in(fallback),
+            FALLBACK.address
+        )),
+    };
+    findings.push(Finding::new("fallback handler", is));
     Ok(findings)
 }
 
