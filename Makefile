@@ -47,7 +47,8 @@ demo: build ## Build, then run nine scenarios on five trustees; fails if any out
 
 .PHONY: dev
 dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
-	$(QUORATE) dev --payments
+	@# A cluster that exists continues with the rules that it has.
+	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--payments)
 
 .PHONY: bridge
 bridge: build ## Build, then pay a deposit from one local chain on another, with no human step
