@@ -183,7 +183,12 @@ impl EthereumKey {
     /// Signs the Keccak-256 of `message`: r, s and v, with s in the lower half and v 27 or
     /// 28. The same message gives the same signature (RFC 6979).
     pub fn sign(&self, message: &[u8]) -> [u8; 65] {
-        let (rs, id) = self.0.sign_prehash_recoverable(&keccak(&[message]));
+        self.sign_digest(&keccak(&[message]))
+    }
+
+    /// Signs a digest of 32 bytes in the same form.
+    pub fn sign_digest(&self, digest: &[u8]) -> [u8; 65] {
+        let (rs, id) = self.0.sign_prehash_recoverable(digest);
         let mut signature = [0; 65];
         signature[..64].copy_from_slice(&rs.to_bytes());
         signature[64] = 27 + u8::from(id.is_y_odd());

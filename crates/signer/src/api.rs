@@ -72,13 +72,18 @@ pub trait Signer: Send + Sync {
     /// [`SignError`].
     async fn identity(&self) -> Result<Identity, SignError>;
 
-    /// Signs a message. An Ed25519 key signs the message itself. A secp256k1 key signs its
-    /// Keccak-256 and returns r and s with 32 bytes each, where s may be in either half. The result
-    /// is not verified yet.
+    /// Signs the input as it is. For an Ed25519 key that is the message. For a secp256k1 key it is
+    /// a digest of 32 bytes, and the result is r and s with 32 bytes each, where s may be in either
+    /// half. The result is not verified yet.
     ///
     /// # Errors
     /// [`SignError`].
-    async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError>;
+    async fn sign(&self, input: &[u8]) -> Result<Vec<u8>, SignError>;
+
+    /// Whether it takes a message instead of a digest, and always hashes that with Keccak-256.
+    fn hashes_by_itself(&self) -> bool {
+        false
+    }
 }
 
 #[async_trait]
@@ -106,7 +111,7 @@ impl Signer for EthereumKey {
         Ok(Identity::Address(self.address()))
     }
 
-    async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
-        Ok(Self::sign(self, message)[..64].to_vec())
+    async fn sign(&self, digest: &[u8]) -> Result<Vec<u8>, SignError> {
+        Ok(self.sign_digest(digest)[..64].to_vec())
     }
 }

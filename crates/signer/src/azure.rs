@@ -11,7 +11,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::{Method, Request};
 use quorate_http::{Answer, Http};
-use quorate_protocol::chain_key::keccak;
 use reqsign_core::Env;
 use serde_json::{Value, json};
 
@@ -106,7 +105,7 @@ impl Signer for KeyVault {
     }
 
     async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
-        let digest = URL_SAFE_NO_PAD.encode(keccak(&[message]));
+        let digest = URL_SAFE_NO_PAD.encode(message);
         let question = json!({ "alg": "ES256K", "value": digest }).to_string();
         let answer = self.call(Method::POST, "/sign", &question).await?;
         bytes_of(&answer["value"]).ok_or_else(|| Unavailable("its answer has no signature".into()))

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey};
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::{ChainAddress, keccak};
 use quorate_protocol::{Domain, PublicKey, Verifier};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
@@ -163,7 +163,11 @@ impl Key {
         let began = Instant::now();
         let invalid =
             || SignError::WrongKey(format!("its signature is not valid for {}", self.identity));
-        let verified = async { verify(self.signer.sign(message).await?).ok_or_else(invalid) };
+        let is_hashed =
+            matches!(self.identity, Identity::Address(_)) && !self.signer.hashes_by_itself();
+        let digest = is_hashed.then(|| keccak(&[message]));
+        let input = digest.as_ref().map_or(message, |it| it);
+        let verified = async { verify(self.signer.sign(input).await?).ok_or_else(invalid) };
         let result = answer_of(&*self.signer, verified).await;
         let mut lately = self.lately();
         *lately = Lately {

@@ -18,7 +18,6 @@ use base64::engine::general_purpose::STANDARD;
 use http::{Request, StatusCode};
 use quorate_http::{Endpoint, Http};
 use quorate_protocol::PublicKey;
-use quorate_protocol::chain_key::keccak;
 use quorate_protocol::wire::SignatureScheme;
 use reqsign_aws_v4::{Credential, RequestSigner};
 use reqsign_core::Env;
@@ -217,7 +216,7 @@ impl Signer for Kms {
         }
         // KMS takes any 32 bytes as the digest, although the algorithm's name says SHA-256.
         let question = json!({
-            "Message": STANDARD.encode(keccak(&[message])),
+            "Message": STANDARD.encode(message),
             "MessageType": "DIGEST",
             "SigningAlgorithm": "ECDSA_SHA_256",
         });

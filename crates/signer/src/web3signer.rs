@@ -105,6 +105,10 @@ impl Signer for Web3Signer {
         Ok(Identity::Address(self.address))
     }
 
+    fn hashes_by_itself(&self) -> bool {
+        true
+    }
+
     async fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
         let url = self.signs_at.get_or_try_init(|| self.find_key()).await?;
         let question = json!({ "data": format!("0x{}", hex::encode(message)) });

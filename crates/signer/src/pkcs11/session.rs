@@ -7,7 +7,6 @@ use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use quorate_protocol::PublicKey;
-use quorate_protocol::chain_key::keccak;
 use quorate_protocol::wire::SignatureScheme;
 
 use super::TokenUri;
@@ -100,9 +99,7 @@ impl KeySession {
         let pure = Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure));
         Ok(match self.curve {
             Curve::Ed25519 => self.session.sign(&pure, key, message)?,
-            Curve::Secp256k1 => self
-                .session
-                .sign(&Mechanism::Ecdsa, key, &keccak(&[message]))?,
+            Curve::Secp256k1 => self.session.sign(&Mechanism::Ecdsa, key, message)?,
         })
     }
 
