@@ -130,7 +130,10 @@ fn spawn(config: &Path, step: &str) -> Child {
         .spawn()
         .unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let ready = lines.map_while(Result::ok).any(|line| line == "ready");
+    // Other clusters' clients share this runtime. If it stood still during their TLS handshakes,
+    // their nodes would close the connections after 5 s.
+    let ready =
+        tokio::task::block_in_place(|| lines.map_while(Result::ok).any(|line| line == "ready"));
     assert!(ready, "the child did not come into service before {step}");
     child
 }
@@ -235,14 +238,16 @@ async fn a_process_killed_at_any_step_pays_exactly_once() {
                 _ => !endpoint.sent().is_empty(),
             };
             soon(&step, async {
-                while !is_so() {
+                while !is_so() && !asking.is_finished() {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             })
             .await;
+            let was_reached = is_so();
             child.kill().unwrap();
             child.wait().unwrap();
-            assert!(asking.await.unwrap().is_err(), "{step}: killed too late");
+            let answer = asking.await.unwrap();
+            assert!(was_reached && answer.is_err(), "{step}: {answer:?}");
             confirmed_after(&cluster, &config, &step, &request).await;
             assert_eq!(anvil.balance(payee(&step)), ETHER, "{step}");
         });
