@@ -34,8 +34,13 @@ fn main() -> Result<(), Box<dyn Error>> {
             .build_server(false)
             .compile_fds(descriptors)?;
     } else {
-        let out = PathBuf::from(env::var("OUT_DIR")?).join("quorate.binpb");
-        fs::write(out, descriptors.encode_to_vec())?;
+        let out = PathBuf::from(env::var("OUT_DIR")?);
+        fs::write(out.join("quorate.binpb"), descriptors.encode_to_vec())?;
+        let mut bare = descriptors.clone();
+        for file in &mut bare.file {
+            file.source_code_info = None;
+        }
+        fs::write(out.join("bare.binpb"), bare.encode_to_vec())?;
         builder
             .extern_path(".quorate.v1", "::quorate_wire::v1")
             .compile_fds(descriptors)?;

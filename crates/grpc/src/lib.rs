@@ -9,3 +9,6 @@ pub mod v1 {
 
 /// The encoded `FileDescriptorSet` of `proto/`, as gRPC reflection serves it.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/quorate.binpb"));
+
+/// The same without comments and source positions, which would take most of the time to decode.
+pub const BARE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/bare.binpb"));

@@ -18,7 +18,7 @@ use serde_json::{Map, Value as Json, json};
 use super::words::call_text;
 
 static POOL: LazyLock<Option<DescriptorPool>> =
-    LazyLock::new(|| DescriptorPool::decode(quorate_grpc::FILE_DESCRIPTOR_SET).ok());
+    LazyLock::new(|| DescriptorPool::decode(quorate_grpc::BARE_DESCRIPTOR_SET).ok());
 
 /// A message of package `quorate.v1` by its name.
 pub fn message_json(name: &str, message: &impl Message) -> Json {
