@@ -156,16 +156,17 @@ pub(crate) fn run(home: &Home, words: &str) -> Value {
     home.run(&words).expect(0).json()
 }
 
-/// Looks until something is there.
+/// Looks until something is there. A look usually starts a process, which competes with the nodes
+/// for the CPU, so the pause grows with the wait.
 #[track_caller]
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
-        std::thread::sleep(LOOK_EVERY);
+        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        std::thread::sleep((began.elapsed() / 4).clamp(LOOK_EVERY, 8 * LOOK_EVERY));
     }
 }
 
