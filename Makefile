@@ -33,7 +33,8 @@ help: ## List all targets
 .PHONY: build
 build: ## Build the binary target/debug/quorate
 	@tools/setup build
-	CARGO_INCREMENTAL=0 cargo build --locked -p quorate-cli
+	@# jemalloc would take a seventh of this build, and pays off only with optimisation.
+	CARGO_INCREMENTAL=0 cargo build --locked -p quorate-cli --no-default-features --features lab
 
 # Builds the binary with the test profile, so that the tests and all other checks share one build.
 .PHONY: build-tested

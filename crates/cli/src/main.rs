@@ -26,6 +26,7 @@ use quorate_console::{
 use crate::failure::{Exit, Failure};
 
 /// Processing votes allocates and frees many small values, which jemalloc does quickly.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
