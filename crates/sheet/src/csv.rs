@@ -23,10 +23,16 @@ pub(crate) fn read(bytes: &[u8], is_header: impl Fn(&Line) -> bool) -> Result<Ta
         let mut first = lines(&text, *separator as u8).take(HEADER_WITHIN);
         first.any(|line| line.is_ok_and(|line| is_header(&line)))
     };
+    // Without a header the file is refused, and the message should show its cells.
+    let commonest = SEPARATORS
+        .into_iter()
+        .rev()
+        .max_by_key(|it| text.matches(*it).count());
     let separator = named
         .into_iter()
         .chain(SEPARATORS)
         .find(has_header)
+        .or(commonest)
         .unwrap_or(',') as u8;
     let mut table = Table {
         separator: Some(separator),

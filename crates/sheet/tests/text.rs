@@ -44,6 +44,7 @@ fn errors_name_the_row_and_the_column() {
     assert_eq!(located.to_string(), "row 6, column C (amount): wrong");
     for (file, expected) in [
         ("", "no header"),
+        ("Who;What;Sum\nacme;rent;1,50", "Row 1 is"),
         ("id,value\n", "no rows"),
         ("id,payee,amount\na,b,1", "no column named asset"),
         ("id,value,ID\na,1,b", "A and C are both named id"),
