@@ -152,3 +152,16 @@ fn what_the_containers_start_from_is_in_order() {
         assert_eq!(setting(&report, "storage.coordinator")["value"], "embedded");
     }
 }
+
+#[test]
+fn likely_mistakes_are_warned_of() {
+    let home = Home::new();
+    let _dev = crate::common::Dev::start(&home, &["--nodes", "1"]);
+    let words = "config check -c cluster/node1/config.toml --set node.data_dir=~/data \
+                 --set node.listen_addr=:9 --set node.health_addr=:9 \
+                 --set network.bootstrap_peers=nod2@127.0.0.1:9";
+    let said = home.run(&Vec::from_iter(words.split(' '))).stderr;
+    for words in ["write the full path", "cannot start", "nod2, which is not"] {
+        assert!(said.contains(words), "{said}");
+    }
+}

@@ -63,6 +63,9 @@ fn payments_on_the_ledger_pass_the_same_guards() {
         run(home, "export")["payments"].get(0).cloned()
     });
     assert_eq!([&paid["tx_id"], &paid["payee"]], ["first", "dev:acme"]);
+    let warning = |payee| home.run(&["export", "--payee", payee]).expect(0).stderr;
+    assert!(warning("acmee").contains("Check its spelling"));
+    assert!(!warning("Acme").contains("warning"));
 }
 
 #[test]
@@ -70,8 +73,8 @@ fn a_genesis_names_its_assets() {
     let home = &Home::new();
     run(home, "certs request --cluster shop --node-id ann --dir ann");
     let init = |more: &[&str]| {
-        let words = "rules init --cluster shop -t 1 --members ann -o genesis.rules --asset";
-        home.run(&[&Vec::from_iter(words.split(' ')), more].concat())
+        let rest = Vec::from_iter("--cluster shop -t 1 --members ann -o genesis.rules".split(' '));
+        home.run(&[&["rules", "init", "--asset"], more, &rest].concat())
     };
     for (flags, words) in [
         (&["1,000 USD"][..], "without thousands separators"),

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, Setting, SettingLocation};
 use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::configured_rules;
@@ -53,7 +54,7 @@ pub(crate) fn run(args: CheckArgs, out: Out) -> Outcome {
     })?;
     let findings = look(&explained);
     print(out, &explained, &findings, args.all);
-    for why in explained.config.mtls.paths().ignored_revocations() {
+    for why in warnings(&explained.config) {
         out.note(format!("warning: {why}"));
     }
     let troubles = findings.iter().filter(|f| f.trouble.is_some()).count();
@@ -66,6 +67,32 @@ pub(crate) fn run(args: CheckArgs, out: Out) -> Outcome {
             "a node would not start with this configuration; the {n} lines marked \"bad\" above say why"
         ))),
     }
+}
+
+/// What is valid, but probably a mistake.
+fn warnings(config: &Config) -> Vec<String> {
+    let (node, mut all) = (
+        &config.node,
+        Vec::from_iter(config.mtls.paths().ignored_revocations()),
+    );
+    if node.health_addr == Some(node.listen_addr) && node.listen_addr.port() != 0 {
+        all.push("node.health_addr equals node.listen_addr, so the node cannot start".into());
+    }
+    if node.data_dir.iter().any(|part| part == "~") {
+        all.push("~ in node.data_dir does not mean a home directory: write the full path".into());
+    }
+    if let Ok(rules) = configured_rules(config) {
+        let peers = config.network.bootstrap_peers.iter();
+        for name in peers
+            .flat_map(|it| &it.node_id)
+            .filter(|it| !rules.is_member(it))
+        {
+            all.push(format!(
+                "network.bootstrap_peers names {name}, which is not a member in these rules"
+            ));
+        }
+    }
+    all
 }
 
 fn look(explained: &Explained) -> Vec<Finding> {

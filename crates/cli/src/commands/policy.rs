@@ -5,6 +5,7 @@ mod replay;
 mod unpaid;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_chains::payment_format;
@@ -15,8 +16,10 @@ use quorate_protocol::Rules;
 use serde_json::json;
 
 use super::requests::count;
+use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone, clock_ms};
+use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -72,6 +75,22 @@ struct FileArgs {
 }
 
 impl FileArgs {
+    /// Loads the policy in the notation of a node's chain. A failure to reach the node is returned
+    /// beside the policy, so that mistakes in the files are reported first.
+    async fn load_for(
+        &self,
+        remote: &RemoteArgs,
+    ) -> Outcome<(Loaded, Outcome<(Client, Arc<Rules>)>)> {
+        let node = async {
+            let client = Client::connect(&remote.target()?)?;
+            let rules = current(&client.rules().await?)?;
+            Ok((client, rules))
+        };
+        let node: Outcome<_> = node.await;
+        let loaded = self.load(node.as_ref().ok().map(|(_, rules)| &**rules))?;
+        Ok((loaded, node))
+    }
+
     fn load(&self, rules: Option<&Rules>) -> Outcome<Loaded> {
         let book = match &self.address_book {
             Some(path) if !path.exists() => {
@@ -134,7 +153,8 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
             let file = file.display();
             out.line(format!(
                 "Wrote {file}. It allows only small payments of ether to the payees in your address \
-                 book.\nEdit it, and run `quorate policy check {file}`."
+                 book.\nEdit it, and run `quorate policy check {file}`. If your cluster does not pay \
+                 on Ethereum, replace ETH with your own asset, and add --rules."
             ));
             Ok(())
         }

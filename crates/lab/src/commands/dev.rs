@@ -483,8 +483,9 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
         "  quorate test-byzantine --test-type double-vote{where_it_is}"
     ));
     out.line(format!(
-        "  quorate dev lie node5 double-vote{where_it_is}    # then vote; see \
-         docs/playground.md"
+        "  quorate dev lie node{} double-vote{where_it_is}    # then vote; see \
+         docs/playground.md",
+        ready.nodes.len()
     ));
     if let Some(node) = ready.nodes.first() {
         out.line(format!(

@@ -187,8 +187,8 @@ fn same_cluster(plan: &Plan, rules: &Rules) -> Outcome {
             plan.dir.display()
         ))
         .hint(
-            "continue it with `quorate dev`, use another --data-dir, or delete it and all its \
-             decisions with `quorate dev --payments --clean`",
+            "leave out --payments to continue it, or use another --data-dir. To delete it and all \
+             its decisions, add --clean to this command",
         ));
     }
     let count = |asked: Option<usize>| asked.map(|count| count as u64);

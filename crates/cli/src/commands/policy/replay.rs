@@ -10,7 +10,7 @@ use quorate_wire::v1::ListPaymentsRequest;
 use serde_json::json;
 
 use super::{FileArgs, warn};
-use crate::client::{Client, current};
+use crate::client::Client;
 use crate::commands::requests::count;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, clock_ms};
@@ -100,10 +100,9 @@ async fn history(client: &Client, rules: &Rules, from_ms: u64, out: Out) -> Outc
 }
 
 pub(super) async fn run(args: ReplayArgs, out: Out) -> Outcome {
-    let client = Client::connect(&args.remote.target()?)?;
     let from_ms = clock_ms().saturating_sub(u64::from(args.days) * 86_400_000);
-    let rules = current(&client.rules().await?)?;
-    let loaded = args.policy.load(Some(&rules))?;
+    let (loaded, node) = args.policy.load_for(&args.remote).await?;
+    let (client, rules) = node?;
     let (policy, known) = (
         &loaded.policy,
         Known::from_iter(loaded.known.iter().cloned()),

@@ -11,7 +11,7 @@ use quorate_wire::v1::Payment;
 use serde_json::json;
 
 use super::FileArgs;
-use crate::client::{Client, current};
+use crate::client::Client;
 use crate::commands::requests::count;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
@@ -52,9 +52,8 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
     if wanted.is_empty() {
         return Err(Failure::usage("--from-block must not be after --to-block"));
     }
-    let client = Client::connect(&args.remote.target()?)?;
-    let rules = current(&client.rules().await?)?;
-    let mut watchers = args.file.load(Some(&rules))?.watchers;
+    let (loaded, node) = args.file.load_for(&args.remote).await?;
+    let mut watchers = loaded.watchers;
     if watchers.is_empty() {
         return Err(
             Failure::usage("the policy has no watcher").hint("docs/bridge.md describes watchers")
@@ -74,6 +73,7 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
         )));
     };
 
+    let (client, rules) = node?;
     let unavailable = |error| Failure::new(Exit::Unavailable, error);
     let mut blocks = watcher.blocks(wanted).await.map_err(unavailable)?;
     let (from, to) = (*blocks.start(), *blocks.end());

@@ -116,6 +116,7 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         ..ListPaymentsRequest::default()
     };
     let client = Client::connect(&args.remote.target()?)?;
+    warn_of_unknown_names(&client, &request, out).await?;
     let Some(path) = path else {
         let print = |bytes: &[u8]| {
             output::write_file(bytes);
@@ -158,6 +159,29 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     let (number, path) = (count(exported, "payment"), path.display());
     out.line(format!("{number} exported to {path}"));
     out.json_pretty(&json!({ "file": path.to_string(), "exported": exported }));
+    Ok(())
+}
+
+/// A mistyped name matches nothing, and an empty export could be taken to mean "never paid".
+async fn warn_of_unknown_names(client: &Client, filter: &ListPaymentsRequest, out: Out) -> Outcome {
+    if filter.payee.is_empty() && filter.asset.is_empty() {
+        return Ok(());
+    }
+    let book = client.get_address_book().await?;
+    let payees = book.payees.into_iter().flat_map(|it| [it.name, it.address]);
+    let assets = book.assets.into_iter().flat_map(|it| [it.symbol, it.token]);
+    for (wanted, known) in [
+        (&filter.payee, Vec::from_iter(payees)),
+        (&filter.asset, Vec::from_iter(assets)),
+    ] {
+        let name = wanted.trim().to_lowercase();
+        if !name.is_empty() && known.iter().all(|it| it.to_lowercase() != name) {
+            out.note(format!(
+                "warning: `quorate addresses` does not list {wanted:?}. Check its spelling before \
+                 you rely on this export"
+            ));
+        }
+    }
     Ok(())
 }
 

@@ -139,6 +139,10 @@ fn wait(
     (ahead, blocker): (u128, Option<&str>),
 ) -> Warning {
     let (limit, sum) = (&usage.limit, ahead.saturating_add(units));
+    let sooner = match ahead > 0 && paid.saturating_add(units) <= limit.most {
+        true => ". It fits sooner if the requests ahead of it expire or are withdrawn",
+        false => "",
+    };
     let (symbol, decimals) = unit_of(limit, &viewer.book);
     let [most, paid, ahead] = [limit.most, paid, ahead].map(|it| {
         format!("{} {symbol}", amount::write(it, decimals))
@@ -172,7 +176,7 @@ fn wait(
         "LIMIT_WAIT",
         format!(
             "your node's vote would wait{behind} until at least {}, because the limit \"{}\" allows \
-             {most} in {}, with {paid} paid and {ahead} ahead of this payment. {expiry}",
+             {most} in {}, with {paid} paid and {ahead} ahead of this payment. {expiry}{sooner}",
             utc(until_ms),
             limit.name,
             span(limit.window_ms)
