@@ -125,7 +125,8 @@ pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
                 select name="kind" {
                     @if let Some(symbol) = native {
                         option value="payment" { "a payment: 0.10 " (symbol) " to ADDRESS" }
-                    } @else {
+                    }
+                    @if view.takes_plain_values() {
                         option value="number" { "a number" }
                         option value="text" { "text" }
                     }

@@ -37,7 +37,8 @@ use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::chain_of;
 use quorate_protocol::wire::{
     Ballot, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse, InfoRequest,
-    InfoResponse, Payment, RulesDocument, RulesSummary, StatusRequest, StatusResponse,
+    InfoResponse, PayloadEncoding, Payment, RulesDocument, RulesSummary, StatusRequest,
+    StatusResponse,
 };
 
 use crate::access::Site;
@@ -195,9 +196,15 @@ impl View {
         self.payments.is_some()
     }
 
+    /// Whether the cluster decides plain numbers or bytes. It may make payments too.
+    fn takes_plain_values(&self) -> bool {
+        !self.pays() || self.summary().encoding() == PayloadEncoding::QuorateV1
+    }
+
     /// What a payment's value does. Plain bytes are shown whole, and as text if they are text.
     fn describe(&self, payment: &Payment) -> String {
-        match self.pays() || payment.tx_id.starts_with("rules:") {
+        let is_decoded = !self.takes_plain_values() || !payment.payee.is_empty();
+        match is_decoded || payment.tx_id.starts_with("rules:") {
             true => payment.description.clone(),
             false => words::choice(self.summary().encoding(), payment.value.as_ref()),
         }
