@@ -82,7 +82,7 @@ pub(crate) type Pairs = Vec<(String, String)>;
 /// A method by the name that [`ROUTES`] gives it.
 pub(crate) fn describe(name: &str) -> Result<MethodDescriptor, Problem> {
     static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
-        DescriptorPool::decode(quorate_grpc::BARE_DESCRIPTOR_SET).unwrap_or_default()
+        DescriptorPool::decode(quorate_grpc::FILE_DESCRIPTOR_SET).unwrap_or_default()
     });
     let found = name.split_once('/').and_then(|(service, name)| {
         let service = POOL.get_service_by_name(&format!("quorate.v1.{service}"))?;
