@@ -54,7 +54,8 @@ enum Command {
         #[command(flatten)]
         file: FileArgs,
 
-        /// The cluster's rules, which say how addresses and assets are written [default: as on Ethereum]
+        /// The cluster's rules, which say how addresses and assets are written
+        /// [default: as on Ethereum]
         #[arg(long, value_name = "FILE")]
         rules: Option<PathBuf>,
     },
