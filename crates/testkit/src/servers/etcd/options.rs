@@ -12,9 +12,9 @@ pub(super) const PREFIX: &str = "/quorate/";
 pub struct EtcdOptions {
     /// How many members, 1 to 9.
     pub members: usize,
-    /// Clients speak TLS and show a certificate: see [`Etcd::tls`].
+    /// Clients speak TLS and show a certificate: see `Etcd::tls`.
     pub tls: bool,
-    /// Clients have a name and a password: see [`Etcd::user`].
+    /// Clients have a name and a password: see `Etcd::user`.
     pub auth: bool,
     /// Logins are signed tokens (JWT), which name what users there were then.
     pub jwt: bool,
