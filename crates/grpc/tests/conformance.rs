@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 240] = messages![
+const MESSAGES: [(&str, Again); 242] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -176,6 +176,8 @@ const MESSAGES: [(&str, Again); 240] = messages![
     Reserved,
     Resync,
     RulesChain,
+    RulesFile,
+    HandoverSegment,
     RulesDocument,
     RulesChanged,
     RulesLink,

@@ -172,6 +172,28 @@ impl Ballot {
         self.certificate.is_some() || !self.aborts.is_empty() || self.superseded
     }
 
+    /// The evidence that the ballot was not paid, if it has failed or was aborted.
+    pub fn failure(&self) -> wire::FailureEvidence {
+        match &self.observed {
+            _ if self.state != BallotState::Failed && !is_aborted(self.state) => {
+                wire::FailureEvidence::Unspecified
+            }
+            _ if !self.aborts.is_empty() => wire::FailureEvidence::Proven,
+            // On another branch, the same observations could have given the ballot a new nonce.
+            Some(seen) if seen.outcome == ChainOutcome::NonceTaken && seen.round < self.round => {
+                wire::FailureEvidence::Unproven
+            }
+            Some(_) => wire::FailureEvidence::Observed,
+            None => wire::FailureEvidence::Unproven,
+        }
+    }
+
+    /// When the ballot last left CONFIRMED because the chain had undone its payment.
+    pub fn undone_ms(&self) -> Option<u64> {
+        let mut moves = self.path.windows(2);
+        Some(moves.rfind(|it| it[0].state() == BallotState::Confirmed)?[1].at_ms)
+    }
+
     /// Whether the ballot has passed the point of no return. Only a change of rules on the ledger
     /// passes it without a reservation.
     pub fn is_decided(&self) -> bool {

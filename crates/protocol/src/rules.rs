@@ -4,6 +4,7 @@
 //! [`crate::proof::verify_rules`] verifies the later epochs.
 
 mod change;
+mod file;
 mod read;
 mod settings;
 pub mod settlement;
@@ -18,6 +19,7 @@ use crate::chain_key::ChainAddress;
 use crate::choice::Value;
 use crate::ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
 use crate::payment::{Action, Asset, Kind};
+use crate::segment::Head;
 use crate::verifier::{Domain, PublicKey, Verifier};
 use crate::wire::{self, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
 
@@ -31,6 +33,11 @@ pub const MAX_MEMBERS: usize = 200;
 
 /// The most bytes a rules document may have.
 pub const MAX_DOCUMENT_LEN: usize = 256 * 1024;
+
+/// The protocol version that a cluster starts with, unless its genesis names or implies another.
+pub const FIRST_PROTOCOL: u32 = 3;
+/// The lowest protocol version that a genesis can name. Older nodes cannot read such a genesis.
+pub const LEAST_NAMED_PROTOCOL: u32 = 9;
 
 /// One trustee as the rules know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,6 +181,9 @@ pub struct Rules {
     previous: Option<Arc<Rules>>,
     /// The document, and what proves that it came into force.
     link: wire::RulesLink,
+    /// The segment of the replicated log that began this epoch, if it is known.
+    handover_segment: Option<Head>,
+    first_protocol: u32,
     cluster_id: ClusterId,
     digest: RulesDigest,
     cluster_name: String,
@@ -336,10 +346,22 @@ impl Rules {
         }
         let digest = digest_of(document);
         let (chain, settlement) = read_chain(wire.chain.as_ref(), &members, chains)?;
+        let first_protocol = match wire.first_protocol {
+            0 => settlement.implied_protocol(),
+            named @ LEAST_NAMED_PROTOCOL.. => named,
+            _ => {
+                return wrong(
+                    "first_protocol",
+                    format!("must be absent or at least {LEAST_NAMED_PROTOCOL}"),
+                );
+            }
+        };
         Ok(Self {
             cluster_id: cluster_id.unwrap_or(ClusterId(digest.0)),
             digest,
             previous: None,
+            handover_segment: None,
+            first_protocol,
             link: wire::RulesLink {
                 document: document.to_vec(),
                 ..wire::RulesLink::default()
@@ -373,6 +395,11 @@ impl Rules {
     /// The document's canonical bytes.
     pub fn document(&self) -> &[u8] {
         &self.link.document
+    }
+
+    /// The protocol version that is in force from the first segment on.
+    pub fn first_protocol(&self) -> u32 {
+        self.first_protocol
     }
 
     /// The cluster's name.

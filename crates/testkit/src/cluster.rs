@@ -60,6 +60,8 @@ pub struct Options {
     pub clock_skew_ms: u64,
     /// Where decided values go.
     pub chain: ChainTarget,
+    /// The protocol version that the genesis names, or 0 for none.
+    pub first_protocol: u32,
 }
 
 impl Default for Options {
@@ -73,6 +75,7 @@ impl Default for Options {
             vote_timeout_ms: 300_000,
             settle_window_ms: 1_000,
             clock_skew_ms: 30_000,
+            first_protocol: 0,
             chain: ChainTarget {
                 kind: ChainKind::Ledger.into(),
                 chain_id: "ledger".into(),
@@ -540,6 +543,7 @@ fn document(
         settle_window_ms: options.settle_window_ms,
         clock_skew_ms: options.clock_skew_ms,
         chain: Some(options.chain.clone()),
+        first_protocol: options.first_protocol,
     };
     if epoch == 1 {
         rules::name_account(&mut document, CHAINS);

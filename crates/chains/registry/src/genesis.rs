@@ -54,6 +54,8 @@ pub struct GenesisParams {
     pub clock_skew_ms: u64,
     /// Where decided values go.
     pub chain: ChainTarget,
+    /// The protocol version to start with, or 0 for a genesis that released verifiers can read.
+    pub first_protocol: u32,
 }
 
 impl GenesisParams {
@@ -68,6 +70,7 @@ impl GenesisParams {
             vote_timeout_ms: 300_000,
             settle_window_ms: 100,
             clock_skew_ms: 30_000,
+            first_protocol: 0,
             chain: ChainTarget {
                 kind: ChainKind::Ledger.into(),
                 chain_id: "ledger".into(),
@@ -112,6 +115,7 @@ pub fn make_genesis(
         settle_window_ms: params.settle_window_ms,
         clock_skew_ms: params.clock_skew_ms,
         chain: Some(params.chain.clone()),
+        first_protocol: params.first_protocol,
     };
     rules::name_account(&mut document, CHAINS);
     let document = document.encode_to_vec();

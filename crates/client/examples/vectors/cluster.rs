@@ -104,6 +104,7 @@ impl Cluster {
     pub(crate) fn new(kind: ChainKind, change: impl FnOnce(&mut RulesDocument)) -> Self {
         let owns = kind == ChainKind::Ethereum;
         let mut document = RulesDocument {
+            first_protocol: 0,
             cluster_name: "vectors".into(),
             epoch: 1,
             members: ["alice", "bob", "carol"]

@@ -108,7 +108,7 @@ impl Rules {
         if self.amended(next.records(), next.threshold, next.settings()) != document {
             return wrong(
                 "document",
-                "the clock skew, the chain and the paying account cannot change",
+                "the first protocol, the clock skew, the chain and the paying account cannot change",
             );
         }
         match next.changes().len() {

@@ -58,6 +58,10 @@ pub enum Approved<'a> {
 
 /// How the decided values of one epoch take effect.
 pub trait Settlement: Any + fmt::Debug + Send + Sync {
+    /// The protocol version that the cluster starts with if its genesis names none. A chain that
+    /// older nodes cannot read has no reason to start with their protocol.
+    fn implied_protocol(&self) -> u32;
+
     /// Where the cluster pays, as the end of a sentence such as "this cluster pays …".
     fn place(&self) -> &'static str;
 

@@ -300,7 +300,8 @@ impl LogState {
             return unproven("these rules cannot take effect yet");
         };
         let next = Rules::clone(&proposal.rules)
-            .enacted(ballot.certificate.clone(), proposal.observations.clone());
+            .enacted(ballot.certificate.clone(), proposal.observations.clone())
+            .begun_at(self.head);
         if ballot.state == BallotState::Submitted {
             let reason = format!(
                 "epoch {} has begun: {}",

@@ -64,6 +64,7 @@ use crate::wire::{
     ViolationType,
 };
 
+pub use crate::rules::FIRST_PROTOCOL;
 use ballots::Ballots;
 pub use ballots::{Alarm, Archive, Archived, ListCursor, Whole};
 pub use custody::{Custody, StoreKind};
@@ -76,8 +77,8 @@ pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
 pub use upgrade::{
-    FIRST_PROTOCOL, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS,
-    WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS,
+    WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS,
+    WITH_SHOWN_IDS, WITH_STEPS,
 };
 
 /// The most unstarted ballots that a trustee may have open.
@@ -252,7 +253,7 @@ impl LogState {
                 base: Head::first(rules.cluster_id()),
             },
             wishes: BTreeMap::new(),
-            protocol: FIRST_PROTOCOL,
+            protocol: rules.first_protocol(),
             rules,
             revision: 0,
             time_ms: 0,

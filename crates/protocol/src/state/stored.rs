@@ -28,7 +28,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v6\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v7\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -165,19 +165,20 @@ pub(super) struct WithRules(pub(super) LogState);
 
 impl Stored for WithRules {
     fn put(&self, out: &mut Vec<u8>) {
-        self.0.rules.proof().put(out);
+        self.0.rules.file().put(out);
         self.0.put(out);
     }
     fn take(input: &mut Input<'_>) -> Option<Self> {
-        let chain = wire::RulesChain::take(input)?;
+        let wire::RulesFile { links, handovers } = Stored::take(input)?;
         input.rules = verify_rules(
-            &chain,
+            &wire::RulesChain { links },
             &input.rules.cluster_id(),
             input.rules.chains(),
             &Verified,
         )
         .ok()?
-        .pop()?;
+        .pop()?
+        .with_handovers(&handovers)?;
         LogState::take(input).map(Self)
     }
 }
@@ -284,7 +285,7 @@ delimited! {
     String: |it, out| put_text(it, out), Self::from_utf8(it).ok();
     NodeId, TxId: |it, out| put_text(it.as_str(), out), Self::new(str::from_utf8(&it).ok()?).ok();
     wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour, wire::Reservation,
-    wire::RulesChain, wire::SignedStatement, wire::StatePassed:
+    wire::RulesFile, wire::SignedStatement, wire::StatePassed:
         |it, out| { it.encoded_len().put(out); it.encode_raw(out) }, Self::decode(&*it).ok();
 }
 

@@ -9,9 +9,6 @@ use super::LogState;
 use crate::ids::NodeId;
 use crate::wire::Supports;
 
-/// The version that is in force from the start, and that a node supports if it announces none.
-pub const FIRST_PROTOCOL: u32 = 3;
-
 /// The version from which members sign reports instead of single observations.
 pub const WITH_REPORTS: u32 = 4;
 

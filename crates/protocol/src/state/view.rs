@@ -41,6 +41,8 @@ impl LogState {
             revision: ballot.revision,
             path: ballot.path.clone(),
             continued_as: String::new(),
+            failure: ballot.failure().into(),
+            undone_ms: ballot.undone_ms().unwrap_or(0),
             tally: tally
                 .into_iter()
                 .map(|(value, count)| Tally {

@@ -101,6 +101,7 @@ impl Runner {
 
 fn options(shape: &Shape, chain: ChainKind) -> Options {
     let options = Options {
+        first_protocol: 0,
         name: "sim".into(),
         dissent: shape.dissent,
         silence: shape.silence,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use quorate_protocol::payment::PaymentFormat;
+use quorate_protocol::rules::FIRST_PROTOCOL;
 use quorate_protocol::rules::{RulesError, within, wrong};
 use quorate_protocol::settlement::{Approved, Delivery, UnusableValue};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, approvals};
@@ -94,6 +95,10 @@ fn read_safe(chain: &ChainTarget) -> Result<Safe, RulesError> {
 }
 
 impl Settlement for Safe {
+    fn implied_protocol(&self) -> u32 {
+        FIRST_PROTOCOL
+    }
+
     fn place(&self) -> &'static str {
         "on Ethereum"
     }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use quorate_protocol::payment::PaymentFormat;
+use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL};
 use quorate_protocol::rules::{RulesError, within, wrong};
 use quorate_protocol::settlement::{Approved, Delivery, UnusableValue};
 use quorate_protocol::wire::{
@@ -85,6 +86,13 @@ struct Ledger {
 }
 
 impl Settlement for Ledger {
+    fn implied_protocol(&self) -> u32 {
+        match self.payments {
+            Some(_) => LEAST_NAMED_PROTOCOL,
+            None => FIRST_PROTOCOL,
+        }
+    }
+
     fn place(&self) -> &'static str {
         match self.is_sent {
             true => "on the embedded ledger",
