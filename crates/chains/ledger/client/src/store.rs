@@ -143,12 +143,16 @@ fn next_nonce(
     })
 }
 
-/// The number and hash of the block in which an account has paid under a payload's marker.
-fn paid(
-    connection: &Connection,
-    account: &str,
-    payload: &[u8],
-) -> rusqlite::Result<Option<(i64, Vec<u8>)>> {
+/// A payment that has set a marker.
+struct Paid {
+    block_number: u64,
+    block_hash: Vec<u8>,
+    tx_hash: Vec<u8>,
+    payload: Vec<u8>,
+}
+
+/// What an account has paid under a payload's marker.
+fn paid(connection: &Connection, account: &str, payload: &[u8]) -> rusqlite::Result<Option<Paid>> {
     let Some(marker) = marker(payload) else {
         return Ok(None);
     };
@@ -156,12 +160,17 @@ fn paid(
     let beyond = [&marker[..], &[0xff]].concat();
     connection
         .prepare_cached(
-            "SELECT number, hash FROM transactions INDEXED BY transactions_paid
+            "SELECT number, hash, tx_hash, payload FROM transactions INDEXED BY transactions_paid
              JOIN blocks ON number = block
              WHERE account = ?1 AND succeeded AND payload >= ?2 AND payload < ?3",
         )?
         .query_row(params![account, marker, beyond], |row| {
-            Ok((row.get(0)?, row.get(1)?))
+            Ok(Paid {
+                block_number: row.get::<_, i64>(0)?.unsigned_abs(),
+                block_hash: row.get(1)?,
+                tx_hash: row.get(2)?,
+                payload: row.get(3)?,
+            })
         })
         .optional()
 }
@@ -191,20 +200,27 @@ pub(super) fn look(
         })
         .optional()?;
     if let Some(mut included) = included {
-        // As on Ethereum, a payment that was made before is reported with the earlier block and
-        // without a hash.
+        // As on Ethereum, a payment that was made before is reported with the earlier block. It has
+        // succeeded if it is the very same payment, and otherwise it has no hash.
         if let Sighting::Included {
             tx_hash,
             payload,
-            succeeded: false,
+            succeeded,
             block_number,
             block_hash,
             ..
         } = &mut included
-            && let Some((number, hash)) = paid(connection, account, payload)?
-            && number.unsigned_abs() <= *block_number
+            && !*succeeded
+            && let Some(first) = paid(connection, account, payload)?
+            && first.block_number <= *block_number
         {
-            (*tx_hash, *block_number, *block_hash) = (Vec::new(), number.unsigned_abs(), hash);
+            *succeeded = first.payload == *payload;
+            *tx_hash = if *succeeded {
+                first.tx_hash
+            } else {
+                Vec::new()
+            };
+            (*block_number, *block_hash) = (first.block_number, first.block_hash);
         }
         return Ok(included);
     }

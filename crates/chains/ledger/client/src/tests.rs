@@ -112,13 +112,14 @@ async fn outcomes(ledger: &Ledger) -> Vec<(u64, bool)> {
 }
 
 /// Asserts that a look shows the payload at `nonce` as a repetition of the payment at `paid_at`.
-/// Such a transaction has failed, and is reported with the earlier block and without a hash.
+/// It is reported with the earlier block, and has succeeded only if it is the very same payment.
 async fn assert_paid_before(ledger: &Ledger, nonce: u64, expected: &[u8], paid_at: u64) {
     let first = look(ledger, paid_at).await;
     let Sighting::Included {
         succeeded: true,
         block_number: paid_in,
         block_hash: paid_hash,
+        payload: paid,
         ..
     } = first
     else {
@@ -126,7 +127,7 @@ async fn assert_paid_before(ledger: &Ledger, nonce: u64, expected: &[u8], paid_a
     };
     let second = look(ledger, nonce).await;
     let Sighting::Included {
-        succeeded: false,
+        succeeded,
         tx_hash,
         payload,
         block_number,
@@ -136,7 +137,11 @@ async fn assert_paid_before(ledger: &Ledger, nonce: u64, expected: &[u8], paid_a
     else {
         panic!("nonce {nonce}: {second:?}");
     };
-    assert!(tx_hash.is_empty(), "nonce {nonce}: {tx_hash:?}");
+    assert_eq!(
+        [succeeded, !tx_hash.is_empty()],
+        [paid == payload; 2],
+        "nonce {nonce}"
+    );
     assert_eq!(payload, expected);
     assert_eq!((block_number, block_hash), (paid_in, paid_hash));
 }
