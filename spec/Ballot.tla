@@ -23,11 +23,14 @@ NewBallot(rules, requested) ==
      outcome    |-> "",         \* What t members have last observed.
      round      |-> 0,
      givenUp    |-> FALSE,
+     last       |-> FALSE,      \* The ballot can never get another nonce.
+     signers    |-> rules,      \* The rules whose members sign its decision or abort.
      superseded |-> FALSE]
 
 IsOpen(b) == b.state \in OpenStates
 IsAborted(b) == b.state \in AbortedStates
 IsDecided(b) == b.nonce # NoNonce \/ b.state \in {"SUBMITTED", "CONFIRMED"}
+EndedWithoutNonce(b) == IsAborted(b) \/ (b.state = "FAILED" /\ ~IsDecided(b))
 Voters(b) == DOMAIN b.first
 IsStarted(b) == ~IsQuorum(Members(b.rules) \ Voters(b), b.rules)
 VotedValues(b) == {b.first[n].choice : n \in Voters(b)} \ {Abstention}
@@ -102,5 +105,7 @@ Moves(b, active) ==
 
 \* The statement that nodes sign for a ballot that is aborted or decided.
 OutcomeOf(id, b) ==
-    IF IsAborted(b) THEN Abort(id, b.rules, b.state) ELSE Decision(id, b.rules, b.value, b.nonce)
+    IF EndedWithoutNonce(b)
+    THEN Abort(id, b.signers, IF IsAborted(b) THEN b.state ELSE "ABORTED_TIMEOUT")
+    ELSE Decision(id, b.rules, b.value, b.nonce)
 =============================================================================

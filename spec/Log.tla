@@ -32,7 +32,7 @@ HasQuorum(s, statement, rules) == IsQuorum(Signers(statement) \cap Members(s.rul
 
 Store(s, id, b) ==
     [s EXCEPT !.ballots = Put(@, id, b),
-              !.history = @ \cup When(IsAborted(b) \/ IsDecided(b), OutcomeOf(id, b))]
+              !.history = @ \cup When(EndedWithoutNonce(b) \/ IsDecided(b), OutcomeOf(id, b))]
 
 BallotOrNew(s, id) ==
     IF id \in Ids(s) THEN s.ballots[id]

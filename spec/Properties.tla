@@ -1,6 +1,7 @@
 ----------------------------- MODULE Properties -----------------------------
-(* What the protocol guarantees while fewer than 2t - N trustees lie. The    *)
-(* properties that need a record of the past or fairness are in the models.  *)
+(* What the protocol guarantees under the assumptions `trustees` and         *)
+(* `upgraded` of docs/security.md. The properties that need a record of the  *)
+(* past or fairness are in the models.                                       *)
 EXTENDS Quorate
 
 EveryBallot(Holds(_, _, _)) == \A s \in Range(log) : \A id \in Ids(s) : Holds(s, id, s.ballots[id])
@@ -26,7 +27,7 @@ IsBallot(s, id, b) ==
     /\ {b.value, b.requested} \cup VotedValues(b) \cup Range(b.second) \subseteq ValueType
     /\ b.nonce \in NoNonce..s.nextNonce - 1 /\ b.round \in Nat
     /\ b.outcome \in Outcomes \cup {""}
-    /\ {b.proven, b.givenUp, b.superseded} \subseteq BOOLEAN
+    /\ {b.proven, b.givenUp, b.last, b.superseded} \subseteq BOOLEAN
 
 TypeOK ==
     /\ chain \in Seq([id : IdType, value : ValueType, succeeded : BOOLEAN])
@@ -77,20 +78,17 @@ OneBranchSigns ==
                => one.id = other.id
 
 -----------------------------------------------------------------------------
-(* The last properties hold only while the chain undoes no final block.      *)
+(* The last properties also need the assumptions `endpoints` and `finality`. *)
 
-\* The chain has not decided a ballot that failed because its nonce was taken or the rules changed.
-\* Another branch of a fork can still pay that ballot, so the failure counts once t trustees
-\* show it, under both the ballot's rules and the current rules.
+\* Clients see every failure as signed by t members, except that of a ballot without a nonce whose
+\* abort proof is not in the log yet. No branch pays a ballot with a signed failure.
 ResultIsTrue ==
     EveryBallot(LAMBDA s, id, b :
-        LET isPaid == \E k \in Paid : HasPayload(chain[k], id, b.value)
-            agreeing == {n \in Honest : BallotOrNew(log[n], id).state = "FAILED"}
-        IN /\ b.state = "CONFIRMED" /\ b.nonce # NoNonce => isPaid
-           /\ b.state = "FAILED" /\ isPaid =>
-                  /\ b.outcome \notin {"REVERTED", "CANCELLED"}
-                  /\ Keeps("FailureIsShared")
-                  /\ \E rules \in {b.rules, s.rules} : ~IsQuorum(agreeing \cup Liars, rules))
+        LET isPaid == \E k \in Paid : chain[k].id = id
+        IN /\ b.state = "CONFIRMED" /\ b.nonce # NoNonce =>
+                  \E k \in Paid : HasPayload(chain[k], id, b.value)
+           /\ b.state = "FAILED" /\ IsDecided(b) => ~isPaid
+           /\ EndedWithoutNonce(b) /\ b.proven => ~isPaid)
 
 \* A payment never waits for the signatures of former owners, or the reports of former members.
 \* Only a payment that t members hold counts, because no node signs on the losing branch of a fork.

@@ -18,7 +18,7 @@ IsHeld(s, fact) ==
     IsQuorum(Liars \cup {m \in Honest : fact \in log[m].history \/ fact \in abandoned[m]}, s.rules)
 
 \* The certificate of a change is not enough, because the store can copy it to any branch.
-IsChangeHeld(s, id) == Rule("ChangeIsHeld", \E p \in Facts(s, {"prefix"}) : p.id = id /\ IsHeld(s, p))
+IsChangeHeld(s) == Rule("ChangeIsHeld", \E p \in Prefixes(s) : IsHeld(s, p))
 
 Apply(s, e) ==
     CASE e.op = "vote"    -> RecordVote(s, e.by, e.vote)
@@ -40,13 +40,13 @@ Apply(s, e) ==
               [] e.op = "give up"   -> GiveUp(s, e.id, e.operators)
               [] e.op = "renew"     -> Renew(s, e.id)
               [] e.op = "conclude"  -> Conclude(s, e.id, e.outcome)
-              [] e.op = "enact"     -> {next \in Enact(s, e.id) : IsChangeHeld(s, e.id)}
+              [] e.op = "enact"     -> {next \in Enact(s, e.id) : IsChangeHeld(s)}
               [] e.op = "supersede" -> Supersede(s, e.id)
 
 RECURSIVE ApplyAll(_, _)
 ApplyAll(s, entries) ==
     IF entries = <<>> THEN {s}
-    ELSE UNION {ApplyAll(next, Tail(entries)) : next \in Apply(s, Head(entries))}
+    ELSE UNION {ApplyAll(next, Tail(entries)) : next \in {Noted(it) : it \in Apply(s, Head(entries))}}
 
 \* No move and no ban is due. The code reaches such a state at the end of every segment.
 IsSettled(s) ==
@@ -76,24 +76,31 @@ OwesVote(n, vote) ==
         /\ Rule("ApprovalInJournal", JournalApproves(n, r.request))
         /\ Rule("ReleaseIsHeld", IsHeld(log[n], r))
 
+\* A SUBMITTED ballot is in an even round, so this observation ends its ballot.
+IsLast(seen) == seen.outcome = "NONCE_TAKEN" /\ seen.round % 2 = 1
+
 MaySignOutcome(n, outcome) ==
     LET s == log[n]
         b == s.ballots[outcome.id]
         \* This log had the old reservation too, and has replaced its nonce.
         WasRenewed(old) == old.kind = "decision" /\ outcome.kind = "decision" /\ old \in s.history
     IN /\ outcome.id \in Ids(s)
-       /\ IsDecided(b) \/ (IsAborted(b) /\ s.changing = NoId)
-       /\ ~b.proven /\ ~b.superseded
+       /\ IsDecided(b) \/ (EndedWithoutNonce(b) /\ s.changing = NoId)
+       /\ ~b.proven /\ ~(b.superseded /\ IsDecided(b))
        /\ outcome = OutcomeOf(outcome.id, b)
        /\ Rule("OutcomeIsHeld", IsHeld(s, outcome))
        /\ Rule("OutcomeGuard", \A old \in Journal(n, {"decision", "abort"}) :
-                                   old.id = outcome.id => old = outcome \/ WasRenewed(old))
+                                   old.id = outcome.id =>
+                       old = outcome \/ WasRenewed(old) \/ (b.superseded /\ old.kind = "abort"))
+       /\ Rule("LastNonceGuard", \A seen \in Journal(n, {"observation"}) :
+                   IsLast(seen) /\ seen.id = outcome.id => b.nonce \in {seen.nonce, NoNonce})
 
 \* The outcome is free here, because a node's endpoint can lag or lie.
 MayObserve(n, seen) ==
     /\ seen.id \in Ids(log[n])
     /\ seen.nonce = log[n].ballots[seen.id].nonce
-    /\ seen.round = log[n].ballots[seen.id].round
+    /\ seen.round \in {log[n].ballots[seen.id].round, RoundFor(log[n].ballots[seen.id], seen.outcome)}
+    /\ IsLast(seen) => \A old \in Journal(n, {"decision"}) : old.id = seen.id => old \in log[n].history
 
 MaySign(n, statement) ==
     CASE statement.kind = "vote" -> MayVote(n, statement)

@@ -8,7 +8,7 @@ Request(tx, value, expiry) == [tx |-> tx, value |-> value, expiry |-> expiry]
 
 \* A void ballot has ended in a way that allows the next try.
 IsVoid(b) ==
-    \/ IsAborted(b) /\ Rule("ProofBeforeRetry", b.proven)
+    \/ EndedWithoutNonce(b) /\ Rule("ProofBeforeRetry", b.proven)
     \/ cluster.ethereum /\ (b.superseded \/ (b.outcome = "NONCE_TAKEN" /\ ~b.givenUp))
 
 \* The first try of a tx_id that is not void.
@@ -18,7 +18,7 @@ Frontier(s, tx) ==
 
 HasEnded(s, tx) ==
     LET b == BallotOrNew(s, Frontier(s, tx))
-    IN b.state \in {"CONFIRMED", "FAILED"} \/ b.superseded
+    IN b.state \in {"CONFIRMED", "FAILED"} /\ IsDecided(b)
 IsUsedUp(s, tx) == HasEnded(s, tx) \/ BallotOrNew(s, Frontier(s, tx)).state = "SUBMITTED"
 
 OpenRequest(s, n, request) ==

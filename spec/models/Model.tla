@@ -47,7 +47,8 @@ Observe(group, id) ==
                     ELSE When(\/ (b.state = "CONFIRMED") # (seen = "CONFIRMED")
                               \/ seen = "UNUSED" /\ b.outcome # "NONCE_TAKEN", "UNDONE")
     IN /\ b.nonce # NoNonce
-       /\ \E outcome \in outcomes : SignNew(group, Observation(id, b.nonce, b.round, outcome))
+       /\ \E outcome \in outcomes :
+              SignNew(group, Observation(id, b.nonce, RoundFor(b, outcome), outcome))
 
 \* Anybody sends any payment that a node has signed.
 Send(results) ==

@@ -73,6 +73,5 @@ ResultIsTrueWhileFinal == undone = 0 => ResultIsTrue
 NoStrandedPaymentWhileFinal == undone = 0 => NoStrandedPayment
 
 \* A result changes only because the chain has changed, never because of replayed observations.
-\* This bound assumes one branch. In a fork, nodes also correct a failure that the other branch paid.
 NoReplayedResult == EveryBallot(LAMBDA s, id, b : b.round <= 2 * undone + 1)
 =============================================================================

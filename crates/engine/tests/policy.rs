@@ -6,7 +6,7 @@ use quorate_protocol::Choice;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
 use quorate_protocol::wire::{BallotState, Paused};
-use quorate_sim::plan::Disk;
+use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, number, tx};
 
@@ -124,6 +124,32 @@ fn a_drain_in_small_payments_stops_at_the_limit_across_restarts_and_a_lost_disk(
     world.run(MINUTE);
     assert_eq!(paid(&world), 7);
     world.until(|world| paid(world) == 8);
+}
+
+#[test]
+fn a_lost_disk_neither_shortens_nor_restarts_the_window_of_a_backdated_payment() {
+    let mut world = three(&limited());
+    world.chain_away(true);
+    say(&mut world, (2, "ann"), Request, 70).unwrap();
+    // The two other clocks keep the log's time back.
+    for node in 1..3 {
+        world.act(Act::Clock {
+            node,
+            by_ms: -200_000,
+            for_ms: 200_000,
+        });
+    }
+    world.run(3 * MINUTE);
+    world.chain_away(false);
+    world.until(|world| world.state(&tx("70")) == Some(BallotState::Confirmed));
+    assert!(world.log().ballot(&tx("70")).unwrap().since_ms + 2 * MINUTE < world.wall());
+    for expected in [70, 0] {
+        world.run(MINUTE);
+        world.crash(0, Disk::Lost);
+        world.restart(0);
+        world.run(20_000);
+        assert_eq!(world.engine(0).usages()[0].paid(world.wall()), expected);
+    }
 }
 
 #[test]

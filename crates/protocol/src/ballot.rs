@@ -10,7 +10,7 @@ use crate::choice::{Choice, Value};
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
 use crate::rules::settlement::{Approved, Delivery};
-use crate::statement::{DecisionBody, ObservationBody, OperatorActBody, Vote};
+use crate::statement::{AbortBody, DecisionBody, ObservationBody, OperatorActBody, Vote};
 use crate::wire::{
     self, AbortReason, BallotState, ChainOutcome, OperatorActKind, SignedStatement, ViolationType,
 };
@@ -100,9 +100,13 @@ pub struct Ballot {
     /// The acts of those operators. If the trustees own the paying account, these acts also approve
     /// the cancellation.
     pub cancellation: Vec<SignedStatement>,
-    /// Whether a change of rules made the ballot impossible to complete (row 16). It will never get
-    /// a proof.
+    /// Whether a change of rules made the ballot impossible to complete (row 16).
     pub superseded: bool,
+    /// The rules whose members sign the abort proof of a superseded ballot. Without them, a
+    /// superseded ballot never gets a proof.
+    pub closers: Option<Arc<Rules>>,
+    /// Whether the ballot can never get another nonce. It is set from protocol 9 on.
+    pub has_last_nonce: bool,
     /// The lease of the node that is submitting.
     pub lease: Option<Lease>,
     /// Whether the check for silent members has run at the deadline (row 15).
@@ -169,7 +173,25 @@ impl Ballot {
 
     /// Whether the certificate or the abort proof is in the log, or neither can come any more.
     pub fn is_proven(&self) -> bool {
-        self.certificate.is_some() || !self.aborts.is_empty() || self.superseded
+        self.certificate.is_some()
+            || !self.aborts.is_empty()
+            || self.superseded && self.closers.is_none()
+    }
+
+    /// The rules whose members sign the ballot's decision or abort.
+    pub fn signers(&self) -> &Arc<Rules> {
+        self.closers.as_ref().unwrap_or(&self.rules)
+    }
+
+    /// The reason that members sign if the ballot has ended without a nonce. A superseded ballot
+    /// has run out of time in its epoch, and released verifiers know no other reason for that.
+    pub fn abort_reason(&self) -> Option<AbortReason> {
+        abort_reason(self.state).or(self.closers.as_ref().map(|_| AbortReason::Timeout))
+    }
+
+    /// Whether t abort statements like this one would give the ballot its abort proof.
+    pub fn awaits_abort(&self, body: &AbortBody) -> bool {
+        self.aborts.is_empty() && self.abort_reason() == Some(body.reason)
     }
 
     /// The evidence that the ballot was not paid, if it has failed or was aborted.
@@ -329,11 +351,19 @@ impl Ballot {
         }
     }
 
+    /// The round that an observation must name. A taken nonce either renews a ballot or ends it.
+    /// The observation that ends it names the following round, so that a store cannot use the same
+    /// signatures to renew the ballot on one branch and to fail it on another.
+    pub fn round_for(&self, outcome: ChainOutcome) -> u32 {
+        let ends = self.has_last_nonce && outcome == ChainOutcome::NonceTaken;
+        self.round.saturating_add(ends.into())
+    }
+
     /// Whether an observation is of this ballot's current reservation and round.
     pub fn is_in_round(&self, seen: &ObservationBody) -> bool {
         let is_reserved =
             |it: &wire::Reservation| seen.account == it.account && seen.nonce == it.nonce;
-        seen.round == self.round
+        seen.round == self.round_for(seen.outcome)
             && self.reservation.as_ref().is_some_and(is_reserved)
             && self.rules.settlement().is_observed()
     }

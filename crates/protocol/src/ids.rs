@@ -325,6 +325,15 @@ fn parse_hex(text: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
+/// The end of a log. Its digest covers all segments up to that point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Head {
+    /// Number of the last segment; 0 before the first.
+    pub number: u64,
+    /// Its digest.
+    pub digest: [u8; 32],
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

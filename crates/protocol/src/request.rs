@@ -121,8 +121,8 @@ impl Requested {
 pub enum RequestError {
     /// The cluster does not use protocol 5 yet.
     #[error(
-        "requests need protocol version 5, which starts when every trustee has upgraded its \
-         node: `quorate info` says which trustees have not"
+        "requests need protocol version 5, which starts when every trustee has started a node \
+         that supports it: `quorate info` says which trustees have not"
     )]
     NotUpgraded,
     /// The chain cannot use the value.

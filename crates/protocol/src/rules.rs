@@ -17,9 +17,9 @@ use prost::Message;
 use self::settlement::{Chains, Settlement};
 use crate::chain_key::ChainAddress;
 use crate::choice::Value;
-use crate::ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
+use crate::ids::{ClusterId, Head, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
 use crate::payment::{Action, Asset, Kind};
-use crate::segment::Head;
+
 use crate::verifier::{Domain, PublicKey, Verifier};
 use crate::wire::{self, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
 

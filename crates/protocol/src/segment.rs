@@ -4,6 +4,7 @@
 use prost::Message;
 
 use crate::ids::ClusterId;
+pub use crate::ids::Head;
 use crate::rules::Rules;
 use crate::statement::{BatchBody, Signed, StatementError, open_field};
 use crate::verifier::Verifier;
@@ -21,15 +22,6 @@ pub const MAX_BATCHES: usize = 200;
 
 /// The most bytes in one segment: etcd takes no value of more than 1.5 MiB.
 pub const MAX_SEGMENT_LEN: usize = 1_280 * 1_024;
-
-/// The end of a log. Its digest covers all segments up to that point.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Head {
-    /// Number of the last segment; 0 before the first.
-    pub number: u64,
-    /// Its digest.
-    pub digest: [u8; 32],
-}
 
 impl Head {
     /// The head of a log without a segment.

@@ -77,13 +77,17 @@ pub fn goodbye_word(reason: GoodbyeReason) -> &'static str {
 
 /// The stored reason of a ballot's move, as it is shown to people.
 ///
-/// Some stored reasons advise a new `tx_id`. They are part of the log's digest and cannot change.
-/// On Ethereum that advice is unsafe, because trustees who pick different names can pay twice.
+/// Some stored reasons claim that nothing was paid, and advise a new `tx_id`. They are part of the
+/// log's digest and cannot change. Only an abort proof justifies either, so both are left out.
 pub fn shown_reason(stored: &str) -> String {
-    stored.replace(
-        "vote again, under a new tx_id",
-        "vote again, on Ethereum only with `quorate vote --again`, which cannot pay twice",
-    )
+    let unproven = [
+        ": vote again, under a new tx_id",
+        ", and nothing was paid",
+        "; nothing was submitted",
+    ];
+    unproven
+        .iter()
+        .fold(stored.to_owned(), |text, it| text.replace(it, ""))
 }
 
 /// Formats milliseconds in the one unit that suits them, such as `24 h`. It rounds down.

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::state::{Alarm, Archive, Archived, ListCursor, LogState, Snapshot, Whole};
+use quorate_protocol::state::{Alarm, Archive, Archived, ListCursor, LogState, Snapshot};
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 
@@ -26,11 +26,9 @@ impl MemoryArchive {
         Arc::new(self.clone())
     }
 
-    fn whole(&self) -> impl Iterator<Item = (&TxId, &Whole)> {
-        self.ballots.iter().filter_map(|(tx_id, row)| match row {
-            Some(Archived::Whole(whole)) => Some((tx_id, whole)),
-            _ => None,
-        })
+    fn all_alarms(&self) -> impl Iterator<Item = Alarm> {
+        let rows = self.ballots.iter();
+        rows.filter_map(|(tx_id, row)| Some((row.as_ref()?.alarm_ms?, tx_id.clone())))
     }
 }
 
@@ -44,13 +42,13 @@ impl Archive for MemoryArchive {
     }
 
     fn next_alarm_ms(&self, after_ms: u64) -> Option<u64> {
-        let alarms = self.whole().map(|(.., whole)| whole.alarm_ms);
+        let alarms = self.all_alarms().map(|(at_ms, _)| at_ms);
         alarms.filter(|at_ms| *at_ms > after_ms).min()
     }
 
     fn alarms(&self, after: Option<&Alarm>, until_ms: u64, limit: usize) -> Vec<Alarm> {
-        let all = self.whole().map(|(tx_id, it)| (it.alarm_ms, tx_id.clone()));
-        let rung: BTreeSet<_> = all
+        let rung: BTreeSet<_> = self
+            .all_alarms()
             .filter(|it| Some(it) > after && it.0 <= until_ms)
             .collect();
         rung.into_iter().take(limit).collect()
@@ -63,11 +61,8 @@ impl Archive for MemoryArchive {
         limit: usize,
     ) -> Vec<ListCursor> {
         let all = self.ballots.iter().filter_map(|(tx_id, row)| {
-            let (is, opened_ms) = match row.as_ref()? {
-                Archived::Whole(whole) => (whole.state, whole.opened_ms),
-                Archived::Collected(view) => (view.state(), view.opened_ms),
-            };
-            (is == state).then(|| (Reverse(opened_ms), tx_id.clone()))
+            let row = row.as_ref()?;
+            (row.state == state).then(|| (Reverse(row.opened_ms), tx_id.clone()))
         });
         let mut places: Vec<_> = all.filter(|place| Some(place) > after).collect();
         places.sort_unstable();
@@ -112,6 +107,7 @@ pub fn snapshots_change_nothing(
                 |state: &LogState| state.list(&[BallotState::Confirmed], page.last(), 3);
             known.iter().all(|tx_id| {
                 paged.ballot(tx_id) == plain.ballot(tx_id)
+                    && paged.observable(tx_id) == plain.observable(tx_id)
                     && paged.collected(tx_id) == plain.collected(tx_id)
                     && paged.view_of_any_age(tx_id) == plain.view_of_any_age(tx_id)
             }) && nonces.all(|nonce| paged.reserved_for(nonce) == plain.reserved_for(nonce))

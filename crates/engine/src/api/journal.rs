@@ -38,6 +38,14 @@ pub enum Record {
         /// The statement's canonical bytes.
         statement: Vec<u8>,
     },
+    /// The node is about to sign that a ballot has lost its last nonce, and must then never sign a
+    /// decision for another nonce. There is one permanent slot per transaction.
+    LastNonce {
+        /// The transaction.
+        tx_id: TxId,
+        /// The nonce.
+        nonce: u64,
+    },
     /// The final state of a ballot. There is one permanent slot per transaction.
     Final {
         /// The transaction.
@@ -108,6 +116,8 @@ pub struct JournalEntry {
     pub guard: Option<(Choice, Vec<u8>)>,
     /// The signed outcome: domain and statement bytes.
     pub outcome: Option<(Domain, Vec<u8>)>,
+    /// From [`Record::LastNonce`].
+    pub last_nonce: Option<u64>,
     /// The final state.
     pub ended: Option<BallotState>,
 }

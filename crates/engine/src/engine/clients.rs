@@ -584,6 +584,7 @@ impl Engine {
             state,
         };
         self.reject_waiters(tx_id, &reject);
+        self.unwatch(tx_id);
     }
 
     pub(super) fn abandon(&mut self, request: RequestId) {

@@ -9,7 +9,7 @@ use quorate_protocol::wire::{GoodbyeReason, OperatorActKind, SignedProposal, Sig
 use super::accusations::Accusations;
 use super::mesh::mesh_for;
 use super::{Engine, Pending, Signing};
-use crate::api::{Effect, Now, Reject};
+use crate::api::{Alert, Effect, Now, Reject};
 
 impl Engine {
     /// Whether the rules in force name this node's keys.
@@ -27,6 +27,35 @@ impl Engine {
     /// Whether the log has not come to the epoch in which this node joins.
     pub(super) fn is_early(&self) -> bool {
         !self.is_member() && self.state.rules().epoch() < self.config.rules.epoch()
+    }
+
+    /// Whether the log is on the branch that the rules file names. A node with an empty journal has
+    /// no other way to tell, and could otherwise give a losing branch its quorum. Returns false
+    /// until the log has reached that segment.
+    pub(super) fn check_handover_segment(&mut self) -> bool {
+        let known = &self.config.rules;
+        let named = known
+            .history()
+            .find_map(|it| Some((it, it.handover_segment()?)));
+        let Some((rules, segment)) = named.filter(|_| self.durable.generation == 0) else {
+            return true;
+        };
+        let found = self.state.rules().find(&rules.digest());
+        if found.and_then(|it| it.handover_segment()) == Some(segment) {
+            return true;
+        }
+        if (found.is_some() || self.position() >= segment.number) && !self.is_stopped() {
+            let detail = format!(
+                "the store shows a branch of the replicated log that lacks segment {}, with which \
+                 epoch {} began according to the rules file: compare that file with other \
+                 trustees, fix the store or the file, and start again with an empty data_dir",
+                segment.number,
+                rules.epoch()
+            );
+            self.signing = Signing::Stopped(detail.clone());
+            self.alert(Alert::StoreTampering { detail });
+        }
+        false
     }
 
     /// Why this node's keys do not count, if they do not.
@@ -130,7 +159,14 @@ impl Engine {
             self.out.push(Effect::Admit { node_id, welcome });
         }
         // Proofs are assembled again from the statements of the remaining members.
-        for local in self.locals.values_mut() {
+        for (tx_id, local) in &mut self.locals {
+            if self
+                .state
+                .ballot(tx_id)
+                .is_some_and(|it| it.closers.is_some())
+            {
+                (local.aborts, local.own_outcome) = Default::default();
+            }
             local.decisions.retain(|by, _| rules.keeps(before, by));
             local.aborts.retain(|by, _| rules.keeps(before, by));
             local.own_vote_mono = 0;

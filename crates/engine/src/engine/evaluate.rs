@@ -3,7 +3,7 @@
 //! statements, so a lost reply needs no special handling.
 
 use quorate_protocol::TxId;
-use quorate_protocol::ballot::{Ballot, is_aborted};
+use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
@@ -49,18 +49,28 @@ impl Engine {
             return;
         };
         let lacks_guard = local.journal == Journal::Known && local.guard.is_none();
+        let is_parked = !local.parked.is_empty();
         let is_requested = local.is_requested;
         let is_awaited = !local.waiters.is_empty();
         let is_voting = local.own_vote.is_some();
         let ballot = self.state.ballot_as_it_is(tx_id);
         let ballot = ballot.as_deref();
+        if let Some(ballot) = ballot {
+            self.note_last_nonce(ballot);
+        } else if let Some(collected) = self.state.observable(tx_id).cloned() {
+            let wake = self.follow_result(now, &collected);
+            self.nap(now, tx_id, wake);
+            return self.retire(tx_id, Some(&collected));
+        }
         if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
             // The ballot is from before this node joined or after it left.
-            if !local.parked.is_empty() {
+            if is_parked {
                 return;
             }
             self.reject_waiters(tx_id, &self.not_its_ballot(ballot));
-            if !self.observes(ballot) {
+            if ballot.closers.is_some() && self.is_member() {
+                self.give_outcome(now, ballot);
+            } else if !self.observes(ballot) {
                 return self.drop_local(tx_id);
             }
             let wake = self.follow_result(now, ballot);
@@ -103,7 +113,7 @@ impl Engine {
 
     /// Queues each proof for the log once t matching statements have been collected.
     fn write_proofs(&mut self, now: Now, ballot: &Ballot) {
-        if is_aborted(ballot.state) {
+        if ballot.abort_reason().is_some() {
             if ballot.aborts.is_empty()
                 && let Some(aborts) = self.abort_proof_in_hand(ballot)
             {

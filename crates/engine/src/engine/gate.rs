@@ -28,6 +28,7 @@ const RETRY_MS: u64 = 1_000;
 /// Everything that this node keeps for its trustee's policy.
 #[derive(Default)]
 pub(super) struct Gate {
+    pub(super) dates: super::dates::Dates,
     mandate: Mandate,
     pub(super) trust: Trust,
     pub(super) kept: PolicyRecords,

@@ -6,8 +6,7 @@
 //! that node has counted all the others. So the sum is within the limit.
 //!
 //! The counts follow from the replicated log, so they include what other trustees paid and what was
-//! paid before the limit was set. The journal adds one thing: a lying writer can keep the log's time
-//! back, so a node notes its own time when it learns of a payment that seems old.
+//! paid before the limit was set. [`super::dates`] says when each payment was made.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +16,7 @@ use quorate_protocol::{TxId, Value};
 
 use super::Engine;
 use super::start::Phase;
-use crate::api::{Now, Record};
+use crate::api::Now;
 use crate::policy::{Action, Limit, Usage};
 use crate::signals::Habits;
 
@@ -95,7 +94,7 @@ impl Engine {
         learned_ms.max(time_ms.saturating_add(self.state.rules().clock_skew_ms()))
     }
 
-    fn longest_window_ms(&self) -> u64 {
+    pub(super) fn longest_window_ms(&self) -> u64 {
         self.limits()
             .iter()
             .map(|it| it.window_ms)
@@ -199,14 +198,9 @@ impl Engine {
             .iter()
             .any(|limit| limit.counts(&action).is_some())
         {
-            // A node without a journal reads the whole history now, and must trust the log's times.
-            let has_journal = self.is_live() || self.durable.generation > 0;
-            if is_paid && has_journal && self.paid_by(nonce, ballot.since_ms) < now.wall_ms {
-                self.gate.kept.learned.insert(nonce, now.wall_ms);
-                self.persist(Record::Learned {
-                    nonce,
-                    time_ms: Some(now.wall_ms),
-                });
+            if is_paid {
+                let seems_old = self.paid_by(nonce, ballot.since_ms) < now.wall_ms;
+                self.note_payment(now, nonce, seems_old);
             }
             let at_ms = self.paid_by(nonce, ballot.since_ms);
             match &mut self.gate.counted {
@@ -243,11 +237,8 @@ impl Engine {
         while let Some(oldest) = self.gate.kept.learned.first_entry()
             && oldest.get().saturating_add(window_ms) < past_ms
         {
-            let (nonce, _) = oldest.remove_entry();
-            self.persist(Record::Learned {
-                nonce,
-                time_ms: None,
-            });
+            let nonce = *oldest.key();
+            self.set_date(nonce, None);
         }
         self.usages().iter().any(|usage| usage.pending() > 0)
     }

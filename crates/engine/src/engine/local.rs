@@ -52,6 +52,10 @@ pub(super) struct Local {
     pub(super) own_vote_mono: u64,
     /// The signed outcome that was or may be signed: never a decision and an abort.
     pub(super) outcome: Option<(Domain, Vec<u8>)>,
+    /// The only nonce for which this node may still sign a decision, if it has promised that.
+    pub(super) last_nonce: Option<u64>,
+    /// Whether `decided_at` covers the segment that ruled out another nonce.
+    pub(super) knows_last_nonce: bool,
     /// The segment in which the ballot was decided or aborted.
     pub(super) decided_at: Option<u64>,
     /// The signed outcome's signature is being made.

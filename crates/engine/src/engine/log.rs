@@ -84,6 +84,9 @@ impl Engine {
             }
             Some(Happened::RulesChanged(_)) => {
                 self.enter_epoch();
+                if self.is_live() {
+                    self.follow_ballots(now);
+                }
                 self.review_requests(now);
             }
             Some(Happened::RequestChanged(changed)) => {
@@ -146,7 +149,7 @@ impl Engine {
             // Aborts may have waited for its end.
             self.touched.extend(self.locals.keys().cloned());
         }
-        if Self::is_signed_for(state) {
+        if Self::is_signed_for(state) || changed.row == 16 {
             self.decided_here(tx_id);
         }
         self.reports.forget(tx_id);

@@ -24,6 +24,7 @@ mod accusations;
 mod addresses;
 mod clients;
 mod consent;
+mod dates;
 mod delivery;
 mod duplicates;
 mod epochs;
@@ -151,6 +152,8 @@ pub struct Engine {
     messages: messages::Messages,
     locals: BTreeMap<TxId, Box<Local>>,
     afterwards: VecDeque<TxId>,
+    /// The collected ballots that are always watched.
+    last_collected: Vec<TxId>,
     duplicates: Duplicates,
     requests: BTreeMap<RequestId, Waiting>,
     touched: BTreeSet<TxId>,
@@ -188,6 +191,7 @@ impl Engine {
             messages: messages::Messages::default(),
             locals: BTreeMap::new(),
             afterwards: VecDeque::new(),
+            last_collected: Vec::new(),
             duplicates: Duplicates::default(),
             requests: BTreeMap::new(),
             touched: BTreeSet::new(),
@@ -457,7 +461,8 @@ impl Engine {
             if self.afterwards.len() > WATCHED_AFTERWARDS
                 && let Some(oldest) = self.afterwards.pop_front()
             {
-                let rests = self.state.ballot(&oldest).is_none_or(|b| is_final(b.state));
+                let rests = self.state.ballot(&oldest).is_none_or(|b| is_final(b.state))
+                    && !self.last_collected.contains(&oldest);
                 match self.locals.get_mut(&oldest) {
                     // Undone meanwhile: it comes back here when it is concluded again.
                     Some(local) if !rests || !local.is_idle() => local.afterwards = false,

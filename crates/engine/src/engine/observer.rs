@@ -7,8 +7,9 @@ use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::{BallotState, ChainOutcome};
 use quorate_protocol::{Rules, TxId};
 
+use super::local::Journal;
 use super::{Engine, Pending, Signing, WATCHED_AFTERWARDS};
-use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, LookHint, Now, Sighting, Ticket};
+use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, LookHint, Now, Record, Sighting, Ticket};
 
 /// How long the chain's answer is waited for before the request is repeated, in milliseconds.
 pub(super) const ANSWER_MS: u64 = 10_000;
@@ -19,7 +20,7 @@ const LOOK_MS: (u64, u64) = (50, 2_000);
 /// Between two looks at a transaction that is concluded.
 const LOOK_AFTERWARDS_MS: u64 = 15_000;
 
-/// How many ballots on each side of an undone ballot are checked next.
+/// How many payments on each side of an undone ballot are checked next.
 const NEIGHBOURS: usize = 8;
 
 impl Engine {
@@ -31,7 +32,7 @@ impl Engine {
 
     /// The rules under which an observation is signed.
     pub(super) fn observers_of(&self, tx_id: &TxId) -> Arc<Rules> {
-        let ballot = self.state.ballot(tx_id);
+        let ballot = self.state.observable(tx_id);
         Arc::clone(ballot.map_or(self.state.rules(), |it| self.state.observers(it)))
     }
 
@@ -55,9 +56,13 @@ impl Engine {
         let side = |step: fn(u64, u64) -> Option<u64>| {
             let nonces = (1..=WATCHED_AFTERWARDS as u64).map_while(move |by| step(nonce, by));
             let nonces = nonces.take_while(|it| self.state.reserved_nonces().contains(it));
-            nonces
-                .filter_map(|it| self.state.sent_with(it))
-                .take(NEIGHBOURS)
+            let all = nonces.filter_map(|it| self.state.observable(self.state.reserved_for(it)?));
+            // A failure often stays as it is, so only payments lead the search further.
+            let mut payments = 0;
+            all.take_while(move |it| {
+                payments += usize::from(it.state != BallotState::Failed);
+                payments <= NEIGHBOURS
+            })
         };
         let near = side(u64::checked_sub).chain(side(u64::checked_add));
         let unwatched = near.filter(|it| !self.locals.contains_key(&it.tx_id));
@@ -65,6 +70,66 @@ impl Engine {
             self.local(now, &tx_id);
             self.touch(&tx_id);
         }
+    }
+
+    /// Watches the collected ballots that any deep reorganisation would undo first.
+    pub(super) fn watch_collected(&mut self, now: Now) {
+        let last = self.state.last_collected().map(|it| it.tx_id.clone());
+        let last: Vec<_> = last.collect();
+        let before = std::mem::replace(&mut self.last_collected, last.clone());
+        for tx_id in before.iter().filter(|it| !last.contains(it)) {
+            self.unwatch(tx_id);
+        }
+        for tx_id in last {
+            if !self.locals.contains_key(&tx_id) {
+                self.local(now, &tx_id);
+                self.touch(&tx_id);
+            }
+        }
+    }
+
+    /// Stops watching a collected ballot.
+    pub(super) fn unwatch(&mut self, tx_id: &TxId) {
+        if self.state.ballot(tx_id).is_none()
+            && self.locals.get(tx_id).is_some_and(|it| it.is_idle())
+        {
+            self.drop_local(tx_id);
+        }
+    }
+
+    /// Notes from which segment on a ballot has its last nonce.
+    pub(super) fn note_last_nonce(&mut self, ballot: &Ballot) {
+        if ballot.has_last_nonce
+            && let Some(local) = self.locals.get_mut(&ballot.tx_id)
+            && !std::mem::replace(&mut local.knows_last_nonce, true)
+        {
+            self.decided_here(&ballot.tx_id);
+        }
+    }
+
+    /// Makes it durable that this node signs no decision for another nonce. Returns false if it has
+    /// signed one on another branch, or if t members do not hold this branch yet.
+    fn promise_last_nonce(&mut self, tx_id: &TxId, nonce: u64) -> bool {
+        let may_promise = self.locals.get(tx_id).is_some_and(|local| {
+            local.journal == Journal::Known
+                && local.last_nonce.is_none_or(|last| last == nonce)
+                && local
+                    .outcome
+                    .as_ref()
+                    .is_none_or(|(_, said)| self.is_of_this_log(tx_id, said))
+        });
+        if !may_promise || !self.is_held(tx_id, self.state.rules().threshold()) {
+            return false;
+        }
+        if self
+            .locals
+            .get_mut(tx_id)
+            .is_some_and(|it| it.last_nonce.replace(nonce).is_none())
+        {
+            let tx_id = tx_id.clone();
+            self.persist(Record::LastNonce { tx_id, nonce });
+        }
+        true
     }
 
     /// Looks at the chain for a reservation, through this node's own endpoint.
@@ -118,7 +183,7 @@ impl Engine {
         let ChainAnswer::Seen(seen) = answer else {
             return;
         };
-        let Some(ballot) = self.state.ballot(tx_id) else {
+        let Some(ballot) = self.state.observable(tx_id) else {
             return;
         };
         match seen {
@@ -130,6 +195,7 @@ impl Engine {
             self.reports.forget(tx_id);
             return;
         };
+        let is_last = ballot.has_last_nonce && body.outcome == ChainOutcome::NonceTaken;
         // Only a reorganisation changes what it is about to say.
         local.look_mono = local.look_mono.max(Some(now.mono_ms + LOOK_MS.1));
         if body.outcome == ChainOutcome::NonceTaken {
@@ -142,6 +208,9 @@ impl Engine {
                 let tx_id = tx_id.clone();
                 self.alert(Alert::NonceTaken { tx_id, nonce });
             }
+        }
+        if is_last && !self.promise_last_nonce(tx_id, body.nonce) {
+            return;
         }
         self.observe(now, tx_id, body);
     }
@@ -161,7 +230,7 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
         tx_hash: tx_hash.to_vec(),
         block_number,
         block_hash: block_hash.to_vec(),
-        round: ballot.round,
+        round: ballot.round_for(outcome),
     };
     match seen {
         Sighting::Included {

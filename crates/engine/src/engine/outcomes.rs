@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::ballot::{Ballot, abort_reason, is_aborted, is_final};
+use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
 use quorate_protocol::statement::{
     self, Abort, AbortBody, Body, Decision, DecisionBody, Observation, ObservationBody,
 };
@@ -88,7 +88,7 @@ impl Engine {
             return;
         }
         // In a fork of the log the next members may be deciding this transaction by now.
-        if is_aborted(ballot.state) && self.state.changing().is_some() {
+        if ballot.abort_reason().is_some() && self.state.changing().is_some() {
             return;
         }
         if !self.is_held(tx_id, self.state.rules().threshold()) {
@@ -104,10 +104,17 @@ impl Engine {
         if said.is_some_and(|(_, signed)| signed.statement == statement) {
             return;
         }
-        if let Some((kind, said)) = &local.outcome
-            && *said != statement
-            && !(*kind == domain && self.was_replaced(tx_id, said))
-        {
+        let nonce = ballot.reservation.as_ref().map(|it| it.nonce);
+        let breaks_promise = local
+            .last_nonce
+            .zip(nonce)
+            .is_some_and(|(last, new)| last != new);
+        // A superseded ballot's abort is signed again under each new document.
+        let may_replace = |said| ballot.closers.is_some() || self.is_of_this_log(tx_id, said);
+        let contradicts = local.outcome.as_ref().is_some_and(|(kind, said)| {
+            *said != statement && !(*kind == domain && may_replace(said))
+        });
+        if contradicts || breaks_promise {
             // The earlier outcome was right for the log that this node followed then. This log is a
             // fork, and a second outcome could lead to a second certificate.
             self.stop_for_rollback(format!(
@@ -144,10 +151,9 @@ impl Engine {
         );
     }
 
-    /// Whether this node's earlier decision was for a reservation that this log also had, and
-    /// replaced because an unexpected transaction took its nonce. Only then may the node sign a new
-    /// decision.
-    fn was_replaced(&self, tx_id: &TxId, decision: &[u8]) -> bool {
+    /// Whether this node's earlier decision was for a reservation that this log has, or had until
+    /// an unexpected transaction took its nonce. Only then may the node sign a new decision.
+    pub(super) fn is_of_this_log(&self, tx_id: &TxId, decision: &[u8]) -> bool {
         let Ok((_, body)) = statement::parse::<DecisionBody>(decision) else {
             return false;
         };
@@ -168,7 +174,7 @@ impl Engine {
                     && is_decision_for(ballot, &decision.body)
             }),
             Some((_, said)) => local.aborts.get(own).is_some_and(|abort| {
-                abort.signed == *said && Some(abort.body.reason) == abort_reason(ballot.state)
+                abort.signed == *said && Some(abort.body.reason) == ballot.abort_reason()
             }),
         }
     }
@@ -180,7 +186,11 @@ impl Engine {
         statement: Vec<u8>,
         result: Result<SignedStatement, String>,
     ) {
-        let rules = self.rules_of(tx_id);
+        let rules = self
+            .state
+            .ballot(tx_id)
+            .map_or(self.state.rules(), Ballot::signers)
+            .clone();
         let verifier = self.verifier.clone();
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
@@ -266,7 +276,7 @@ impl Engine {
         let reason = match self.state.ballot(&tx_id) {
             None => return self.worth_without_ballot(&tx_id),
             Some(ballot) if !ballot.aborts.is_empty() => return Worth::Spent,
-            Some(ballot) => abort_reason(ballot.state),
+            Some(ballot) => ballot.abort_reason(),
         };
         let local = self.local(now, &tx_id);
         let counts = Some(abort.body.reason) == reason;
@@ -282,7 +292,7 @@ impl Engine {
 
     pub(super) fn take_observation(&mut self, now: Now, observation: Observation) -> Worth {
         let tx_id = observation.body.tx_id.clone();
-        let Some(ballot) = self.state.ballot(&tx_id) else {
+        let Some(ballot) = self.state.observable(&tx_id) else {
             return self.worth_without_ballot(&tx_id);
         };
         if ballot.reservation.is_none() {
@@ -355,7 +365,7 @@ impl Engine {
         &'a self,
         ballot: &'a Ballot,
     ) -> impl Iterator<Item = &'a SignedStatement> {
-        let reason = abort_reason(ballot.state);
+        let reason = ballot.abort_reason();
         let local = self.locals.get(&ballot.tx_id);
         let aborts = local.into_iter().flat_map(|l| l.aborts.values());
         let agreeing = aborts.filter(move |abort| Some(abort.body.reason) == reason);
@@ -364,7 +374,7 @@ impl Engine {
 
     /// t abort statements for the ballot's end, if they are in hand.
     pub(super) fn abort_proof_in_hand(&self, ballot: &Ballot) -> Option<Vec<SignedStatement>> {
-        first_t(ballot.rules.threshold(), self.agreeing_aborts(ballot))
+        first_t(ballot.signers().threshold(), self.agreeing_aborts(ballot))
     }
 
     /// t equal observations of the reservation in force, if they are in hand.
@@ -520,9 +530,9 @@ impl Engine {
 /// The signed outcome that a ballot's state in the log justifies, and what is approved beside it.
 fn outcome_for(ballot: &Ballot, node_id: &NodeId) -> Option<(Domain, Vec<u8>, Option<Vec<u8>>)> {
     let tx_id = ballot.tx_id.clone();
-    if let Some(reason) = abort_reason(ballot.state) {
+    if let Some(reason) = ballot.abort_reason() {
         let body = AbortBody { tx_id, reason };
-        let bytes = statement::bytes_to_sign(&ballot.rules, node_id, &body);
+        let bytes = statement::bytes_to_sign(ballot.signers(), node_id, &body);
         return Some((Domain::Abort, bytes, None));
     }
     let body = DecisionBody {

@@ -91,7 +91,7 @@ impl Engine {
         let Phase::CatchingUp(head) = self.phase else {
             return;
         };
-        if self.position() < head || self.is_early() {
+        if self.position() < head || !self.check_handover_segment() || self.is_early() {
             return;
         }
         self.stop_if_removed();
@@ -139,10 +139,11 @@ impl Engine {
             self.local(now, &tx_id);
             self.touch(&tx_id);
             let ballot = self.state.ballot(&tx_id);
-            if ballot.is_some_and(|it| it.round > 0 && !is_final(it.state)) {
+            if ballot.is_some_and(|it| it.round > 1) {
                 self.watch_neighbours(now, &tx_id);
             }
         }
+        self.watch_collected(now);
     }
 
     fn put_boot(&mut self, now: Now) {
@@ -338,6 +339,7 @@ impl Engine {
         let guarded = entry.guard.is_some();
         local.guard = entry.guard;
         local.outcome = entry.outcome;
+        local.last_nonce = entry.last_nonce;
         local.end_persisted = entry.ended.is_some();
         let parked = std::mem::take(&mut local.parked);
         for request in parked.keys() {
@@ -346,11 +348,16 @@ impl Engine {
         if let Some(state) = entry.ended
             && self.state.ballot(&tx_id).is_none()
         {
+            let is_watched = self.last_collected.contains(&tx_id)
+                || parked.is_empty() && self.state.observable(&tx_id).is_some();
             // Finished and forgotten by the log: it never starts again.
             for (request, _) in parked {
                 self.reject_closed(request, &tx_id, state);
             }
-            self.drop_local(&tx_id);
+            match is_watched {
+                true => self.touch(&tx_id),
+                false => self.drop_local(&tx_id),
+            }
             return;
         }
         self.doubt_the_guard(now, &tx_id, guarded);

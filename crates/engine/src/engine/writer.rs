@@ -137,12 +137,14 @@ impl Writer {
         self.backlog.keep(0, |_| false);
     }
 
+    /// Whether a head names a recent segment of this node's log.
+    pub(super) fn has(&self, head: &SignedHead) -> bool {
+        self.digests.get(&head.body.number) == Some(&head.body.segment_digest)
+    }
+
     /// The members that hold this node's log, as far as they have said so, and up to where.
     fn holders(&self) -> impl Iterator<Item = u64> {
-        let holds = |head: &&SignedHead| {
-            self.digests.get(&head.body.number) == Some(&head.body.segment_digest)
-        };
-        let holders = self.heads.values().filter(holds);
+        let holders = self.heads.values().filter(|head| self.has(head));
         holders.map(|head| head.body.number)
     }
 
@@ -280,7 +282,7 @@ impl Engine {
 
     /// Reads the next segment.
     fn read_on(&mut self, now: Now, segment: &[u8]) -> Vec<BoardEntry> {
-        let protocol = self.state.protocol();
+        let (protocol, awaited_holders) = (self.state.protocol(), self.state.awaits_holders());
         let applied = self.state.apply_segment(segment, self.verifier.as_ref());
         let Head { number, digest } = self.state.head();
         // Stored segments were already reported when they were first read.
@@ -293,6 +295,7 @@ impl Engine {
             }
         }
         let writer = &mut self.writer;
+        writer.tells |= self.state.awaits_holders() && !awaited_holders;
         writer.reads_mono.rotate_right(1);
         writer.reads_mono[0] = now.mono_ms;
         writer.taker = applied.taker.or(writer.taker.take());
@@ -313,6 +316,10 @@ impl Engine {
             if self.is_live() {
                 self.follow_ballots(now);
             }
+        }
+        match self.is_live() {
+            true => self.watch_collected(now),
+            false => self.date_payments(now, &applied.messages),
         }
         self.stop_if_outdated();
         applied.entries

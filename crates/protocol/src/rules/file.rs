@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::Rules;
-use crate::segment::Head;
+use crate::ids::Head;
 use crate::wire::{HandoverSegment, RulesFile};
 
 impl Rules {

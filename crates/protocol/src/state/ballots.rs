@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use elsa::sync::FrozenBTreeMap;
 
+use super::collected::Remains;
 use super::stored::unseal;
 use crate::ballot::{Ballot, STATES, is_final};
 use crate::ids::TxId;
@@ -33,24 +34,15 @@ pub(super) fn rests(ballot: &Ballot) -> bool {
     is_final(ballot.state) && ballot.is_proven() && found.all(|it| it.misbehaviour.is_none())
 }
 
-/// A ballot that has left memory.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Archived {
-    /// A finished ballot that statements can still change.
-    Whole(Whole),
-    /// A collected ballot, of which only the view for clients remains.
-    Collected(Arc<wire::Ballot>),
-}
-
-/// See [`Archived`]. Times are milliseconds since the Unix epoch.
+/// A ballot that has left memory. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Whole {
+pub struct Archived {
     /// How it has ended.
     pub state: BallotState,
     /// When it opened.
     pub opened_ms: u64,
-    /// When it is to be looked at again.
-    pub alarm_ms: u64,
+    /// When it is to be looked at again. A collected ballot has no alarm.
+    pub alarm_ms: Option<u64>,
     /// The encoded ballot.
     pub bytes: Vec<u8>,
 }
@@ -132,7 +124,7 @@ impl Alarms {
 /// What the archive has of a transaction.
 enum Found {
     Nothing,
-    Collected(Arc<wire::Ballot>),
+    Collected(Arc<Remains>),
     Whole { ballot: Arc<Ballot>, alarm_ms: u64 },
 }
 
@@ -153,19 +145,22 @@ impl Reader {
         if let Some(found) = self.ballots.get(tx_id) {
             return found;
         }
-        let found = match self.archive.ballot(tx_id) {
-            None => Found::Nothing,
-            Some(Archived::Collected(view)) => Found::Collected(view),
-            Some(Archived::Whole(Whole {
-                alarm_ms, bytes, ..
-            })) => match unseal(&bytes, &self.rules) {
-                Some(ballot) => Found::Whole { ballot, alarm_ms },
-                None => {
-                    self.archive.is_damaged(tx_id);
-                    Found::Nothing
-                }
-            },
-        };
+        let found = self
+            .archive
+            .ballot(tx_id)
+            .map_or(Some(Found::Nothing), |it| {
+                Some(match it.alarm_ms {
+                    Some(alarm_ms) => Found::Whole {
+                        ballot: unseal(&it.bytes, &self.rules)?,
+                        alarm_ms,
+                    },
+                    None => Found::Collected(Arc::new(unseal(&it.bytes, &self.rules)?)),
+                })
+            });
+        let found = found.unwrap_or_else(|| {
+            self.archive.is_damaged(tx_id);
+            Found::Nothing
+        });
         self.ballots.insert(tx_id.clone(), Box::new(found))
     }
 }
@@ -205,7 +200,7 @@ pub(super) struct Ballots {
     /// The alarms of the resident ballots.
     pub(super) alarms: Alarms,
     /// The ballots that were collected since the last snapshot.
-    pub(super) collected: BTreeMap<TxId, Arc<wire::Ballot>>,
+    pub(super) collected: BTreeMap<TxId, Arc<Remains>>,
     /// Who got which nonce since the last snapshot. A nonce stays used when an unexpected
     /// transaction took it.
     pub(super) reserved: BTreeMap<u64, TxId>,
@@ -337,13 +332,25 @@ impl Ballots {
         self.last_view(tx_id).map(|view| view.state())
     }
 
-    /// What remains of a collected ballot.
-    pub(super) fn last_view(&self, tx_id: &TxId) -> Option<&Arc<wire::Ballot>> {
+    pub(super) fn last_view(&self, tx_id: &TxId) -> Option<&wire::Ballot> {
+        Some(&self.remains(tx_id)?.view)
+    }
+
+    /// Makes a collected ballot resident again, if it was kept.
+    pub(super) fn revive(&mut self, tx_id: &TxId) {
+        if let Some(ballot) = self.remains(tx_id).and_then(|it| it.ballot.clone()) {
+            self.collected.remove(tx_id);
+            self.recalled.insert(tx_id.clone());
+            self.resident.insert(tx_id.clone(), ballot);
+        }
+    }
+
+    pub(super) fn remains(&self, tx_id: &TxId) -> Option<&Arc<Remains>> {
         if self.reader.is_some()
             && !self.resident.contains_key(tx_id)
-            && let Found::Collected(view) = self.find(tx_id)
+            && let Found::Collected(remains) = self.find(tx_id)
         {
-            return Some(view);
+            return Some(remains);
         }
         self.collected.get(tx_id)
     }
@@ -371,7 +378,7 @@ impl Ballots {
             .values()
             .filter(|ballot| wanted(&ballot.state));
         let places = resident.map(|ballot| (Reverse(ballot.opened_ms), ballot.tx_id.clone()));
-        let collected = self.collected.iter();
+        let collected = self.collected.iter().map(|(id, it)| (id, &it.view));
         let collected = collected.filter(|(_, view)| wanted(&view.state()));
         let places =
             places.chain(collected.map(|(id, view)| (Reverse(view.opened_ms), id.clone())));

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use crate::Domain;
-use crate::ballot::{Ballot, is_final};
+use crate::ballot::Ballot;
 use crate::choice::Choice;
 use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
@@ -25,7 +25,7 @@ use crate::statement::{Body, Header, OperatorAct, open_field};
 use crate::wire::board_event::Event;
 use crate::wire::{
     BallotState, EnactOp, OperatorActKind, RulesChanged, RulesProposed, SignedProposal,
-    SignedStatement, SupersedeOp,
+    SignedStatement,
 };
 
 /// Rules that a member proposes for the next epoch.
@@ -66,6 +66,8 @@ impl LogState {
             .previous()
             .filter(|_| B::DOMAIN != Domain::Observation || self.protocol < WITH_CURRENT_OBSERVERS)
             .and_then(|_| self.ballot(&body.ballot()?));
+        // The current members sign the abort of a superseded ballot.
+        let ballot = ballot.filter(|it| B::DOMAIN != Domain::Abort || it.closers.is_none());
         if ballot.is_some_and(|ballot| self.has_left(ballot, &header.node_id)) {
             return None;
         }
@@ -267,15 +269,6 @@ impl LogState {
         }
     }
 
-    /// Whether a ballot gets the next nonce after an unexpected transaction took its own. It does
-    /// not after a handover, because its approvals would come from the old owners. Nor does it if
-    /// other members observe it, because only its own trustees could certify the new nonce.
-    pub fn may_reserve_anew(&self, ballot: &Ballot) -> bool {
-        let hands_over = self.changing.is_some() || ballot.rules != self.rules;
-        !(ballot.given_up || hands_over && ballot.rules.settlement().has_owners())
-            && *self.observers(ballot) == ballot.rules
-    }
-
     /// The change that comes into force now, and its ballot.
     pub(super) fn due_change(&self) -> Option<(&Proposal, &Ballot)> {
         let proposal = self.changing()?;
@@ -339,49 +332,8 @@ impl LogState {
         Ok(Effect::Changed)
     }
 
-    /// The reason why a ballot can no longer get a proof, if that is so. The text is stored in
-    /// events, so it must not change between versions.
-    pub(super) fn why_superseded(&self, ballot: &Ballot) -> Option<&'static str> {
-        if ballot.is_open() && ballot.tx_id.is_rules() && self.proposal(&ballot.tx_id).is_none() {
-            return Some("these rules are proposed no more");
-        }
-        if ballot.rules == self.rules || ballot.is_proven() {
-            return None;
-        }
-        if ballot.is_open() && ballot.rules.settlement().has_owners() {
-            return Some(
-                "the rules changed before it had a nonce, and nothing was paid: vote again, under a new tx_id",
-            );
-        }
-        let too_few = ballot.rules.members_not_in(&self.rules).count() >= ballot.rules.starters();
-        (too_few && (ballot.is_open() || is_final(ballot.state)))
-            .then_some("the rules changed, and fewer than t of its trustees are left; nothing was submitted: vote again, under a new tx_id")
-    }
-
-    /// Row 16.
-    pub(super) fn supersede(
-        &mut self,
-        op: &SupersedeOp,
-        step: &mut OpContext<'_>,
-    ) -> Result<Effect, Refusal> {
-        let tx_id = tx_id(&op.tx_id)?;
-        let ballot = self.known_ballot(&tx_id)?;
-        let Some(why) = self.why_superseded(ballot) else {
-            return unproven("this ballot can still be completed");
-        };
-        if ballot.is_open() {
-            self.enter(&tx_id, 16, BallotState::Failed, why, step);
-        }
-        if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
-            // Nobody is marked silent for a ballot that could not be decided.
-            (ballot.superseded, ballot.roll_called) = (true, true);
-            ballot.revision = step.revision;
-        }
-        Ok(Effect::Changed)
-    }
-
     /// Moves a ballot to a state that is not open.
-    fn enter(
+    pub(super) fn enter(
         &mut self,
         tx_id: &TxId,
         row: u8,

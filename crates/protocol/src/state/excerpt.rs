@@ -53,8 +53,8 @@ impl LogState {
         let mut ballots = Ballots::default();
         if let Some(ballot) = self.ballots.get(tx_id) {
             ballots.resident.insert(tx_id.clone(), ballot.clone());
-        } else if let Some(view) = self.ballots.last_view(tx_id) {
-            ballots.collected.insert(tx_id.clone(), view.clone());
+        } else if let Some(remains) = self.ballots.remains(tx_id) {
+            ballots.collected.insert(tx_id.clone(), remains.clone());
         }
         let (mut requests, user_id) = (Requests::default(), tx_id.user_id());
         if let Some(requested) = self.requested(&user_id) {
@@ -71,6 +71,7 @@ impl LogState {
             ahead: BTreeMap::new(),
             proposals: BTreeMap::new(),
             changing: None,
+            last_collected: BTreeMap::new(),
             holders: None,
             wishes: BTreeMap::new(),
             ..*self

@@ -4,10 +4,14 @@
 //! to another branch. With the new members, that branch could have a quorum that knows nothing of
 //! the outcomes that the old members have signed, and could pay a ballot that has an abort proof.
 //! An epoch therefore ends only after the log shows that t of its members hold the decided change.
+//!
+//! From protocol 9 on, their heads must also cover the handover's result, and nothing undoes that
+//! result before the epoch ends. Otherwise the handover could fail on another branch, and the old
+//! members could pay a ballot that the new members have aborted.
 
 use std::collections::BTreeSet;
 
-use super::{LogState, WITH_HELD_CHANGES};
+use super::{LogState, WITH_HELD_CHANGES, WITH_TRUE_RESULTS};
 use crate::ids::{NodeId, TxId};
 use crate::segment::Head;
 use crate::statement::SignedHead;
@@ -51,6 +55,7 @@ impl LogState {
         let change = self.changing.clone();
         let subject = change
             .filter(|_| self.protocol >= WITH_HELD_CHANGES)
+            .filter(|_| self.protocol < WITH_TRUE_RESULTS || self.is_enacting())
             .map(|tx_id| (tx_id, self.reservations));
         match &mut self.holders {
             Some(it) if Some(&it.subject) == subject.as_ref() => it.members = it.with(heads),
@@ -62,6 +67,11 @@ impl LogState {
                 });
             }
         }
+    }
+
+    /// Whether the epoch ends on every branch that continues this log.
+    pub(super) fn is_enacting(&self) -> bool {
+        self.protocol >= WITH_TRUE_RESULTS && self.due_change().is_some()
     }
 
     /// Whether the log still needs heads for a decided change.

@@ -11,14 +11,16 @@
 //! The handlers are in these modules:
 //!
 //! - `votes`: rows 1, 9 and 14.
-//! - `moves`: rows 2 to 8 and 15, and the collection of old ballots.
+//! - `moves`: rows 2 to 8 and 15.
+//! - `collected`: the collection of old ballots.
 //! - `submission`: rows 10 to 13 and 18, certificates and leases.
 //! - `reports`: observations that are signed together.
 //! - `requests` and `tries`: approvals, the release of a request, and row 19.
 //! - `overdue`: which of the ballots whose time is up a batch processes.
 //! - `upgrade`: the protocol version in force.
 //! - `members`: bans, accusations and boots.
-//! - `epochs`: rows 16 and 17.
+//! - `epochs`: row 17.
+//! - `failures`: row 16, and the ballots that get no other nonce.
 //!
 //! `follow` finds the operations that are due, `view` describes a ballot for clients, and `excerpt`
 //! copies the part of the state that a vote needs. `ballots`, `snapshot` and `stored` move finished
@@ -26,9 +28,11 @@
 
 mod ballots;
 mod clocks;
+mod collected;
 mod custody;
 mod epochs;
 mod excerpt;
+mod failures;
 mod follow;
 mod holders;
 mod members;
@@ -66,7 +70,8 @@ use crate::wire::{
 
 pub use crate::rules::FIRST_PROTOCOL;
 use ballots::Ballots;
-pub use ballots::{Alarm, Archive, Archived, ListCursor, Whole};
+pub use ballots::{Alarm, Archive, Archived, ListCursor};
+
 pub use custody::{Custody, StoreKind};
 pub use epochs::Proposal;
 pub use excerpt::subject;
@@ -78,7 +83,7 @@ pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
 pub use upgrade::{
     WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS,
-    WITH_SHOWN_IDS, WITH_STEPS,
+    WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
 };
 
 /// The most unstarted ballots that a trustee may have open.
@@ -210,6 +215,8 @@ pub struct LogState {
     members: BTreeMap<NodeId, MemberState>,
     /// How many nonces were given away.
     reservations: u64,
+    /// The highest nonce of a collected ballot, for each final state.
+    last_collected: BTreeMap<BallotState, u64>,
     /// Digests of pardoned ban proofs and of pardoned accusations.
     pardoned: BTreeSet<[u8; 32]>,
     /// The pardoned lies. Evidence for one lie can be assembled in several ways, so a digest alone
@@ -261,6 +268,7 @@ impl LogState {
             requests: requests::Requests::default(),
             members,
             reservations: 0,
+            last_collected: BTreeMap::new(),
             pardoned: BTreeSet::new(),
             pardoned_lies: BTreeSet::new(),
         }
@@ -329,6 +337,9 @@ impl LogState {
         }?;
         if effect == Effect::None {
             return Ok(None);
+        }
+        if step.events.iter().any(|it| self.can_end_renewals(it)) {
+            self.mark_last_nonces();
         }
         self.revision = step.revision;
         self.time_ms = step.now_ms;
@@ -444,7 +455,7 @@ impl LogState {
 
     /// The view of a ballot of any age. A collected ballot is shown as it was last.
     pub fn view_of_any_age(&self, tx_id: &TxId) -> Option<crate::wire::Ballot> {
-        let last = || self.ballots.last_view(tx_id).map(|view| (**view).clone());
+        let last = || self.ballots.last_view(tx_id).cloned();
         let mut view = self.view(tx_id).or_else(last)?;
         // The mark of `view_to_keep` is not for clients.
         view.continued_as.clear();

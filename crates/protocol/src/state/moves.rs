@@ -1,18 +1,16 @@
 //! Applies the moves that need no proof. They follow from a ballot's votes (rows 2 to 6 and 8) or
-//! from the time (rows 7 and 15, and the collection of old ballots).
+//! from the time (rows 7 and 15).
 
 use std::sync::Arc;
 
-use crate::ballot::{Ballot, is_final};
+use crate::ballot::Ballot;
 use crate::fsm::{self, Move};
 use crate::ids::{NodeId, TxId};
 use crate::state::step::{Effect, OpContext, malformed, tx_id, unproven};
 use crate::state::votes::{release_unstarted, state_of};
-use crate::state::{LogState, RETENTION_MS, Refusal};
+use crate::state::{LogState, Refusal};
 use crate::wire::board_event::Event;
-use crate::wire::{
-    AdvanceOp, BallotState, CollectOp, Collected, ExpireOp, Expired, MarkSilentOp, ViolationType,
-};
+use crate::wire::{AdvanceOp, BallotState, ExpireOp, Expired, MarkSilentOp, ViolationType};
 
 /// The reputation, in thousandths, that SILENT_FAILURE and NON_PARTICIPATION each cost.
 const SILENCE_COST: u32 = 100;
@@ -143,31 +141,6 @@ impl LogState {
             }
             ballot.silent.insert(node_id);
         }
-        Ok(Effect::Changed)
-    }
-
-    pub(super) fn collect(
-        &mut self,
-        op: &CollectOp,
-        step: &mut OpContext<'_>,
-    ) -> Result<Effect, Refusal> {
-        let tx_id = tx_id(&op.tx_id)?;
-        if self.collected(&tx_id).is_some() {
-            return Ok(Effect::None);
-        }
-        let ballot = self.known_ballot(&tx_id)?;
-        let state = ballot.state;
-        if !is_final(state) {
-            return unproven("only a ballot that has ended can be collected");
-        }
-        not_before(ballot.since_ms.saturating_add(RETENTION_MS), step)?;
-        let view = self.view_to_keep(&tx_id);
-        self.ballots.remove(&tx_id);
-        self.ballots.collected.insert(tx_id.clone(), Arc::new(view));
-        let collected = Collected {
-            state: state.into(),
-        };
-        step.event(Some(&tx_id), Event::Collected(collected));
         Ok(Effect::Changed)
     }
 }

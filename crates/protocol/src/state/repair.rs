@@ -20,7 +20,7 @@ impl LogState {
     /// The ballot that nodes send when they find this nonce unused. If there is none, the nonce
     /// blocks all later ones.
     pub fn sent_with(&self, nonce: u64) -> Option<&Ballot> {
-        let ballot = self.ballot(self.reserved_for(nonce)?)?;
+        let ballot = self.observable(self.reserved_for(nonce)?)?;
         let observers = self.observers(ballot);
         // A failure that names no transaction cannot be observed as undone.
         let reopens = || {
@@ -40,8 +40,7 @@ impl LogState {
         let tx_id = self
             .reserved_for(nonce)
             .filter(|_| self.sent_with(nonce).is_none())?;
-        let collected = || self.ballots.last_view(tx_id).map(|it| (**it).clone());
-        let view = self.view(tx_id).or_else(collected);
+        let view = self.view_of_any_age(tx_id);
         let paid = view.filter(|it| it.state() == BallotState::Confirmed);
         let paid = paid
             .and_then(|it| it.submission?.reservation)

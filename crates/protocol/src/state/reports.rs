@@ -14,9 +14,12 @@ use crate::wire::{ChainOutcome, ConcludeOp, ReserveOp, SignedStatement};
 impl LogState {
     /// Whether reports conclude this ballot. Otherwise t single observations in one batch do. The
     /// proof of a change of rules contains single observations, and a report cannot speak for the
-    /// members of an earlier epoch.
+    /// members of an earlier epoch. A collected ballot keeps no reports.
     pub fn takes_reports(&self, ballot: &Ballot) -> bool {
-        self.protocol >= WITH_REPORTS && ballot.rules == self.rules && !ballot.tx_id.is_rules()
+        self.protocol >= WITH_REPORTS
+            && ballot.rules == self.rules
+            && !ballot.tx_id.is_rules()
+            && self.ballot(&ballot.tx_id).is_some()
     }
 
     /// Whether an observation in a member's report would be recorded. An older report cannot

@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::ballot::{Ballot, abort_reason, is_final};
+use crate::Domain;
+use crate::ballot::{Ballot, is_final};
 use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Void, read, unpack};
 use crate::state::clocks::Clocks;
@@ -306,8 +307,8 @@ impl LogState {
         let Some((ballot, said)) = self.about::<AbortBody>(signed, step, |body| &body.tx_id) else {
             return;
         };
-        let threshold = ballot.rules.threshold();
-        if abort_reason(ballot.state) != Some(said.body.reason) || !ballot.aborts.is_empty() {
+        let threshold = ballot.signers().threshold();
+        if !ballot.awaits_abort(&said.body) {
             return;
         }
         let tx_id = said.body.tx_id.clone();
@@ -366,7 +367,10 @@ impl LogState {
         tx_id: impl Fn(&B) -> &TxId,
     ) -> Option<(&Ballot, Signed<B>)> {
         let (header, body) = parse::<B>(&signed.statement).ok()?;
-        let ballot = self.ballot(tx_id(&body))?;
+        let ballot = match B::DOMAIN {
+            Domain::Observation => self.observable(tx_id(&body))?,
+            _ => self.ballot(tx_id(&body))?,
+        };
         let rules = self.rules_for(&header, &body)?;
         let opened = open_parsed(signed, header, body, rules, step.verifier);
         Some((ballot, opened.ok()?))

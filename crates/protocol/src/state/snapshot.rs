@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::LogState;
-use super::ballots::{Archive, Archived, Ballots, Whole};
+use super::ballots::{Archive, Archived, Ballots};
 use super::stored::{WithRules, seal, unseal};
 use crate::ballot::Ballot;
 use crate::ids::TxId;
@@ -52,21 +52,27 @@ impl LogState {
         } = &mut rest.ballots;
         let recalled: BTreeSet<_> = std::mem::take(recalled);
         let mut ballots: BTreeMap<_, _> = recalled.into_iter().map(|id| (id, None)).collect();
-        for (tx_id, view) in std::mem::take(collected) {
-            ballots.insert(tx_id, Some(Archived::Collected(view)));
+        for (tx_id, remains) in std::mem::take(collected) {
+            let row = Archived {
+                state: remains.view.state(),
+                opened_ms: remains.view.opened_ms,
+                alarm_ms: None,
+                bytes: seal(&*remains),
+            };
+            ballots.insert(tx_id, Some(row));
         }
         for (ballot, alarm_ms) in over.into_iter().skip(keep) {
             let (tx_id, state) = (ballot.tx_id.clone(), ballot.state);
             resident.remove(&tx_id);
             alarms.set(&tx_id, None);
             *archived.entry(state).or_default() += 1;
-            let whole = Whole {
+            let row = Archived {
                 state,
                 opened_ms: ballot.opened_ms,
-                alarm_ms,
+                alarm_ms: Some(alarm_ms),
                 bytes: seal(ballot),
             };
-            ballots.insert(tx_id, Some(Archived::Whole(whole)));
+            ballots.insert(tx_id, Some(row));
         }
         let nonces = std::mem::take(reserved);
         let rest = WithRules(rest);

@@ -10,6 +10,7 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::ballots::{Alarms, Ballots};
 use super::clocks::Clocks;
+use super::collected::Remains;
 use super::custody::{Custody, StoreKind};
 use super::holders::Holders;
 use super::requests::Requests;
@@ -284,8 +285,8 @@ fn put_text(text: &str, out: &mut Vec<u8>) {
 delimited! {
     String: |it, out| put_text(it, out), Self::from_utf8(it).ok();
     NodeId, TxId: |it, out| put_text(it.as_str(), out), Self::new(str::from_utf8(&it).ok()?).ok();
-    wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour, wire::Reservation,
-    wire::RulesFile, wire::SignedStatement, wire::StatePassed:
+    wire::Ballot, wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour,
+    wire::Reservation, wire::RulesFile, wire::SignedStatement, wire::StatePassed:
         |it, out| { it.encoded_len().put(out); it.encode_raw(out) }, Self::decode(&*it).ok();
 }
 
@@ -329,7 +330,8 @@ macro_rules! structures {
 
 structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
-        head, clocks, ahead, proposals, changing, holders, custody, wishes, protocol, requests;
+        head, clocks, ahead, proposals, changing, holders, custody, wishes, protocol, requests,
+        last_collected;
     Requests: by_id, alarms, counts;
     Requested: all, counters, release;
     Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,
@@ -337,6 +339,7 @@ structures! {
     Answer: act, reason, has_approved;
     Release: digest, ballot, value, segment;
     Custody: store, base;
+    Remains: view, ballot;
     Head: number, digest;
     Holders: subject, recent, members;
     Clocks: heads, moved;
@@ -345,7 +348,8 @@ structures! {
     Ban: kind, since_ms, proof;
     Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
         struck, value, reservation, certificate, aborts, observed, round, reports, given_up,
-        cancellation, superseded, lease, roll_called, silent, violations, requested;
+        cancellation, superseded, lease, roll_called, silent, violations, requested, closers,
+        has_last_nonce;
     RecordedVote: vote, time_ms, late;
     Violation: node_id, kind, detected_ms, misbehaviour;
     Lease: holder, until_ms;

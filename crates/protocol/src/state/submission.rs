@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::ballot::{Ballot, Lease, abort_reason};
+use crate::ballot::{Ballot, Lease};
 use crate::fsm::Move;
 use crate::ids::NodeId;
 use crate::rules::Rules;
@@ -229,7 +229,7 @@ impl LogState {
     ) -> Result<Effect, Refusal> {
         use BallotState::{Confirmed, Failed, Submitted};
         let tx_id = tx_id(&op.tx_id)?;
-        let ballot = self.known_ballot(&tx_id)?;
+        let ballot = self.observable(&tx_id).ok_or_else(|| self.absent(&tx_id))?;
         let seen = agreed_observation(ballot, self.observers(ballot), &op.observations, step)?;
         let (row, to, what) = match seen.outcome {
             ChainOutcome::Confirmed => (11, Confirmed, "saw it on the chain"),
@@ -262,6 +262,9 @@ impl LogState {
         }
         check_round(ballot, &seen)?;
         match seen.outcome {
+            ChainOutcome::Undone if self.is_enacting() => {
+                return unproven("the next epoch begins first");
+            }
             ChainOutcome::Confirmed if ballot.certificate.is_none() => {
                 return unproven("there is no certificate in the log yet");
             }
@@ -286,6 +289,7 @@ impl LogState {
             seen.block_number
         );
         step.event(Some(&tx_id), Event::Concluded(concluded));
+        self.ballots.revive(&tx_id);
         self.conclude_change(&tx_id, to, &op.observations);
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
             ballot.observed = Some(seen);
@@ -310,13 +314,13 @@ impl LogState {
     ) -> Result<Effect, Refusal> {
         let tx_id = tx_id(&op.tx_id)?;
         let ballot = self.known_ballot(&tx_id)?;
-        let Some(reason) = abort_reason(ballot.state) else {
+        let Some(reason) = ballot.abort_reason() else {
             return unproven("the ballot is not aborted");
         };
         if !ballot.aborts.is_empty() {
             return Ok(Effect::None);
         }
-        let aborts = step.open_threshold::<AbortBody>(&op.aborts, &ballot.rules)?;
+        let aborts = step.open_threshold::<AbortBody>(&op.aborts, ballot.signers())?;
         for abort in &aborts {
             if abort.body.tx_id != tx_id || abort.body.reason != reason {
                 return unproven(format!(
@@ -447,7 +451,7 @@ impl LogState {
 /// Rejects observations from an earlier round, because they say nothing about the chain since the
 /// last conclusion.
 fn check_round(ballot: &Ballot, seen: &ObservationBody) -> Result<(), Refusal> {
-    match seen.round == ballot.round {
+    match seen.round == ballot.round_for(seen.outcome) {
         true => Ok(()),
         false => unproven(format!(
             "the observations are of round {}, and the ballot is in round {}",

@@ -10,7 +10,7 @@ use super::step::{Effect, OpContext, malformed, tx_id};
 use super::upgrade::WITH_REQUESTS;
 use super::votes::release_unstarted;
 use super::{LogState, Refusal};
-use crate::ballot::{Ballot, is_aborted};
+use crate::ballot::Ballot;
 use crate::choice::{Choice, Value};
 use crate::fsm::Move;
 use crate::ids::TxId;
@@ -30,7 +30,7 @@ enum Fate {
     Unused,
     /// Votes can still change it.
     Open,
-    /// It is aborted, but its abort proof is not in the log yet.
+    /// It has ended without a nonce, but its abort proof is not in the log yet.
     Aborting,
     /// It has ended, and the next ballot may take its place.
     Void,
@@ -68,7 +68,7 @@ impl LogState {
             _ if !ballot.aborts.is_empty() => Fate::Void,
             // A change of rules has ended it, and there is no proof that it cannot be paid.
             _ if shares_marker && (ballot.superseded || lost_its_nonce) => Fate::Void,
-            state if is_aborted(state) && !ballot.superseded => Fate::Aborting,
+            _ if ballot.abort_reason().is_some() && !ballot.is_proven() => Fate::Aborting,
             _ => Fate::Failed,
         }
     }

@@ -29,6 +29,8 @@ pub const WITH_HELD_CHANGES: u32 = 8;
 
 /// The version from which clients request a workbook's rows under the ids that its cells show.
 pub const WITH_SHOWN_IDS: u32 = 9;
+/// The version from which t members sign every failure, and a result of any age can be undone.
+pub const WITH_TRUE_RESULTS: u32 = 9;
 
 impl LogState {
     /// The protocol version in force.
@@ -70,6 +72,7 @@ impl LogState {
             && self.holding_back(common).next().is_none()
         {
             self.protocol = common;
+            self.mark_last_nonces();
         }
     }
 }

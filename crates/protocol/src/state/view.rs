@@ -113,7 +113,10 @@ impl LogState {
         let proof = match (&ballot.certificate, &ballot.aborts[..]) {
             (Some(decided), _) => Some(crate::proof::certificate(rules(), decided.clone())),
             (None, []) => None,
-            (None, aborts) => Some(crate::proof::abort_proof(rules(), aborts.to_vec())),
+            (None, aborts) => Some(crate::proof::abort_proof(
+                ballot.signers().proof(),
+                aborts.to_vec(),
+            )),
         };
         let proven = ballot
             .violations

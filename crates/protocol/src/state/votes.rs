@@ -234,6 +234,8 @@ fn opened(tx_id: &TxId, rules: Arc<Rules>, now_ms: u64) -> Ballot {
         given_up: false,
         cancellation: Vec::new(),
         superseded: false,
+        closers: None,
+        has_last_nonce: false,
         lease: None,
         roll_called: false,
         silent: BTreeSet::new(),

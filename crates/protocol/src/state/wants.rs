@@ -1,7 +1,6 @@
 //! Decides whether a message would still change the state, so that the writer can leave useless
 //! messages out of the log.
 
-use crate::ballot::abort_reason;
 use crate::detector::contradict;
 use crate::ids::{NodeId, TxId};
 use crate::state::LogState;
@@ -28,15 +27,14 @@ impl LogState {
             Some(Said::Abort(signed)) => {
                 let said = self.counting::<AbortBody>(signed);
                 said.is_some_and(|(_, body)| {
-                    self.ballot(&body.tx_id).is_some_and(|ballot| {
-                        ballot.aborts.is_empty() && abort_reason(ballot.state) == Some(body.reason)
-                    })
+                    self.ballot(&body.tx_id)
+                        .is_some_and(|ballot| ballot.awaits_abort(&body))
                 })
             }
             Some(Said::Observation(signed)) => {
                 let said = self.counting::<ObservationBody>(signed);
                 said.is_some_and(|(_, body)| {
-                    let ballot = self.ballot(&body.tx_id);
+                    let ballot = self.observable(&body.tx_id);
                     ballot.is_some_and(|ballot| ballot.awaits_observation(&body))
                 })
             }

@@ -3,6 +3,7 @@
 
 mod custody;
 mod epochs;
+mod failures;
 mod holders;
 mod overdue;
 mod reports;

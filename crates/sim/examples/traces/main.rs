@@ -50,7 +50,12 @@ impl Invariant for Tap {
 fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
     let mut plans = Vec::new();
     for script in golden::scripts() {
-        plans.push((format!("--scenario {}", script.name), script.plan()?));
+        // The specification describes the latest protocol only.
+        let plan = Plan {
+            is_latest: true,
+            ..script.plan()?
+        };
+        plans.push((format!("--scenario {}", script.name), plan));
     }
     // The specification does not model how the log is ordered.
     let families = Family::ALL.iter().filter(|it| **it != Family::Pbft);
@@ -59,7 +64,11 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             // The length of a trace grows with the square of the number of nodes.
             let fits =
                 |seed: &u64| draw::chain(*seed) == chain && (3..=5).contains(&draw::nodes(*seed));
-            for seed in (first..).filter(fits).take(count) {
+            for seed in (first..)
+                .filter(fits)
+                .filter(|it| draw::of_family(*it, *family).is_latest)
+                .take(count)
+            {
                 let name = format!("--scenario {} --seed {seed}", family.name());
                 plans.push((name, draw::of_family(seed, *family)));
             }

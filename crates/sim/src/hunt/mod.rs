@@ -7,6 +7,7 @@ mod tally;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_engine::PROTOCOL_VERSION;
 use quorate_protocol::rules::RulesError;
 use quorate_protocol::wire::{self, ChainTarget, PayloadEncoding};
 use quorate_testkit::{Cluster, Options};
@@ -53,7 +54,7 @@ impl Runner {
     /// What is wrong with them.
     pub fn check(plan: &Plan) -> Result<(), RulesError> {
         let shape = &plan.shape;
-        let options = options(shape, plan.chain);
+        let options = options(plan);
         Cluster::try_with(shape.nodes, shape.threshold, options).map(|_| ())
     }
 
@@ -74,34 +75,35 @@ impl Runner {
     }
 
     fn world(&mut self, plan: &Arc<Plan>, story: Option<Story>) -> World {
-        let cluster = self.cluster(&plan.shape, plan.chain);
+        let cluster = self.cluster(plan);
         let invariants = (self.invariants)();
         World::new(plan.clone(), cluster, invariants, story)
     }
 
-    fn cluster(&mut self, shape: &Shape, chain: ChainKind) -> Arc<Cluster> {
+    fn cluster(&mut self, plan: &Plan) -> Arc<Cluster> {
+        let shape = &plan.shape;
         if self.clusters.len() >= KEPT {
             self.clusters.clear();
         }
         // The submitters are not part of the rules, and a Safe does not use confirmations.
         let ruled = Shape {
             submitters: 0,
-            confirmations: match chain {
+            confirmations: match plan.chain {
                 ChainKind::Ledger => shape.confirmations,
                 ChainKind::Safe => 0,
             },
             ..shape.clone()
         };
-        let key = format!("{ruled:?}");
-        let options = || options(shape, chain);
-        let make = || Arc::new(Cluster::with(shape.nodes, shape.threshold, options()));
+        let key = format!("{ruled:?} {}", plan.is_latest);
+        let make = || Arc::new(Cluster::with(shape.nodes, shape.threshold, options(plan)));
         self.clusters.entry(key).or_insert_with(make).clone()
     }
 }
 
-fn options(shape: &Shape, chain: ChainKind) -> Options {
+fn options(plan: &Plan) -> Options {
+    let shape = &plan.shape;
     let options = Options {
-        first_protocol: 0,
+        first_protocol: if plan.is_latest { PROTOCOL_VERSION } else { 0 },
         name: "sim".into(),
         dissent: shape.dissent,
         silence: shape.silence,
@@ -119,7 +121,7 @@ fn options(shape: &Shape, chain: ChainKind) -> Options {
             ..ChainTarget::default()
         },
     };
-    match chain {
+    match plan.chain {
         ChainKind::Ledger => options,
         ChainKind::Safe => options.ethereum(),
     }

@@ -1,5 +1,7 @@
 //! An acknowledged vote is never lost. Once a client is told that its vote is recorded, the vote
 //! stays in the replicated log's state until its ballot expires (row 7) or is collected.
+//!
+//! This is checked under the assumption `store`.
 
 use std::collections::BTreeSet;
 

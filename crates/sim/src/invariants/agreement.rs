@@ -3,10 +3,7 @@
 //! signs both a decision and an abort for one transaction.
 //!
 //! The check covers every proof that a third party *could* assemble from all decisions and aborts
-//! that anyone ever signed. It applies while the store is honest and fewer than t members lie, or
-//! while the store lies and fewer than 2t − N members do. Beyond those bounds the guarantee is
-//! impossible. With a lying store, a trustee that lost its disk counts as a liar, because nothing
-//! remembers what it signed.
+//! that anyone ever signed. It needs the assumptions `trustees` and `upgraded`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +12,7 @@ use quorate_protocol::statement::{AbortBody, DecisionBody, Header, StatementErro
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{BoardEntry, SignedStatement, frame};
-use quorate_protocol::{Domain, NodeId, TxId};
+use quorate_protocol::{Domain, NodeId, RulesDigest, TxId};
 
 use super::parsed::parse;
 use super::{honest_store, is_binding, verified};
@@ -23,11 +20,33 @@ use crate::liars::Lie;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
+/// Who has signed one statement, under each rules document.
+#[derive(Debug, Default)]
+struct Signers(BTreeMap<RulesDigest, BTreeSet<NodeId>>);
+
+impl Signers {
+    fn add(&mut self, header: Header) -> bool {
+        self.0
+            .entry(header.rules_digest)
+            .or_default()
+            .insert(header.node_id)
+    }
+
+    fn are_enough(&self, world: &World) -> bool {
+        let mut epochs = world.cluster().rules().history();
+        epochs.any(|it| {
+            self.0
+                .get(&it.digest())
+                .is_some_and(|by| by.len() >= it.threshold())
+        })
+    }
+}
+
 /// No two proofs that contradict each other.
 #[derive(Default)]
 pub(super) struct Agreement {
-    decided: BTreeMap<TxId, Vec<(DecisionBody, BTreeSet<NodeId>)>>,
-    dead: BTreeMap<TxId, BTreeSet<NodeId>>,
+    decided: BTreeMap<TxId, Vec<(DecisionBody, Signers)>>,
+    dead: BTreeMap<TxId, Signers>,
     /// Reserved once more because an unexpected transaction took the nonce.
     anew: BTreeSet<TxId>,
 }
@@ -118,15 +137,17 @@ impl Agreement {
         let (header, body) = parsed.map_err(|error| format!("a decision: {error}"))?;
         let tx_id = body.tx_id.clone();
         let decided = self.decided.entry(tx_id.clone()).or_default();
-        match decided.iter_mut().find(|(known, _)| *known == body) {
-            Some((_, by)) => {
-                if !by.insert(header.node_id) {
-                    return Ok(());
-                }
-            }
-            None => decided.push((body, BTreeSet::from([header.node_id]))),
+        let at = decided
+            .iter()
+            .position(|(known, _)| *known == body)
+            .unwrap_or_else(|| {
+                decided.push((body, Signers::default()));
+                decided.len() - 1
+            });
+        match decided[at].1.add(header) {
+            true => self.judge(world, &tx_id),
+            false => Ok(()),
         }
-        self.judge(world, &tx_id)
     }
 
     fn abort(
@@ -136,28 +157,27 @@ impl Agreement {
     ) -> Result<(), String> {
         let (header, body) = parsed.map_err(|error| format!("an abort: {error}"))?;
         let by = self.dead.entry(body.tx_id.clone()).or_default();
-        match by.insert(header.node_id) {
+        match by.add(header) {
             true => self.judge(world, &body.tx_id),
             false => Ok(()),
         }
     }
 
     fn judge(&self, world: &World, tx_id: &TxId) -> Result<(), String> {
-        let t = world.rules_of(tx_id.as_str()).threshold();
         if !is_binding(world) {
             return Ok(());
         }
         let enough = self.decided.get(tx_id).into_iter().flatten();
-        let mut enough = enough.filter(|(_, by)| by.len() >= t);
+        let mut enough = enough.filter(|(_, by)| by.are_enough(world));
         let Some((first, by)) = enough.next() else {
             return Ok(());
         };
-        if let Some(dead) = self.dead.get(tx_id).filter(|dead| dead.len() >= t) {
+        if let Some(dead) = self.dead.get(tx_id).filter(|dead| dead.are_enough(world)) {
             return Err(format!(
                 "{tx_id} is both decided (signed by {by:?}) and aborted (signed by {dead:?})"
             ));
         }
-        let contradicts = |(other, _): &&(DecisionBody, BTreeSet<NodeId>)| {
+        let contradicts = |(other, _): &&(DecisionBody, Signers)| {
             other.value != first.value || !self.anew.contains(tx_id)
         };
         match enough.find(contradicts) {

@@ -3,6 +3,8 @@
 //! replicated log remembers the withdrawal, so it counts only if it has reached an honest store.
 //!
 //! The log, too, counts an approval only if it is the member's latest signed answer.
+//!
+//! The limits on withdrawals and on replayed answers are the assumptions `store` and `clocks`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::{Effect, Event, StreamId};
+use quorate_protocol::state::LogState;
 use quorate_protocol::wire::frame;
 
 use super::honest_store;
@@ -87,7 +88,7 @@ fn at_rest(world: &World, place: usize) -> Result<(), String> {
         return Ok(());
     }
     let load = engine.load();
-    let most = engine.state().ballots().count() + world.cluster().n();
+    let most = followed(engine.state()) + world.cluster().n();
     match load.own_votes + load.held_votes > 0 || load.questions > most {
         true => Err(format!(
             "{} is idle but still holds {load:?}",
@@ -97,16 +98,25 @@ fn at_rest(world: &World, place: usize) -> Result<(), String> {
     }
 }
 
+/// The ballots in memory, and the collected ones that a node may watch for a reorganisation.
+fn followed(state: &LogState) -> usize {
+    let reserved = state
+        .reserved_nonces()
+        .filter_map(|it| state.reserved_for(it));
+    let collected = reserved.filter(|it| state.collected(it).is_some());
+    state.ballots().count() + collected.count()
+}
+
 fn judge(world: &World, place: usize) -> Result<(), String> {
     let Some(engine) = world.places()[place].engine() else {
         return Ok(());
     };
-    // With a lying store, an engine may stop permanently and keep everything it holds.
+    // Assumption `store`: otherwise an engine may stop permanently and keep everything it holds.
     if !honest_store(world) {
         return Ok(());
     }
     let load = engine.load();
-    let open = engine.state().ballots().count();
+    let open = followed(engine.state());
     // A transaction is known because the log has it, a vote for it is on its
     // way there, or a client or the journal is being asked about it.
     let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;

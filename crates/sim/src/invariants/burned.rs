@@ -3,6 +3,8 @@
 //!
 //! There is one intended exception. Under `dissent = abort`, each liar can abort the ballots that
 //! it has voted in, once, before it is banned. Clusters that prefer liveness use `outvote`.
+//!
+//! This needs the assumptions `store` and `progress`.
 
 use std::collections::BTreeSet;
 

@@ -6,6 +6,8 @@
 //! log and an honest engine received the other choice and survived to the end. The engine must have
 //! received it in time, or have known the first choice already. Second, dissent in the log is
 //! detected. Third, a convicted member is banned.
+//!
+//! The tally behind this check needs the assumptions `store` and `clocks`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

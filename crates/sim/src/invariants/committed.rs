@@ -1,5 +1,7 @@
 //! An honest node signs a decision or an abort only when t members have the segment that caused it
 //! on their disks. If the store loses segments, a node that has them restores them.
+//!
+//! The restoring is checked under the assumption `store`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,6 +48,7 @@ impl Invariant for Committed {
                         }
                         Some(Event::StateChanged(change))
                             if is_aborted(change.to())
+                                || change.row == 16
                                 || change.row == 10 && event.tx_id.starts_with("rules:") =>
                         {
                             None

@@ -12,12 +12,18 @@ use quorate_protocol::wire::{BallotState, BoardEvent, SignedStatement};
 use quorate_testkit::CHAINS;
 use quorate_testkit::FakeVerifier;
 
-use super::{observers, verified};
+use super::{aborters, observers, verified};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
 #[derive(Default)]
 pub(super) struct Epochs {
+    branches: [Branch; 2],
+}
+
+#[derive(Default)]
+struct Branch {
+    revision: u64,
     submitted: BTreeSet<String>,
     changing: Option<String>,
 }
@@ -32,18 +38,30 @@ impl Invariant for Epochs {
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
-        let Happening::Entry { entry, .. } = what else {
+        let Happening::Entry { view, entry } = what else {
             return Ok(());
         };
+        let branch = &mut self.branches[*view];
+        if branch.revision + 1 != entry.revision {
+            // The log has forked here. Its earlier entries are judged already.
+            *branch = Branch::default();
+            let before = &world.store().views()[*view].log()[..entry.revision as usize - 1];
+            for event in before.iter().flat_map(|it| &it.events) {
+                let _ = branch.take(world, event);
+            }
+        }
+        branch.revision = entry.revision;
         entry
             .events
             .iter()
-            .try_for_each(|event| self.take(world, event))?;
+            .try_for_each(|event| branch.take(world, event))?;
         match entry.op.as_ref().and_then(|op| op.op.as_ref()) {
             _ if world.rules().epoch() == 1 => Ok(()),
             Some(Op::RecordVote(op)) => by_members::<VoteBody>(world, op.vote.as_slice()),
             Some(Op::Certify(op)) => by_members::<DecisionBody>(world, &op.decisions),
-            Some(Op::ProveAbort(op)) => by_members::<AbortBody>(world, &op.aborts),
+            Some(Op::ProveAbort(op)) if aborters(world, &op.tx_id, &op.aborts) != world.rules() => {
+                by_members::<AbortBody>(world, &op.aborts)
+            }
             Some(Op::Conclude(op)) if observers(world, op) != world.rules() => {
                 by_members::<ObservationBody>(world, &op.observations)
             }
@@ -52,7 +70,7 @@ impl Invariant for Epochs {
     }
 }
 
-impl Epochs {
+impl Branch {
     fn take(&mut self, world: &World, event: &BoardEvent) -> Result<(), String> {
         let (tx_id, pays) = (&event.tx_id, world.safe().is_some());
         match &event.event {

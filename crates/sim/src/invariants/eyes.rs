@@ -97,7 +97,7 @@ impl Invariant for Eyes {
 fn fits(world: &World, place: usize, body: &ObservationBody, shown: Option<&Sighting>) -> bool {
     let confirmations = u64::from(world.rules().chain().confirmations);
     let engine = world.places()[place].engine();
-    let ballot = engine.and_then(|engine| engine.state().ballot(&body.tx_id));
+    let ballot = engine.and_then(|engine| engine.state().observable(&body.tx_id));
     let Some(ballot) = ballot else { return false };
     let Some(reservation) = &ballot.reservation else {
         return false;

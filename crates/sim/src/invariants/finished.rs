@@ -1,6 +1,8 @@
 //! A finished transaction never starts again, even after its ballot is collected (removed from the
 //! log's state). A vote for a collected `tx_id` is answered with the final state and is not
-//! recorded.
+//! recorded. Only the chain can reopen a ballot, by undoing its result.
+//!
+//! The log's entries are checked under the assumption `store`, and signatures always.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +75,7 @@ impl Finished {
                     | Event::Expired(_),
                 ),
                 Some((state, true)),
-            ) => Err(format!(
+            ) if !matches!(event, Some(Event::StateChanged(it)) if it.row == 13) => Err(format!(
                 "{tx_id} ended as {state:?} and was collected, but is active again"
             )),
             (Some(Event::StateChanged(changed)), ended) => {

@@ -3,6 +3,8 @@
 //! A node that lost its sign guard signs nothing for one vote lifetime (vote timeout + 2 × skew).
 //! Two choices prove DOUBLE_VOTING only if they were signed within one vote lifetime, so a trustee
 //! that lost its disk cannot be convicted.
+//!
+//! A lost disk beside a lying store falls under the assumption `trustees`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

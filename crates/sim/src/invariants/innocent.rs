@@ -6,6 +6,8 @@
 //!
 //! If a trustee loses its disk and the store also loses the log, nothing reminds the trustee of
 //! what it signed (see `guard`). It may then be convicted of double voting.
+//!
+//! That case falls under the assumption `trustees`, and a dissent during a fork under `store`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -158,7 +158,7 @@ impl Ledger {
                     self.set(name, 1000);
                 }
             }
-            Some(Event::Expired(_) | Event::Collected(_)) => {
+            Some(Event::Expired(_)) => {
                 self.ballots.remove(tx_id);
             }
             _ => {}

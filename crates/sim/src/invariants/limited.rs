@@ -1,9 +1,8 @@
 //! While N − t + 1 honest trustees enforce a rolling limit, the chain never pays more than that limit
 //! in any window of true time.
 //!
-//! This is required under the same assumptions as agreement (see [`super::is_binding`]). A trustee
-//! whose clock jumps does not count as enforcing. Neither does one that has lost its disk in a
-//! schedule where the log's time can be wrong, because it then has only the log's dates.
+//! This needs the assumptions `trustees`, `endpoints` and `enforcers`, and `finality` if the chain
+//! revives a payment that had failed. A trustee whose clock jumps does not count as an enforcer.
 
 use std::collections::BTreeMap;
 
@@ -120,7 +119,7 @@ fn enforced(world: &World) -> Option<(u64, u64)> {
         _ => None,
     });
     let jumpers: Vec<_> = jumpers.collect();
-    let is_time_sure = jumpers.is_empty() && world.plan().liars.is_empty();
+
     let limits = steps().filter_map(|step| match step.act {
         Act::Limit {
             node,
@@ -135,7 +134,6 @@ fn enforced(world: &World) -> Option<(u64, u64)> {
         *limit == (0, most, window_ms)
             && world.honest().any(|it| it == *node)
             && !jumpers.contains(node)
-            && (is_time_sure || !world.has_forgotten(*node))
     });
     let holds =
         limits.len() >= world.rules().starters() && is_binding(world) && world.sees_clearly();

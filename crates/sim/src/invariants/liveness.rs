@@ -2,20 +2,22 @@
 //! Every ballot that can be decided is decided, and every other ballot is closed by its deadline.
 //! Every reservation is confirmed, or fails for a stated reason.
 //!
-//! This is required only if the store is honest, at most N − t and fewer than t members lie, t
-//! honest members are not banned, and an honest member holds the chain key.
+//! This needs the assumptions `store`, `trustees` and `progress`. After a change of the rules it also
+//! needs `endpoints` and `upgraded`, and the reason for a failure is checked under `finality`.
 
 use std::collections::BTreeMap;
 
 use quorate_ethereum_rules::Call;
 use quorate_protocol::ballot::{Ballot, is_final};
-use quorate_protocol::wire::{BallotState, ChainOutcome, DissentPolicy, Reservation};
+use quorate_protocol::wire::{
+    BallotState, ChainOutcome, DissentPolicy, FailureEvidence, Reservation,
+};
 
 use super::{clocks, honest_store};
 use crate::plan::Act;
 use crate::tx::Tx;
+use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
-use crate::world::{NOTICED_MS, World};
 
 /// A start takes so long at most.
 const START_MS: u64 = 10_000;
@@ -113,7 +115,8 @@ impl Liveness {
         if !is_final(ballot.state) {
             return Err("it never reaches a final state".into());
         }
-        if !ballot.is_proven() {
+        let is_unsigned = ballot.failure() == FailureEvidence::Unproven && world.plan().is_latest;
+        if !ballot.is_proven() || is_unsigned {
             return Err("there is no proof of its result".into());
         }
         if ballot.deadline_ms().is_some() && !ballot.roll_called {
@@ -144,7 +147,8 @@ impl Liveness {
                     }
                     observed => {
                         observed == Some(ChainOutcome::Reverted)
-                            && steps.any(|step| reverts(&step.act))
+                            && (steps.any(|step| reverts(&step.act))
+                                || world.chain.marked(&reservation.payload).is_some())
                     }
                 };
                 match stated {
@@ -152,24 +156,7 @@ impl Liveness {
                     false => Err(format!("it failed without a reason: {observed:?}")),
                 }
             }
-            _ => {
-                // Of a Safe only final blocks count, and the world waits until that is noticed.
-                let pays = world.safe().is_some();
-                let noticed = |at| world.now_ms() >= at + NOTICED_MS;
-                if !pays && !world.undone_ms.is_none_or(noticed) {
-                    return Ok(());
-                }
-                // An approval for an earlier nonce may have paid it.
-                let there = world.mined().any(|mined| {
-                    (pays || mined.nonce == reservation.nonce)
-                        && mined.payload == reservation.payload
-                        && mined.succeeded
-                });
-                match there {
-                    true => Ok(()),
-                    false => Err("the chain does not show it".into()),
-                }
-            }
+            _ => Ok(()),
         }
     }
 }

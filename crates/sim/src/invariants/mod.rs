@@ -3,11 +3,11 @@
 //!
 //! An invariant sees everything that happens in the simulated world, which is more than any member
 //! knows, and it never influences the run. "Row N" refers to the table of ballot states in
-//! `docs/protocol.md`.
+//! `docs/protocol.md`. An invariant that needs an assumption names its row in `docs/security.md`.
 
 use quorate_engine::Now;
 use quorate_protocol::state::WITH_CURRENT_OBSERVERS;
-use quorate_protocol::statement::{Body, KeyRole, ObservationBody};
+use quorate_protocol::statement::{AbortBody, Body, KeyRole, ObservationBody};
 use quorate_protocol::wire::{self, BoardEntry, ConcludeOp, SignedStatement};
 use quorate_protocol::{NodeId, Rules, Verifier};
 use quorate_testkit::FakeVerifier;
@@ -24,22 +24,40 @@ mod tests;
 
 /// The store keeps one log and shows it as it is.
 fn honest_store(world: &World) -> bool {
-    let views = world.store().views();
-    views.len() == 1 && views.iter().all(|view| !view.is_forged())
+    world.store().is_honest()
 }
 
-/// Whether the protocol guarantees agreement in this world. It does while the store is honest and
-/// fewer than t members lie, or while the store lies and fewer than 2t − N members do. With a lying
-/// store, a trustee that lost its disk counts as a liar, because nothing remembers what it signed.
+/// Whether the assumptions `trustees` and `upgraded` hold, which guarantee agreement. With an honest
+/// store, fewer than t members may lie. With a lying store, fewer than 2t − N members of each epoch
+/// may lie or lose their disks, because nothing then remembers what they signed.
 fn is_binding(world: &World) -> bool {
-    let (n, t) = (world.rules().total(), world.rules().threshold());
-    let liars = world.plan().liars.len();
     if honest_store(world) {
-        return liars < world.least_threshold();
+        return world.plan().liars.len() < world.least_threshold();
     }
-    let forgetful = (0..n).filter(|member| world.has_forgotten(*member));
-    let forgetful = forgetful.filter(|member| !world.is_liar_member(*member));
-    liars + forgetful.count() + n < 2 * t
+    let holds = |rules: &Rules| {
+        let members = rules
+            .members()
+            .filter_map(|it| world.cluster().index(&it.node_id));
+        let faulty = members.filter(|it| world.is_liar_member(*it) || world.has_forgotten(*it));
+        faulty.count() + rules.total() < 2 * rules.threshold()
+    };
+    !world.has_unheld_change() && world.cluster().rules().history().all(|it| holds(it))
+}
+
+/// The rules under which an abort proof must verify. The current members sign for a ballot that
+/// its own trustees can no longer decide.
+fn aborters<'a>(world: &'a World, tx_id: &str, aborts: &[SignedStatement]) -> &'a Rules {
+    let then = world.rules_of(tx_id);
+    let staying = then.total() - then.members_not_in(world.rules()).count();
+    let is_over =
+        world.safe().is_some() || tx_id.starts_with("rules:") || staying < then.threshold();
+    let first = aborts
+        .first()
+        .and_then(|it| parse::<AbortBody>(&it.statement).ok());
+    match is_over && first.is_some_and(|(it, _)| it.rules_digest != then.digest()) {
+        true => world.rules(),
+        false => then,
+    }
 }
 
 /// The signer and body of a statement, if its signature is valid. This does not use the product's
@@ -60,7 +78,7 @@ fn observers<'a>(world: &'a World, op: &ConcludeOp) -> &'a Rules {
     let first = op.observations.first();
     let first = first.and_then(|it| parse::<ObservationBody>(&it.statement).ok());
     let is_current = first.is_some_and(|(it, _)| it.rules_digest == world.rules().digest());
-    match is_current && world.store().views()[0].state().protocol() >= WITH_CURRENT_OBSERVERS {
+    match is_current && world.protocol() >= WITH_CURRENT_OBSERVERS {
         true => world.rules(),
         false => world.rules_of(&op.tx_id),
     }
@@ -153,6 +171,7 @@ invariants! {
     order Order,
     bounded Bounded,
     epochs Epochs,
+    held Held,
     ordered Ordered,
     liveness Liveness,
     snapshots Snapshots,

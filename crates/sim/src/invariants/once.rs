@@ -2,8 +2,8 @@
 //! log has t decisions, and never sends a payload that was given up.
 //!
 //! On the ledger, anyone who holds the chain key can send alone, and some liars do. Their
-//! transactions are marked as foreign, and only the engines' transactions are checked. The use of
-//! two nonces is checked only while agreement is guaranteed (see [`super::is_binding`]).
+//! transactions are marked as foreign, and only the engines' transactions are checked
+//! (assumption `owners`). The ledger's marker keeps a payment from taking effect under two nonces.
 //!
 //! With a Safe, no `tx_id` is paid twice, no matter who sends an approval, when, or how often. Each
 //! ballot has its own payee, and the check counts the payments to each payee. This check always
@@ -17,7 +17,7 @@ use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 
-use super::{honest_store, is_binding};
+use super::honest_store;
 use crate::world::World;
 use crate::world::chain::Mined;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -156,7 +156,7 @@ impl Once {
         let nonces: Vec<u64> = effective.map(|other| other.nonce).collect();
         match nonces.len() {
             0 | 1 => Ok(()),
-            _ if !is_binding(world) => Ok(()),
+
             _ => Err(format!("{tx_id} takes effect under the nonces {nonces:?}")),
         }
     }

@@ -7,6 +7,8 @@
 //! same violations. They must also reach the same state, except that ABORTED_SPLIT may replace
 //! ABORTED_BYZANTINE, and that two values may both get t votes if 2t <= N. The world's own ballot
 //! must have found the same violations, except for votes that a ban kept out.
+//!
+//! This is checked under the assumption `store`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! Lifting a ban pardons the evidence for it, so the same evidence never causes another ban.
+//!
+//! This is checked under the assumption `store`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

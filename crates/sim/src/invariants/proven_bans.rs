@@ -1,6 +1,8 @@
 //! Every ban has the justification that its kind requires. Proven misbehaviour needs the evidence
 //! in the ban, an accusation needs t accusers, and silence needs `silence = ban` and a reputation
 //! below 300. Lifting a ban needs the acts of t operators.
+//!
+//! The tally behind this check needs the assumptions `store` and `clocks`.
 
 use std::collections::BTreeSet;
 

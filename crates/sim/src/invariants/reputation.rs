@@ -1,5 +1,7 @@
 //! Reputation is a pure function of the replicated log's events. It is an integer that starts at
 //! 1000, stays between 0 and 1000, and grows by 10 with each vote for the decided value.
+//!
+//! The tally behind this check needs the assumptions `store` and `clocks`.
 
 use std::collections::BTreeMap;
 

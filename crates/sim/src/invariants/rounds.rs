@@ -1,11 +1,14 @@
 //! A submission is concluded only by t observations of the current round. After a reorganisation
 //! undoes a result (row 13), the earlier observations no longer count.
+//!
+//! This is checked under the assumption `store`.
 
 use std::collections::BTreeMap;
 
 use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{BoardEvent, ChainOutcome};
 
 use super::honest_store;
 use super::parsed::parse;
@@ -40,10 +43,13 @@ impl Invariant for Rounds {
             return Ok(());
         }
         let round = self.concluded.entry(op.tx_id.clone()).or_default();
+        // The observation that a last nonce was taken names the following round.
+        let is_taken = |it: &BoardEvent| matches!(&it.event, Some(Event::Concluded(it)) if it.outcome() == ChainOutcome::NonceTaken);
+        let current = *round..=*round + u32::from(entry.events.iter().any(is_taken));
         if op.observations.is_empty() {
             let reporters = reporters(world, entry);
-            let current = reporters.iter().filter(|(of, _)| of == round).count();
-            if current < world.rules_of(&op.tx_id).threshold() {
+            let of = |round| reporters.iter().filter(|it| it.0 == round).count();
+            if current.clone().map(of).max().unwrap_or(0) < world.rules_of(&op.tx_id).threshold() {
                 return Err(format!(
                     "{} is concluded in round {round} by these reports: {reporters:?}",
                     op.tx_id
@@ -53,7 +59,7 @@ impl Invariant for Rounds {
         for signed in &op.observations {
             let parsed = parse::<ObservationBody>(&signed.statement);
             let (header, body) = parsed.map_err(|error| format!("an observation: {error}"))?;
-            if body.round != *round {
+            if !current.contains(&body.round) {
                 return Err(format!(
                     "{} is concluded in round {round} by what {} saw in round {}",
                     op.tx_id, header.node_id, body.round

@@ -1,5 +1,7 @@
 //! When a ballot's deadline passes, the members that have not voted are marked with SILENT_FAILURE
 //! (row 15). If more than N − t are absent, that is an outage and no member is marked.
+//!
+//! The tally behind this check needs the assumptions `store` and `clocks`.
 
 use quorate_protocol::wire::ViolationType;
 use quorate_protocol::wire::board_event::Event;

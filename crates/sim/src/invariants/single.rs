@@ -1,8 +1,8 @@
-//! A transaction id is paid at most once, however many tries its requests need. This is required
-//! under the same assumptions as agreement (see [`super::is_binding`]). Once the faults are over, a
-//! request that t honest trustees approve does not expire unpaid.
+//! A transaction id is paid at most once, however many tries its requests need. This needs the
+//! assumptions `trustees` and `upgraded`. Under the assumption `progress`, a request that t honest
+//! trustees approve does not expire unpaid.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{Request, RequestState};
@@ -25,6 +25,8 @@ const SLOW_TRY: usize = 3;
 #[derive(Default)]
 pub(super) struct Single {
     requested: BTreeSet<TxId>,
+    /// The payloads that any branch has reserved for the tries of each id.
+    payloads: BTreeMap<TxId, BTreeSet<Vec<u8>>>,
     /// When new rules last lowered the threshold. A request may have had t approvals only since then.
     lowered_ms: u64,
 }
@@ -51,6 +53,15 @@ impl Invariant for Single {
             {
                 self.lowered_ms = world.now_ms();
             }
+            if let Some(Event::Reserved(it)) = &event.event
+                && let Ok(tx_id) = TxId::new(&event.tx_id)
+            {
+                let payload = it.reservation.iter().map(|it| it.payload.clone());
+                self.payloads
+                    .entry(tx_id.user_id())
+                    .or_default()
+                    .extend(payload);
+            }
             if let Some(Event::RequestChanged(changed)) = &event.event {
                 self.requested.extend(TxId::new(&event.tx_id));
                 changed
@@ -63,16 +74,14 @@ impl Invariant for Single {
     }
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
-        if !is_binding(world) || !world.sees_clearly() {
+        if !is_binding(world) {
             return Ok(());
         }
-        let state = world.store().views()[0].state();
-        for tx_id in &self.requested {
-            let ballots = state.ballots_of(tx_id);
-            let reserved = ballots
-                .iter()
-                .filter_map(|it| state.ballot(it)?.reservation.as_ref());
-            let payloads: BTreeSet<_> = reserved.map(|it| &it.payload).collect();
+        for (tx_id, payloads) in self
+            .payloads
+            .iter()
+            .filter(|it| self.requested.contains(it.0))
+        {
             let paid = world.mined().filter(|mined| match world.safe() {
                 Some(_) => mined.payee == Some(calls::payee(tx_id)),
                 None => mined.succeeded && payloads.contains(&mined.payload),

@@ -1,5 +1,7 @@
 //! Restoring a snapshot and applying the later segments gives the same state as applying all
 //! segments from the start.
+//!
+//! This is checked under the assumption `store`.
 
 use quorate_testkit::archive::{MemoryArchive, snapshots_change_nothing};
 

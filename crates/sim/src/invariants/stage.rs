@@ -1,6 +1,8 @@
 //! An engine's effects come in a safe order. Whatever a node is about to sign is made durable
 //! before it is signed, and a client is told that its vote is recorded only after the replicated
 //! log has recorded it.
+//!
+//! The answer to the client is checked under the assumption `store`.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,8 @@
 //! Ballots change state only as the table in `docs/protocol.md` allows. Rows are tried from the
 //! top, and every vote and every ban re-evaluates the open ballots that it affects. Each move must
 //! be justified by its row, and every node's copy of the log's state must equal the store's.
+//!
+//! The tally behind this check needs the assumptions `store` and `clocks`.
 
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::statement::{ObservationBody, VoteBody};

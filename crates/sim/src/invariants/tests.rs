@@ -36,6 +36,7 @@ fn world() -> (World, Arc<Cluster>) {
         steps: Vec::new(),
         calm_ms: 100,
         once_more: false,
+        is_latest: false,
     };
     let world = World::new(Arc::new(plan), cluster.clone(), Vec::new(), None);
     (world, cluster)

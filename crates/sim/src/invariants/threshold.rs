@@ -15,7 +15,7 @@ use quorate_testkit::CHAINS;
 use quorate_testkit::FakeVerifier;
 
 use super::parsed::parse;
-use super::verified;
+use super::{aborters, verified};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -96,7 +96,7 @@ impl Threshold {
                 }
             }
             Some(Event::AbortProven(proven)) => {
-                let rules = world.rules_of(tx_id).proof();
+                let rules = aborters(world, tx_id, &proven.aborts).proof();
                 let proof = proof::abort_proof(rules, proven.aborts.clone());
                 match offline(world, &proof.encode_to_vec()) {
                     Ok(Fact::Dead { tx_id: found, .. }) if found.as_str() == tx_id => Ok(()),

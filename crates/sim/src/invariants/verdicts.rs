@@ -4,6 +4,9 @@
 //! A process stops signing when it sees a newer boot generation of itself. No node signs a decision
 //! for a payment that was given up, unless its nonce is already used and the decision can no longer
 //! move money.
+//!
+//! A lost disk beside a lying store falls under the assumption `trustees`, and a nonce that only
+//! seems used under `endpoints`.
 
 use std::collections::BTreeMap;
 
@@ -106,7 +109,11 @@ impl Outcomes {
                 let parsed = parse::<AbortBody>(statement);
                 let (_, body) = parsed.map_err(|error| error.to_string())?;
                 let state = log_state.ballot(&body.tx_id).map(|ballot| ballot.state);
+                let is_unreserved = log_state
+                    .ballot(&body.tx_id)
+                    .is_some_and(|it| it.reservation.is_none());
                 let reason = match state {
+                    Some(BallotState::Failed) if is_unreserved => Some(AbortReason::Timeout),
                     Some(state) if !is_aborted(state) => None,
                     Some(BallotState::AbortedByzantine) => Some(AbortReason::Byzantine),
                     Some(BallotState::AbortedSplit) => Some(AbortReason::Split),

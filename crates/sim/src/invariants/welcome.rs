@@ -1,5 +1,7 @@
 //! A node refuses a member only if the member is banned or the node has accused it. In particular,
 //! once t operators have lifted a ban, nodes accept that member again, also after a restart.
+//!
+//! This is checked under the assumption `store`.
 
 use super::honest_store;
 use crate::world::World;

@@ -98,7 +98,9 @@ impl Family {
             Self::Clocks => "clocks are wrong and jump",
             Self::Liars => "as many liars as the threshold tolerates",
             Self::Unsafe => "more liars than the threshold tolerates; only safety is checked",
-            Self::LyingStore => "the store itself lies; only safety is checked",
+            Self::LyingStore => {
+                "the store lies, also while the rules change; only safety is checked"
+            }
             Self::Collected => "finished ballots are collected, and clients vote on them again",
             Self::Rules => "members, keys and t change under load; a node misses several epochs",
             Self::Pbft => "PBFT orders the log while primaries die or lie and the members change",
@@ -121,7 +123,7 @@ pub fn plan(seed: u64) -> Plan {
 pub fn family(seed: u64) -> Family {
     let mut rng = Rng::with_seed(seed);
     match rng.u32(0..100) {
-        0..27 => Family::Mixed,
+        0..24 => Family::Mixed,
         27..32 => Family::Pbft,
         32..40 => Family::Rules,
         40..52 => Family::Crashes,
@@ -131,7 +133,7 @@ pub fn family(seed: u64) -> Family {
         78..83 => Family::Clocks,
         83..91 => Family::Liars,
         91..95 => Family::Unsafe,
-        95..98 => Family::LyingStore,
+        24..27 | 95..98 => Family::LyingStore,
         _ => Family::Collected,
     }
 }
@@ -216,7 +218,8 @@ impl Draw {
         if pbft.is_some() {
             self.pbft_faults(&shape, span_ms, &mut steps);
         }
-        if self.family == Family::Rules || pbft.is_some() && self.rng.bool() {
+        let may_change = pbft.is_some() || self.family == Family::LyingStore;
+        if self.family == Family::Rules || may_change && self.rng.bool() {
             shape.submitters = shape.nodes;
             self.changes(&shape, &liars, span_ms, &mut steps);
         }
@@ -245,6 +248,8 @@ impl Draw {
             steps,
             calm_ms: last + 500,
             once_more: true,
+            // Three in eight clusters start with protocol 3, and most of those have an old node.
+            is_latest: !matches!(seed % 8, 0 | 3 | 7),
         }
     }
 

@@ -28,6 +28,8 @@ pub struct Plan {
     pub chain: ChainKind,
     /// The settings of PBFT, if the members order the log themselves.
     pub pbft: Option<Pbft>,
+    /// Whether the genesis names the latest protocol. Otherwise the cluster starts with protocol 3.
+    pub is_latest: bool,
     /// The rules.
     pub shape: Shape,
     /// Members that lie, by index (0 is the first).

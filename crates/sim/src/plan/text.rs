@@ -20,6 +20,7 @@
 //! liar node3 equivocator
 //! noise frame 1..20 lost 5   # random delays and losses: see Noise
 //! calm 9000             # when the faults stop; 500 after the last step if left out
+//! latest-protocol       # the genesis names the latest protocol
 //! once-more             # at the end, the honest trustees decide one more ballot
 //! ```
 //!
@@ -294,6 +295,9 @@ impl fmt::Display for Plan {
             writeln!(f, "noise{}", self.noise)?;
         }
         writeln!(f, "calm {}", self.calm_ms)?;
+        if self.is_latest {
+            writeln!(f, "latest-protocol")?;
+        }
         if self.once_more {
             writeln!(f, "once-more")?;
         }

@@ -1,10 +1,13 @@
 //! A model of a ledger with one account. It has blocks at a fixed interval, pending transactions,
-//! reorganisations and unexpected transactions. Nonces are used in order, as on Ethereum.
+//! reorganisations and unexpected transactions. Nonces are used in order, as on Ethereum. Like
+//! the real ledger, it executes one payment for each `tx_id`, whoever sends it.
 
 use std::collections::BTreeMap;
 
+use prost::Message as _;
 use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
 use quorate_ethereum_rules::ChainAddress;
+use quorate_protocol::wire::Payload;
 
 use super::blocks::{BLOCK_MS, Blocks};
 
@@ -90,7 +93,8 @@ impl Chain {
             let nonce = self.next_nonce();
             let mined = Mined {
                 nonce,
-                succeeded: !self.reverted.contains(&next.payload),
+                succeeded: !self.reverted.contains(&next.payload)
+                    && self.marked(&next.payload).is_none(),
                 payload: next.payload,
                 tx_hash: next.tx_hash,
                 block,
@@ -167,6 +171,14 @@ impl Chain {
         }
     }
 
+    /// The payment that has set a payload's marker.
+    pub fn marked(&self, payload: &[u8]) -> Option<&Mined> {
+        let marker = |payload| Some(Payload::decode(payload).ok()?.tx_id);
+        let wanted = marker(payload).filter(|it| !it.is_empty())?;
+        self.mined()
+            .find(|it| it.succeeded && marker(&it.payload).as_ref() == Some(&wanted))
+    }
+
     /// How deep it lies: 1 is the head itself.
     fn depth(&self, mined: &Mined) -> u64 {
         self.blocks.head - mined.block + 1
@@ -174,12 +186,22 @@ impl Chain {
 
     fn look(&self, nonce: u64) -> Sighting {
         if let Some(mined) = self.mined.get(&nonce) {
+            // A payment that was made before is reported with the earlier block.
+            let first = (!mined.succeeded)
+                .then(|| self.marked(&mined.payload))
+                .flatten();
+            let first = first.filter(|it| it.nonce < nonce).unwrap_or(mined);
+            let is_same = first.payload == mined.payload;
             return Sighting::Included {
-                tx_hash: mined.tx_hash.clone(),
+                tx_hash: if is_same {
+                    first.tx_hash.clone()
+                } else {
+                    Vec::new()
+                },
                 payload: mined.payload.clone(),
-                succeeded: mined.succeeded,
-                block_number: mined.block,
-                block_hash: self.blocks.hash(mined.block),
+                succeeded: first.succeeded && is_same,
+                block_number: first.block,
+                block_hash: self.blocks.hash(first.block),
                 depth: self.depth(mined),
             };
         }

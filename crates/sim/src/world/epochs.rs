@@ -2,7 +2,7 @@
 //! keys when an epoch begins. Every removed key is treated as stolen, and a member writes the
 //! thief's statements to the replicated log.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Event, OperatorAct, PROTOCOL_VERSION};
@@ -10,9 +10,8 @@ use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::ballot::{Ballot, is_aborted};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::state::WITH_SETTINGS;
-use quorate_protocol::wire::board_event::Event as Happened;
-use quorate_protocol::wire::{BallotState, BoardEntry};
-use quorate_protocol::{Choice, NodeId, Rules};
+use quorate_protocol::wire::BallotState;
+use quorate_protocol::{Choice, NodeId};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::{Due, World};
@@ -30,20 +29,9 @@ pub(super) struct Epochs {
     /// Before this time nobody proposes, or votes on the same try, again.
     patient_until: u64,
     voted: Option<Tx>,
-    /// The trustees as they were when each ballot opened.
-    opened: BTreeMap<String, Arc<Cluster>>,
 }
 
 impl World {
-    /// The rules under which a ballot has opened.
-    pub fn rules_of(&self, tx_id: &str) -> &Rules {
-        self.cluster_of(tx_id).rules()
-    }
-
-    pub(super) fn cluster_of(&self, tx_id: &str) -> &Arc<Cluster> {
-        self.epochs.opened.get(tx_id).unwrap_or(&self.cluster)
-    }
-
     /// Whether the keys by which a ballot knows a member have left the rules.
     pub fn has_left(&self, tx_id: &str, name: &str) -> bool {
         let (then, now) = (self.rules_of(tx_id), self.rules());
@@ -80,22 +68,27 @@ impl World {
         let enough = |ballot: &Ballot| {
             let stays =
                 |i: &&usize| !self.has_left(ballot.tx_id.as_str(), self.node_id(**i).as_str());
-            ballot.is_proven() || able.iter().filter(stays).count() >= ballot.rules.threshold()
+            ballot.is_proven()
+                || ballot.closers.is_some()
+                || able.iter().filter(stays).count() >= ballot.rules.threshold()
         };
         let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
             && self.plan.liars.len() < self.least_threshold()
-            // With old rules a nonce that t falsely see taken ends the ballot.
+            // Assumption `upgraded`: only former members could observe an old result that is undone.
+&& (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())
+// With old rules a nonce that t falsely see taken ends the ballot.
             && (self.rules().epoch() == 1 || self.sees_clearly() && ballots.all(enough))
+    }
+
+    /// Whether the latest protocol is in force. A trustee that never starts can prevent an upgrade.
+    pub fn is_upgraded(&self) -> bool {
+        self.store.views[0].state().protocol() == PROTOCOL_VERSION
     }
 
     /// The operators finish their upgrade, so that the current members observe old ballots.
     pub(super) fn finish_upgrade(&mut self) {
-        if self.rules().epoch() == 1 || self.store.views[0].state().protocol() == PROTOCOL_VERSION {
-            return;
-        }
-        self.announce_for_liars();
-        if self.is_old(0) {
+        if self.is_old(0) && (self.rules().epoch() > 1 || self.undone_ms.is_some()) {
             self.die(0, Disk::Kept, 1);
         }
     }
@@ -110,6 +103,7 @@ impl World {
     /// Proposes, or votes, or waits.
     pub(super) fn pursue_rules(&mut self) {
         self.epochs.looking = self.wants_rules();
+        let view = self.largest_view();
         let Some(Act::Rules {
             remove,
             renew,
@@ -120,7 +114,7 @@ impl World {
             return;
         };
         // The trustees do not wait for a member that has never started its node.
-        if self.store.views[0].state().protocol() < WITH_SETTINGS {
+        if self.store.views[view].state().protocol() < WITH_SETTINGS {
             *settings = None;
         }
         let rules = self.cluster.rules();
@@ -134,7 +128,7 @@ impl World {
             self.epochs.wanted.pop_front();
             return;
         };
-        let state = self.store.views[0].state();
+        let state = self.store.views[view].state();
         let is_lost =
             |ballot: &Ballot| is_aborted(ballot.state) || ballot.state == BallotState::Failed;
         let tries = state.proposals().map(|(_, proposal)| &proposal.tx_id);
@@ -170,25 +164,12 @@ impl World {
         }
     }
 
-    /// Follows the rules, before anybody judges an entry.
-    pub(super) fn follow_rules(&mut self, entry: &BoardEntry) {
-        for event in &entry.events {
-            match &event.event {
-                Some(Happened::StateChanged(changed)) if changed.row == 1 => {
-                    self.epochs
-                        .opened
-                        .insert(event.tx_id.clone(), self.cluster.clone());
-                }
-                Some(Happened::RulesChanged(_)) => {
-                    self.cluster =
-                        Arc::new(self.cluster.under(self.store.views[0].state().rules()));
-                    self.epochs.wanted.pop_front();
-                    self.epochs.patient_until = 0;
-                    self.schedule(0, Due::Epoch);
-                }
-                _ => {}
-            }
-        }
+    /// The trustees learn of new rules from the first branch that enacts them.
+    pub(super) fn adopt_rules(&mut self, cluster: Arc<Cluster>) {
+        self.cluster = cluster;
+        self.epochs.wanted.pop_front();
+        self.epochs.patient_until = 0;
+        self.schedule(0, Due::Epoch);
     }
 
     /// Machines get their new keys, and thieves use the old ones.
@@ -205,9 +186,11 @@ impl World {
             return;
         };
         let (now_ms, mut votes) = (self.true_wall(), Vec::new());
-        for ballot in self.store.views[0].state().ballots() {
-            let then = self.cluster_of(ballot.tx_id.as_str());
-            let stolen = ballot.rules.members_not_in(self.rules());
+        // Where a branch has not removed a key yet, its thief would be one more liar.
+        let state = self.store.views[self.places[writer].view].state();
+        for ballot in state.ballots() {
+            let then = self.cluster.under(&ballot.rules);
+            let stolen = ballot.rules.members_not_in(state.rules());
             let stolen = stolen.filter_map(|member| then.index(&member.node_id));
             votes.extend(stolen.map(|i| then.vote(i, &ballot.tx_id, Choice::Abstention, now_ms)));
         }

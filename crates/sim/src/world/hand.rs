@@ -80,6 +80,7 @@ fn quiet_plan(cluster: &Cluster) -> Plan {
         steps: Vec::new(),
         calm_ms: FOR_GOOD_MS,
         once_more: false,
+        is_latest: false,
     }
 }
 

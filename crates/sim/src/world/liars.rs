@@ -65,13 +65,14 @@ impl World {
         };
         let dice = self.rng.u64(..);
         let place = &self.places[index];
+        let cluster = &self.store.views[place.view].branch.cluster;
         let keys = TestKeys {
-            cluster: &self.cluster,
+            cluster,
             member: place.member,
         };
         let stage = Stage {
             me: &place.node_id,
-            rules: self.cluster.rules(),
+            rules: cluster.rules(),
             now_ms: self.wall(index),
             state: Some(self.store.views[place.view].state()),
             keys: &keys,

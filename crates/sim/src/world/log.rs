@@ -84,7 +84,10 @@ impl World {
         let view = self.places[place].view;
         let head = self.store.views[view].state().head();
         let member = self.places[place].member;
-        let segment = self.cluster.segment(member, &head, said, time_ms);
+        let segment = self.store.views[view]
+            .branch
+            .cluster
+            .segment(member, &head, said, time_ms);
         if self.has_pbft() {
             return self.pbft_inject(place, &segment);
         }
@@ -119,7 +122,12 @@ impl World {
                 ticket,
                 number,
                 segment,
-            } => (ticket, Ok(self.log_append(view, number, segment))),
+            } => {
+                let before = self.store.views[view].log.len();
+                let written = self.log_append(view, number, segment);
+                self.copy_change(view, before);
+                (ticket, Ok(written))
+            }
         };
         let lost = !away
             && (self.faults.replies_lost(self.now) || self.chance(self.plan.noise.reply_lost));

@@ -1,7 +1,7 @@
 //! Read-only access to a world, for the invariants and the trace.
 
 use quorate_engine::Now;
-use quorate_protocol::{NodeId, Rules};
+use quorate_protocol::NodeId;
 use quorate_testkit::{Cluster, NOW};
 
 use super::chain::Mined;
@@ -19,11 +19,6 @@ impl World {
     /// The members and their keys.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
-    }
-
-    /// The rules.
-    pub fn rules(&self) -> &Rules {
-        self.cluster.rules()
     }
 
     /// Milliseconds from the start.

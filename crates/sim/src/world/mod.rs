@@ -8,6 +8,7 @@
 //! without a plan. In some plans, `pbft` takes the place of the store.
 
 mod blocks;
+mod branches;
 pub mod chain;
 mod clients;
 mod effects;
@@ -43,6 +44,7 @@ use crate::plan::{Act, Disk, Plan, TimedAct};
 use crate::world::happening::{Happening, Invariant, Sort};
 use crate::world::panics::PANIC;
 use crate::world::story::Story;
+use branches::Focus;
 use chain::Chain;
 use faults::Faults;
 use hand::{Fate, Hand};
@@ -98,6 +100,8 @@ pub struct World {
     plan: Arc<Plan>,
     cluster: Arc<Cluster>,
     epochs: epochs::Epochs,
+    focus: Focus,
+    has_unheld_change: bool,
     people: people::People,
     now: u64,
     pub(super) places: Vec<Machine>,
@@ -154,7 +158,7 @@ impl World {
         Self {
             now: 0,
             places: Vec::new(),
-            store: Store::new(cluster.rules().clone()),
+            store: Store::new(cluster.clone()),
             chain,
             safe: SafeChain::new(cluster.rules(), plan.seed),
             net: Net::default(),
@@ -178,6 +182,8 @@ impl World {
             once_more: None,
             story,
             epochs: epochs::Epochs::default(),
+            focus: Focus::Latest,
+            has_unheld_change: false,
             people: people::People::default(),
             plan,
             cluster,
@@ -328,7 +334,7 @@ impl World {
     /// chain key.
     pub fn is_live(&self) -> bool {
         let view = &self.store.views[0];
-        if self.store.views.len() > 1 || view.is_forged() {
+        if !self.store.is_honest() {
             return false;
         }
         let signs = |member: &usize| {
@@ -471,8 +477,8 @@ impl World {
     }
 
     pub(super) fn judge(&mut self, what: &Happening<'_>) {
+        let focus = self.follow_rules(what);
         if let Happening::Entry { entry, .. } = what {
-            self.follow_rules(entry);
             self.follow_requests(entry);
         }
         let sort = what.sort() as usize;
@@ -480,6 +486,7 @@ impl World {
             return;
         }
         let mut invariants = std::mem::take(&mut self.invariants);
+        self.focus = focus;
         for turn in 0..self.watching[sort].len() {
             let invariant = &mut invariants[self.watching[sort][turn]];
             if let Err(detail) = invariant.sees(self, what) {
@@ -491,6 +498,7 @@ impl World {
             story.tell(self, what);
             self.story = Some(story);
         }
+        self.focus = Focus::Latest;
     }
 
     fn fail(&mut self, invariant: &'static str, detail: String) {

@@ -5,13 +5,10 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::policy::{Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Event, Mandate, OperatorAct, PROTOCOL_VERSION};
+use quorate_engine::{Event, Mandate, OperatorAct};
 use quorate_protocol::statement::{RequestBody, parse};
 use quorate_protocol::wire::board_op::Op;
-use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{
-    BoardEntry, BoardOp, RequestAct, RequestState, SignedStatement, Supports,
-};
+use quorate_protocol::wire::{BoardEntry, BoardOp, RequestAct, RequestState, SignedStatement};
 use quorate_protocol::{NodeId, TxId, Value};
 
 use super::{Due, World};
@@ -120,7 +117,6 @@ impl World {
 
     pub(super) fn pursue_intentions(&mut self) {
         self.people.looking = false;
-        self.announce_for_liars();
         let mut intentions = std::mem::take(&mut self.people.intentions);
         if self.now < self.plan.calm_ms + PATIENCE_MS {
             intentions.retain(|it| self.now < it.since_ms + REPEATS_MS && !self.pursue(it));
@@ -138,24 +134,6 @@ impl World {
             }
         }
         self.look_again();
-    }
-
-    /// Requests need every member to have announced their protocol version. A liar without an engine
-    /// does that here, because otherwise its schedules would have no requests.
-    pub(super) fn announce_for_liars(&mut self) {
-        for liar in self.plan.liars.keys().copied().collect::<Vec<_>>() {
-            let (place, state) = (&self.places[liar], self.store.views[0].state());
-            let holds_back = state
-                .holding_back(PROTOCOL_VERSION)
-                .any(|it| *it == place.node_id);
-            if holds_back && !place.runs_engine {
-                let supports = Supports {
-                    generation: state.member(&place.node_id).map_or(0, |it| it.generation),
-                    protocol: PROTOCOL_VERSION,
-                };
-                self.log_compose(liar, vec![Said::Supports(supports)], self.true_wall(), 0);
-            }
-        }
     }
 
     /// Acts once more, unless the act has arrived. Returns whether nothing more has to be done.

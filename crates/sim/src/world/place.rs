@@ -55,6 +55,9 @@ impl Journal {
                 }
                 entry.guard = Some((choice, statement));
             }
+            Record::LastNonce { tx_id, nonce } => {
+                self.entries.entry(tx_id).or_default().last_nonce = Some(nonce);
+            }
             Record::Outcome {
                 tx_id,
                 domain,

@@ -107,7 +107,10 @@ impl World {
     /// In a quarter of all schedules, one node runs the oldest version until it restarts. So these
     /// schedules begin with single observations, and many switch to reports under way.
     pub(super) fn is_old(&self, index: usize) -> bool {
-        index == 0 && self.places[index].life == 1 && self.plan.seed % 4 == 3
+        index == 0
+            && self.places[index].life == 1
+            && self.plan.seed % 4 == 3
+            && !self.plan.is_latest
     }
 
     /// The second machine of a twin starts.

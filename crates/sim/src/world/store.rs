@@ -1,18 +1,22 @@
 //! A model of the store, which keeps segments in order and may lie about them. It also derives the
 //! log's state from the segments, as the reference that the invariants check.
 
+use super::branches::Branch;
+
 use std::sync::Arc;
 
-use quorate_protocol::Rules;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BoardEntry, SignedStatement};
-use quorate_testkit::FakeVerifier;
+use quorate_testkit::{Cluster, FakeVerifier};
 
 /// One log of the store, and what it means.
 #[derive(Clone)]
 pub struct View {
     pub(super) state: LogState,
+    pub(super) branch: Branch,
+    /// The protocol version under which the last segment was applied.
+    pub(super) protocol_before: u32,
     pub(super) log: Vec<BoardEntry>,
     /// Every report that was ever in one of its segments.
     reports: Vec<SignedStatement>,
@@ -25,9 +29,11 @@ pub struct View {
 }
 
 impl View {
-    fn new(rules: Arc<Rules>) -> Self {
+    fn new(cluster: Arc<Cluster>) -> Self {
         Self {
-            state: LogState::new(rules),
+            state: LogState::new(cluster.rules().clone()),
+            branch: Branch::new(cluster),
+            protocol_before: 0,
             log: Vec::new(),
             reports: Vec::new(),
             segments: Vec::new(),
@@ -54,6 +60,7 @@ impl View {
 
     /// Applies the next segment, and returns its entries.
     pub(super) fn apply(&mut self, segment: &[u8]) -> Vec<BoardEntry> {
+        self.protocol_before = self.state.protocol();
         let applied = self.state.apply_segment(segment, &FakeVerifier);
         for message in applied.messages {
             if let Some(Said::Report(report)) = message.said {
@@ -94,7 +101,12 @@ impl View {
             self.log.extend(entries);
         }
         let same = before.iter().zip(&self.log).take_while(|(a, b)| a == b);
-        self.log[same.count()..].to_vec()
+        let (same, news) = self.log.split_at(same.count());
+        let rules = self.state.rules();
+        self.branch = Branch::new(self.branch.cluster.under(rules.first()).into());
+        same.iter()
+            .for_each(|entry| self.branch.follow(entry, rules));
+        news.to_vec()
     }
 }
 
@@ -104,10 +116,15 @@ pub struct Store {
 }
 
 impl Store {
-    pub(super) fn new(rules: Arc<Rules>) -> Self {
+    pub(super) fn new(cluster: Arc<Cluster>) -> Self {
         Self {
-            views: vec![View::new(rules)],
+            views: vec![View::new(cluster)],
         }
+    }
+
+    /// Whether it has kept one log and shown it as it is.
+    pub fn is_honest(&self) -> bool {
+        matches!(&self.views[..], [view] if !view.forged)
     }
 
     /// Its logs; an honest store has one.

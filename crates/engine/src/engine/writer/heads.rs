@@ -199,6 +199,15 @@ impl Engine {
         } else {
             self.broadcast(now, batch);
         }
+        // A busy log gets heads anyway. An idle log needs this head to date its last payments.
+        let last = self.writer.heads.get(&head.node_id);
+        if last.is_some_and(|it| it.body.number == head.body.number)
+            && self.gate.dates.take_undated(head.body.number)
+        {
+            self.writer
+                .backlog
+                .put(now, wire::log_message::Said::Head(head.signed.clone()));
+        }
         // This node's latest head always replaces its previous one, even if the clock went back.
         self.writer.heads.insert(head.node_id.clone(), head);
         self.writer.heard += 1;

@@ -7,6 +7,7 @@
 //! contradictory statements.
 
 mod policy;
+mod schema;
 mod segments;
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, param
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 9;
+const SCHEMA: i64 = 10;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,57 +142,6 @@ impl SharedJournal {
     }
 }
 
-const TABLES: &str = "
-CREATE TABLE owner (id INTEGER PRIMARY KEY CHECK (id = 1), node_id TEXT NOT NULL, cluster_id BLOB NOT NULL);
-CREATE TABLE generation (id INTEGER PRIMARY KEY CHECK (id = 1), generation INTEGER NOT NULL, acknowledged INTEGER NOT NULL);
-CREATE TABLE seen (id INTEGER PRIMARY KEY CHECK (id = 1), revision INTEGER NOT NULL);
-CREATE TABLE guard (tx_id TEXT PRIMARY KEY, choice BLOB NOT NULL, statement BLOB NOT NULL) WITHOUT ROWID;
-CREATE TABLE verdict (tx_id TEXT PRIMARY KEY, domain TEXT NOT NULL CHECK (domain IN ('decision', 'abort')), statement BLOB NOT NULL) WITHOUT ROWID;
-CREATE TABLE final (tx_id TEXT PRIMARY KEY, state INTEGER NOT NULL) WITHOUT ROWID;
-CREATE TRIGGER guard_keeps_its_choice BEFORE UPDATE ON guard WHEN NEW.choice <> OLD.choice
-  BEGIN SELECT RAISE(ABORT, 'the sign guard holds another choice for this transaction'); END;
-CREATE TRIGGER guard_stays BEFORE DELETE ON guard
-  BEGIN SELECT RAISE(ABORT, 'the sign guard is never pruned'); END;
-CREATE TRIGGER verdict_keeps_its_kind BEFORE UPDATE ON verdict WHEN NEW.domain <> OLD.domain
-  BEGIN SELECT RAISE(ABORT, 'a decision and an abort exclude each other'); END;
-CREATE TRIGGER verdict_stays BEFORE DELETE ON verdict
-  BEGIN SELECT RAISE(ABORT, 'a verdict is never pruned'); END;
-";
-
-/// What version 2 adds.
-const V2: &str = "
-CREATE TABLE audit_seen (id INTEGER PRIMARY KEY CHECK (id = 1), revision INTEGER NOT NULL);
-";
-
-/// What version 3 adds.
-const V3: &str = "
-CREATE TABLE address (node_id TEXT PRIMARY KEY, statement BLOB NOT NULL, signature BLOB NOT NULL) WITHOUT ROWID;
-";
-
-/// What version 4 adds: how many forks the audit store had lost then.
-const V4: &str = "
-ALTER TABLE audit_seen ADD COLUMN past INTEGER NOT NULL DEFAULT 0;
-";
-
-/// What version 5 adds: the log. `total` counts its bytes up to each segment, and `floor` is
-/// the first segment that the store must have.
-const V5: &str = "
-CREATE TABLE segment (number INTEGER PRIMARY KEY, previous BLOB NOT NULL, time_ms INTEGER NOT NULL, total INTEGER NOT NULL, segment BLOB NOT NULL);
-CREATE TABLE floor (id INTEGER PRIMARY KEY CHECK (id = 1), number INTEGER NOT NULL);
-INSERT INTO floor VALUES (1, 1);
-DROP TABLE seen;
-";
-
-/// What version 6 adds: new segments are compressed. Those that are stored already stay as they are.
-const V6: &str = "
-ALTER TABLE segment ADD COLUMN packed INTEGER NOT NULL DEFAULT 0;
-";
-
-/// What version 7 adds: the open requests that this trustee approves.
-const V7: &str = "
-CREATE TABLE approval (tx_id TEXT PRIMARY KEY, digest BLOB NOT NULL, expires_ms INTEGER NOT NULL, counter INTEGER NOT NULL) WITHOUT ROWID;
-";
-
 impl Journal {
     /// Opens the journal in `data_dir`, makes directory and journal if there are
     /// none, and keeps every other process out of the directory.
@@ -225,21 +175,22 @@ impl Journal {
             return Err(JournalError::NewerSchema(version));
         }
         if version == 0 {
-            transaction.execute_batch(TABLES)?;
+            transaction.execute_batch(schema::TABLES)?;
             transaction.execute(
                 "INSERT INTO owner VALUES (1, ?1, ?2)",
                 params![node_id.as_str(), cluster_id.as_bytes()],
             )?;
         }
         for (since, tables) in [
-            (2, V2),
-            (3, V3),
-            (4, V4),
-            (5, V5),
-            (6, V6),
-            (7, V7),
+            (2, schema::V2),
+            (3, schema::V3),
+            (4, schema::V4),
+            (5, schema::V5),
+            (6, schema::V6),
+            (7, schema::V7),
             (8, policy::V8),
             (9, policy::V9),
+            (10, schema::V10),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -401,7 +352,8 @@ impl Journal {
         // Most transactions are new. One query finds that out, and takes the read lock only once.
         let mut any = self.connection.prepare_cached(
             "SELECT 1 FROM guard WHERE tx_id = ?1 UNION ALL SELECT 1 FROM verdict WHERE tx_id = ?1
-             UNION ALL SELECT 1 FROM final WHERE tx_id = ?1",
+             UNION ALL SELECT 1 FROM final WHERE tx_id = ?1
+             UNION ALL SELECT 1 FROM last_nonce WHERE tx_id = ?1",
         )?;
         let key = params![tx_id.as_str()];
         if !any.exists(key)? {
@@ -423,7 +375,12 @@ impl Journal {
             .connection
             .prepare_cached("SELECT state FROM final WHERE tx_id = ?1")?;
         let ended: Option<i32> = ended.query_row(key, |r| r.get(0)).optional()?;
+        let mut last = self
+            .connection
+            .prepare_cached("SELECT nonce FROM last_nonce WHERE tx_id = ?1")?;
+        let last: Option<i64> = last.query_row(key, |r| r.get(0)).optional()?;
         Ok(JournalEntry {
+            last_nonce: last.map(i64::cast_unsigned),
             guard: guard
                 .map(|(choice, statement)| read_choice(&choice).map(|c| (c, statement)))
                 .transpose()?,
@@ -520,6 +477,10 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             "INSERT INTO verdict VALUES (?1, ?2, ?3) ON CONFLICT (tx_id) DO UPDATE
              SET domain = excluded.domain, statement = excluded.statement",
             params![tx_id.as_str(), domain_name(*domain)?, statement],
+        ),
+        Record::LastNonce { tx_id, nonce } => run(
+            "INSERT OR IGNORE INTO last_nonce VALUES (?1, ?2)",
+            params![tx_id.as_str(), nonce.cast_signed()],
         ),
         Record::Final { tx_id, state } => run(
             "INSERT INTO final VALUES (?1, ?2) ON CONFLICT (tx_id) DO UPDATE SET state = excluded.state",

@@ -48,6 +48,10 @@ fn records_survive_a_restart() {
             },
             guard(Value::Number(u64::MAX), b"vote"),
             outcome(Domain::Abort, b"abort"),
+            Record::LastNonce {
+                tx_id: tx(),
+                nonce: 7,
+            },
             Record::Final {
                 tx_id: tx(),
                 state: BallotState::AbortedSplit,
@@ -72,6 +76,7 @@ fn records_survive_a_restart() {
         guard: Some((Value::Number(u64::MAX).into(), b"vote".to_vec())),
         outcome: Some((Domain::Abort, b"abort".to_vec())),
         ended: Some(BallotState::AbortedSplit),
+        last_nonce: Some(7),
     };
     assert_eq!(journal.lookup(&tx()).unwrap(), entry);
 }
@@ -190,7 +195,7 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
         .execute_batch(
             "DROP TABLE audit_seen; DROP TABLE address; DROP TABLE segment; DROP TABLE floor;
              DROP TABLE approval; DROP TABLE consent; DROP TABLE learned; DROP TABLE pause;
-             DROP TABLE had_policy; DROP TABLE payee;
+             DROP TABLE had_policy; DROP TABLE payee; DROP TABLE last_nonce;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",
         )

@@ -5,11 +5,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use prost::Message as _;
 use quorate_log::packed::{pack, unpack};
 use quorate_protocol::segment::Head;
-use quorate_protocol::state::{Alarm, Archive, Archived, ListCursor, LogState, Snapshot, Whole};
-use quorate_protocol::wire::{Ballot, BallotState};
+use quorate_protocol::state::{Alarm, Archive, Archived, ListCursor, LogState, Snapshot};
+use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Rules, TxId};
 use rusqlite::types::FromSqlError;
 use rusqlite::{Row, params};
@@ -63,27 +62,19 @@ impl Replica {
             [pack(&snapshot.state)],
         )?;
         for (tx_id, row) in &snapshot.ballots {
-            let (state, opened_ms, alarm_ms, bytes) = match row {
-                Some(Archived::Whole(it)) => {
-                    (it.state, it.opened_ms, Some(it.alarm_ms), pack(&it.bytes))
-                }
-                Some(Archived::Collected(it)) => {
-                    (it.state(), it.opened_ms, None, pack(&it.encode_to_vec()))
-                }
-                None => {
-                    let mut delete = all.prepare_cached("DELETE FROM ballots WHERE tx_id = ?1")?;
-                    delete.execute([tx_id.as_str()])?;
-                    continue;
-                }
+            let Some(row) = row else {
+                let mut delete = all.prepare_cached("DELETE FROM ballots WHERE tx_id = ?1")?;
+                delete.execute([tx_id.as_str()])?;
+                continue;
             };
             let mut put = all.prepare_cached("REPLACE INTO ballots VALUES (?1, ?2, ?3, ?4, ?5)")?;
-            let (state, opened_ms) = (i32::from(state), column(opened_ms));
+            let (state, opened_ms) = (i32::from(row.state), column(row.opened_ms));
             put.execute(params![
                 tx_id.as_str(),
                 state,
                 opened_ms,
-                alarm_ms.map(column),
-                bytes
+                row.alarm_ms.map(column),
+                pack(&row.bytes)
             ])?;
         }
         for (nonce, tx_id) in &snapshot.nonces {
@@ -110,21 +101,12 @@ impl Archive for Replica {
                 BallotState::try_from(row.get::<_, i32>(0)?).map_err(FromSqlError::other)?;
             // The state notices that empty bytes are damaged.
             let bytes = unpack(row.get_ref(3)?.as_blob()?).unwrap_or_default();
-            // A collected ballot has no alarm.
-            let Some(alarm_ms) = row.get::<_, Option<i64>>(2)? else {
-                let view = Ballot::decode(&*bytes)
-                    .ok()
-                    .filter(|view| view.state() == state);
-                let damaged =
-                    || FromSqlError::Other(format!("the ballot of {tx_id} is damaged").into());
-                return Ok(Archived::Collected(Arc::new(view.ok_or_else(damaged)?)));
-            };
-            Ok(Archived::Whole(Whole {
+            Ok(Archived {
                 state,
                 opened_ms: time(row, 1)?,
-                alarm_ms: alarm_ms.cast_unsigned(),
+                alarm_ms: row.get::<_, Option<i64>>(2)?.map(i64::cast_unsigned),
                 bytes,
-            }))
+            })
         };
         self.select(sql, [tx_id.as_str()], read).pop()
     }

@@ -5,7 +5,7 @@ use quorate_testkit::archive::{MemoryArchive, snapshots_change_nothing};
 
 use super::*;
 
-fn started(protocol: u32, options: Options) -> Log {
+pub(super) fn started(protocol: u32, options: Options) -> Log {
     let mut log = Log::new(4, 3, options.times(300_000, 0, 30_000));
     (0..4).for_each(|i| log.start(i, 1, Some(protocol)));
     log

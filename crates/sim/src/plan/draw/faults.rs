@@ -6,7 +6,7 @@ use quorate_protocol::Value;
 
 use super::{Draw, Family, LEAST};
 use crate::liars::LiarKind;
-use crate::plan::{Act, Disk, Forgery, Handed, Shape, TimedAct};
+use crate::plan::{Act, BLOCK_MS, Disk, Forgery, Handed, Shape, TimedAct};
 use crate::tx::Tx;
 
 /// The time after which a ballot may be collected (one day), in milliseconds.
@@ -306,6 +306,20 @@ impl Draw {
             at_ms: morning + 1_000,
             act: self.crash(shape),
         });
+        if self.rng.bool() {
+            // The chain undoes payments that were collected.
+            let at_ms = morning + self.rng.u64(0..3_000);
+            let depth = ((at_ms - self.rng.u64(0..span_ms)) / BLOCK_MS) as u32;
+            let act = Act::Reorganise {
+                depth,
+                drop: self.rng.bool(),
+            };
+            steps.push(TimedAct { at_ms, act });
+            steps.extend(self.rng.bool().then_some(TimedAct {
+                at_ms,
+                act: Act::Unexpected,
+            }));
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_protocol::rules::Settings;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 
-use super::Draw;
+use super::{Draw, Family};
 use crate::liars::LiarKind;
 use crate::plan::{Act, BLOCK_MS, Disk, Shape, TimedAct};
 
@@ -81,6 +81,15 @@ impl Draw {
             };
             steps.push(TimedAct { at_ms: 100, act });
         }
+        if self.family == Family::LyingStore {
+            // The larger branch must be able to decide the change.
+            let minority = (0..(shape.nodes - shape.threshold).max(1)).map(|_| self.node(shape));
+            let side = minority.collect::<BTreeSet<_>>().into_iter().collect();
+            steps.push(TimedAct {
+                at_ms: self.rng.u64(0..span_ms / 2),
+                act: Act::Fork { side },
+            });
+        }
         for _ in 0..self.rng.usize(1..=4) {
             let (mut remove, mut renew) = (Vec::new(), Vec::new());
             for node in 0..shape.nodes {
@@ -96,7 +105,12 @@ impl Draw {
                 }
             }
             honest.extend(&renew);
-            let threshold = self.rng.usize(liars.len() + 1..=honest.len());
+            let least = match self.family {
+                // Little is guaranteed during a fork unless t is high.
+                Family::LyingStore => (2 * shape.nodes).div_ceil(3).min(honest.len()),
+                _ => 0,
+            };
+            let threshold = self.rng.usize(least.max(liars.len() + 1)..=honest.len());
             at_ms += self.rng.u64(0..span_ms / 3);
             steps.extend(broken_finality(at_ms));
             steps.push(TimedAct {

@@ -210,6 +210,7 @@ struct Reader {
     noise: Option<Noise>,
     calm: Option<u64>,
     once_more: bool,
+    is_latest: bool,
     steps: Vec<TimedAct>,
 }
 
@@ -271,6 +272,7 @@ impl Reader {
             "confirmations" => self.confirmations = Some(words.parse("a number of blocks")?),
             "seed" => self.seed = words.parse("a number")?,
             "calm" => self.calm = Some(words.ms()?),
+            "latest-protocol" => self.is_latest = true,
             "once-more" => self.once_more = true,
             // Scripts of earlier versions name one of two stores.
             "board" => drop(words.parse::<String>("the name of a store")?),
@@ -284,7 +286,8 @@ impl Reader {
             "noise" => self.noise = Some(noise(words)?),
             _ => {
                 let right = "at, nodes, chain, pbft, threshold, dissent, silence, timeout, settle, \
-                             skew, confirmations, submitters, seed, liar, noise, calm or once-more";
+                             skew, confirmations, submitters, seed, liar, noise, calm, \
+                             latest-protocol or once-more";
                 return Err(unexpected(first, right));
             }
         }
@@ -556,6 +559,7 @@ impl Reader {
             steps: self.steps,
             calm_ms: self.calm.unwrap_or(last + 500),
             once_more: self.once_more,
+            is_latest: self.is_latest,
         })
     }
 }
