@@ -99,6 +99,7 @@ func (r *rules) checkSettings() error {
 		within("vote_timeout_ms", r.VoteTimeoutMs, 100, 86_400_000),
 		within("settle_window_ms", r.SettleWindowMs, 0, 60_000),
 		within("clock_skew_ms", r.ClockSkewMs, 100, 300_000),
+		check(r.FirstProtocol == 0 || r.FirstProtocol >= 9, "first_protocol must be absent or at least 9"),
 	)
 }
 

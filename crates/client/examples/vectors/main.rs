@@ -24,6 +24,7 @@ fn main() -> Result<()> {
         rules::cases(),
         signatures::cases(),
         rules::assets(),
+        rules::protocols(),
     ]
     .concat();
     let (dir, proofs, calls) = match args.as_slice() {

@@ -49,6 +49,11 @@ fn ledger() -> Vec<Case> {
         }),
         valid,
         case(
+            "an abort proof of a later epoch",
+            "aborted 2 inv-1 bruno,carol",
+            second.abort(),
+        ),
+        case(
             "a double vote within the new lifetime",
             "lied 2",
             second.double_vote("carol", &number.into(), 5_400),
@@ -107,6 +112,7 @@ fn ethereum() -> Vec<Case> {
     });
     let value = payment(ChainAddress([0xab; 20]), None);
     let paid = second.certificate(&value);
+    let aborted = second.by(&["alice", "dave"]).abort();
     second.chain.links[1].observations.clear();
     let observed = |lie| {
         first
@@ -121,6 +127,11 @@ fn ethereum() -> Vec<Case> {
     });
     vec![
         case("a handover with new call gas", "decided 2", paid),
+        case(
+            "an abort proof after a handover",
+            "aborted 2 inv-1 alice,dave",
+            aborted,
+        ),
         case(
             "two handovers",
             "decided 3",
@@ -316,5 +327,30 @@ pub(crate) fn assets() -> Vec<Case> {
         ),
         bad("assets without a chain", on(ChainKind::None, "EUR", 2, "0")),
         bad("assets on Ethereum", on(ChainKind::Ethereum, "EUR", 2, "0")),
+    ]
+}
+
+/// The protocol version that a genesis names. A verifier does not have to know that version.
+pub(crate) fn protocols() -> Vec<Case> {
+    let on = |kind, version| Cluster::new(kind, |it| it.first_protocol = version);
+    let (ledger, safe) = (ChainKind::Ledger, on(ChainKind::Ethereum, 9));
+    let good = |name, cluster: Cluster| case(name, "aborted", cluster.abort());
+    let mut unnamed = safe.document().to_vec();
+    edit(&mut unnamed, |it: &mut RulesDocument| it.first_protocol = 0);
+    vec![
+        good("first protocol 9", on(ledger, 9)),
+        good("the highest first protocol", on(ledger, u32::MAX)),
+        good("a first protocol and a handover", safe.amended(|_| {})),
+        bad("first protocol 1", on(ledger, 1)),
+        bad("first protocol 3", on(ledger, 3)),
+        bad("first protocol 8", on(ledger, 8)),
+        bad(
+            "first protocol 8 in a later epoch",
+            on(ledger, 9).amended(|it| it.first_protocol = 8),
+        ),
+        bad(
+            "the account of another first protocol",
+            Cluster::of(unnamed),
+        ),
     ]
 }

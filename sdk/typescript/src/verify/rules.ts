@@ -75,6 +75,8 @@ function checkSettings(document: wire.RulesDocument): void {
   within("vote_timeout_ms", document.voteTimeoutMs, 100, 86_400_000);
   within("settle_window_ms", document.settleWindowMs, 0, 60_000);
   within("clock_skew_ms", document.clockSkewMs, 100, 300_000);
+  const first = document.firstProtocol;
+  check(first === 0 || first >= 9, "first_protocol must be absent or at least 9");
 }
 
 function checkAssets({ kind, ledgerAssets: assets }: wire.ChainTarget): void {

@@ -71,6 +71,8 @@ def _check_settings(document: wire.RulesDocument) -> None:
     _within("vote_timeout_ms", document.vote_timeout_ms, 100, 86_400_000)
     _within("settle_window_ms", document.settle_window_ms, 0, 60_000)
     _within("clock_skew_ms", document.clock_skew_ms, 100, 300_000)
+    first = document.first_protocol
+    require(first == 0 or first >= 9, "first_protocol must be absent or at least 9")
 
 
 def _check_assets(chain: wire.ChainTarget) -> None:

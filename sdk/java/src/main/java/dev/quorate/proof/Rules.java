@@ -106,6 +106,8 @@ final class Rules {
     within("vote_timeout_ms", document.getVoteTimeoutMs(), 100, 86_400_000);
     within("settle_window_ms", document.getSettleWindowMs(), 0, 60_000);
     within("clock_skew_ms", document.getClockSkewMs(), 100, 300_000);
+    long first = Integer.toUnsignedLong(document.getFirstProtocol());
+    require(first == 0 || first >= 9, "first_protocol must be absent or at least 9");
   }
 
   private void checkAssets() {
