@@ -13,7 +13,7 @@ use quorate_protocol::proof::verify_rules;
 use quorate_protocol::rules::{self, RulesError, digest_of};
 use quorate_protocol::wire::{
     ChainKind, ChainTarget, DissentPolicy, MemberRecord, PayloadEncoding, RulesChain,
-    RulesDocument, SignedMemberRecord, SilencePolicy,
+    RulesDocument, RulesFile, SignedMemberRecord, SilencePolicy,
 };
 
 use quorate_crypto::file::{self, FileError};
@@ -157,7 +157,7 @@ pub fn read_genesis(path: &Path) -> Result<Rules, GenesisError> {
 }
 
 /// Reads a genesis or a chain of rules documents, and verifies each epoch. The caller must check
-/// that the rules belong to the right cluster.
+/// that the rules belong to the right cluster. Nothing proves the segments that began the epochs.
 ///
 /// # Errors
 /// A human-readable description of what is wrong.
@@ -167,10 +167,17 @@ pub fn read_rules(path: &Path) -> Result<Arc<Rules>, String> {
         Ok(genesis) => return Ok(Arc::new(genesis)),
         Err(error) => format!("contains neither a genesis nor a chain of rules: {error}"),
     };
-    let chain = RulesChain::decode(&*bytes).unwrap_or_default();
+    let RulesFile { links, handovers } = RulesFile::decode(&*bytes).unwrap_or_default();
+    let chain = RulesChain { links };
     let cluster_id = ClusterId(digest_of(&chain.links.first().ok_or(&neither)?.document).0);
     let all = verify_rules(&chain, &cluster_id, CHAINS, &Ed25519Verifier);
-    all.map_err(|error| error.to_string())?.pop().ok_or(neither)
+    let latest = all
+        .map_err(|error| error.to_string())?
+        .pop()
+        .ok_or(neither)?;
+    latest
+        .with_handovers(&handovers)
+        .ok_or_else(|| "the digest of a handover's segment does not have 32 bytes".into())
 }
 
 #[cfg(test)]

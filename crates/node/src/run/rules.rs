@@ -20,10 +20,22 @@ pub fn configured_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
     let named = pinned_rules(config)?;
     config.check(&named)?;
     let copy = read_rules(&config.node.data_dir.join(COPY)).ok();
-    let copy = copy.filter(|copy| copy.find(&named.digest()).is_some());
+    let copy = copy
+        .filter(|copy| continues(copy, &named))
+        .and_then(|copy| copy.with_handovers(&named.file().handovers));
     let mut later = copy.iter().flat_map(Rules::history);
     let latest = later.find(|rules| rules.keeps(&named, &config.node.node_id));
     Ok(latest.unwrap_or(&named).clone())
+}
+
+/// Whether the saved copy continues the rules file on the same branch of the replicated log. The
+/// file wins, because the node could have saved the copy while a store showed it another branch.
+fn continues(copy: &Arc<Rules>, named: &Arc<Rules>) -> bool {
+    copy.find(&named.digest()).is_some_and(|copy| {
+        std::iter::zip(copy.history(), named.history())
+            .filter_map(|(copy, named)| copy.handover_segment().zip(named.handover_segment()))
+            .all(|(saved, named)| saved == named)
+    })
 }
 
 /// The rules in a configuration's file, if they are of the cluster that it pins.

@@ -564,14 +564,20 @@ impl VoteService for Api {
         &self,
         _request: Request<GetRulesRequest>,
     ) -> Result<Response<GetRulesResponse>, Status> {
-        let (read, proposals) = self
-            .look(|engine| (engine.state().rules().clone(), proposals(engine)))
+        let (read, protocol, proposals) = self
+            .look(|engine| {
+                let state = engine.state();
+                (state.rules().clone(), state.protocol(), proposals(engine))
+            })
             .await?;
         self.rules.learn(&read);
         let rules = self.rules.get();
         let member = rules.member(&self.own);
         Ok(Response::new(GetRulesResponse {
             rules: Some(rules.proof()),
+            // Trustees check a rules file against this answer, so it must not repeat such a file.
+            handovers: read.file().handovers,
+            protocol,
             // While the node replays the log, the proposals in its state may be outdated.
             proposals: if read == rules { proposals } else { Vec::new() },
             cluster_id: rules.cluster_id().0.to_vec(),
