@@ -8,8 +8,10 @@
 mod earlier;
 mod notices;
 mod plan;
+mod rules;
 mod session;
 
 pub use notices::{Group, Notice, groups, warnings_of};
 pub use plan::{Entry, Plan, Source};
+pub use rules::rules_warnings;
 pub use session::{Answered, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid};

@@ -175,7 +175,7 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
         })
         .into(),
     };
-    let answers = cast(&targets, request, out).await?;
+    let answers = cast(&targets, request, json!({}), out).await?;
     let mut ballots = answers.iter().filter_map(|answer| answer.ballot.as_ref());
     match ballots
         .find(|ballot| args.require_confirmed && ballot.state() != v1::BallotState::Confirmed)
@@ -193,14 +193,16 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
 }
 
 /// Submits the vote to each node, and prints the results.
+/// The votes are added to `json`, which holds the other fields of the JSON output.
 pub(super) async fn cast(
     targets: &[Target],
     request: SubmitRequest,
+    json: serde_json::Value,
     out: Out,
 ) -> Outcome<Vec<SubmitResponse>> {
     // Submit concurrently, because with --wait each call waits for the other nodes' votes.
     let answers = join_all(targets.iter().map(|target| submit(target, request.clone()))).await;
-    print(out, targets, &answers);
+    print(out, targets, &answers, json);
     answers.into_iter().collect()
 }
 
@@ -208,13 +210,19 @@ async fn submit(target: &Target, request: SubmitRequest) -> Outcome<SubmitRespon
     Client::connect(target)?.submit(request).await
 }
 
-fn print(out: Out, targets: &[Target], answers: &[Outcome<SubmitResponse>]) {
+fn print(
+    out: Out,
+    targets: &[Target],
+    answers: &[Outcome<SubmitResponse>],
+    mut json: serde_json::Value,
+) {
     let votes: Vec<_> = targets
         .iter()
         .zip(answers)
         .map(|(t, a)| vote_json(t, a))
         .collect();
-    out.json_pretty(&json!({ "votes": votes }));
+    json["votes"] = votes.into();
+    out.json_pretty(&json);
     if let [Err(_)] = answers {
         // The error says it all.
         return;

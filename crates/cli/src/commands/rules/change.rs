@@ -19,7 +19,7 @@ use quorate_wire::v1::{
 use serde_json::json;
 
 use super::init::{Dissent, Silence};
-use super::review::Review;
+use super::review::{Review, at_present};
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
@@ -208,7 +208,8 @@ impl ProposeArgs {
 
 pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
-    let now = current(&Client::connect(&target)?.rules().await?)?;
+    let in_force = Client::connect(&target)?.rules().await?;
+    let now = current(&in_force)?;
     let document = args.document(&now)?;
     let node = Client::connect(&target)?;
     let (info, peers) = (
@@ -216,13 +217,19 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
         node.peers(PeersRequest {}).await?.peers,
     );
     let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
-    let mut review = Review::new(&now, answer.proposal.unwrap_or_default())?;
+    let mut review = Review::new(
+        &now,
+        in_force.protocol.max(info.protocol),
+        answer.proposal.unwrap_or_default(),
+    )?;
     let running = peers
         .iter()
         .filter(|peer| peer.connected)
         .map(|peer| &*peer.node_id);
     let running: Vec<_> = running.chain([&*info.node_id]).collect();
-    review.at_present = super::review::at_present(&review.next, &info, &running);
+    review
+        .warnings
+        .extend(at_present(&review.next, &info, &running));
     out.json_pretty(&review.json());
     review.print(out);
     Ok(())
@@ -235,7 +242,7 @@ async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
     let all = answer
         .proposals
         .into_iter()
-        .map(|proposal| Review::new(&now, proposal));
+        .map(|proposal| Review::new(&now, answer.protocol, proposal));
     Ok((now.epoch(), all.collect::<Outcome<_>>()?))
 }
 
@@ -269,9 +276,11 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
         ));
     }
     let tx_id = args.tx_id.unwrap_or(first);
-    let value = match all.iter().find(|it| it.proposal.tx_id == tx_id.as_str()) {
+    let review = all.iter().find(|it| it.proposal.tx_id == tx_id.as_str());
+    let value = match review {
         Some(review) => {
             out.line(format!("{tx_id}: {}", review.next.changes_in_words()));
+            review.print_warnings(out);
             Some(review.next.digest())
         }
         // The change may be in force already. A trustee that votes now is counted as late, and not
@@ -312,5 +321,6 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
         }),
         wait: WaitFor::from(args.wait).into(),
     };
-    cast(&targets, request, out).await.map(drop)
+    let json = json!({ "warnings": review.map_or(&[][..], |it| &it.warnings) });
+    cast(&targets, request, json, out).await.map(drop)
 }

@@ -7,9 +7,9 @@ use quorate_crypto::Ed25519Verifier;
 use quorate_pbft::quorum;
 use quorate_protocol::Rules;
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::words::weak_threshold;
+use quorate_review::rules_warnings;
 use quorate_wire::v1::{BallotCount, InfoResponse};
-use quorate_wire::v1::{BallotState, RulesProposal, SilencePolicy};
+use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 
 use super::rules_json;
@@ -21,8 +21,7 @@ pub(super) struct Review {
     pub(super) proposal: RulesProposal,
     pub(super) next: Rules,
     now: Arc<Rules>,
-    /// Warnings that follow from how the cluster is at the moment.
-    pub(super) at_present: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// What a change would do to the cluster as an operator's node sees it. `running` are the
@@ -59,75 +58,15 @@ pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) ->
     stops.into_iter().chain(fails).collect()
 }
 
-/// Warnings about rules that are valid but risky.
-pub(super) fn warnings(next: &Rules) -> Vec<String> {
-    let (n, t) = (next.total(), next.threshold());
-    let new = next
-        .previous()
-        .map_or(0, |now| next.members_not_in(now).count());
-    let mut all = Vec::from_iter(weak_threshold(t, n));
-    if t == n {
-        all.push(format!(
-            "t = N = {n}: if one trustee is unavailable or loses a key, nobody can decide a \
-             ballot or change the rules any more"
-        ));
-    }
-    if n - new < t {
-        all.push(format!(
-            "only {} of the trustees keep their keys, but t = {t}: nothing can be decided \
-             until nodes with the new keys run",
-            n - new
-        ));
-    }
-    all.extend(settings_warnings(next));
-    all
-}
-
-/// Consequences of new timeouts and policies that a trustee may not expect.
-fn settings_warnings(next: &Rules) -> impl Iterator<Item = String> {
-    let new = next.settings();
-    let old = next.previous().map_or(new, |now| now.settings());
-    let all = [
-        (
-            new.vote_timeout_ms > old.vote_timeout_ms,
-            "a node that loses its disk will be unable to vote for the longer timeout, even if \
-             the timeout is shortened again later",
-        ),
-        (
-            new.vote_timeout_ms < old.vote_timeout_ms.min(60_000),
-            "later changes of the rules also need t votes within the shorter timeout, so this \
-             change may be hard to undo",
-        ),
-        (
-            new.silence != old.silence && new.silence == SilencePolicy::Ban,
-            "every trustee whose reputation is already below 0.3 will be banned. Check `quorate \
-             reputation` first",
-        ),
-        (
-            new.call_gas < old.call_gas,
-            "a call that needs more than the new call_gas can fail. Run `quorate chain check` \
-             after the change",
-        ),
-        (
-            new.call_gas > old.call_gas,
-            "gas wallets must hold more, and an endpoint or network with a low gas limit would \
-             refuse every payment and every later change of the rules",
-        ),
-    ];
-    all.into_iter()
-        .filter(|(is_so, _)| *is_so)
-        .map(|(_, text)| text.to_owned())
-}
-
 impl Review {
-    pub(super) fn new(now: &Arc<Rules>, proposal: RulesProposal) -> Outcome<Self> {
+    pub(super) fn new(now: &Arc<Rules>, protocol: u32, proposal: RulesProposal) -> Outcome<Self> {
         let next = now.proposed(&proposal.document, &Ed25519Verifier);
         let next = next.map_err(|error| Failure::failed(format!("{}: {error}", proposal.tx_id)))?;
         Ok(Self {
+            warnings: rules_warnings(&next, protocol),
             proposal,
             next,
             now: now.clone(),
-            at_present: Vec::new(),
         })
     }
 
@@ -203,10 +142,16 @@ impl Review {
             "state": state.map(state_name),
             "voters": self.proposal.voters,
             "changes": self.next.changes_in_words(),
-            "warnings": ([warnings(&self.next), self.at_present.clone()].concat()),
+            "warnings": self.warnings,
             "steps": self.steps(),
             "rules": rules_json(&self.next),
         })
+    }
+
+    pub(super) fn print_warnings(&self, out: Out) {
+        for warning in &self.warnings {
+            out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
+        }
     }
 
     pub(super) fn print(&self, out: Out) {
@@ -244,9 +189,7 @@ impl Review {
         if !proposal.voters.is_empty() {
             out.line(format!("  voted    {}", proposal.voters.join(", ")));
         }
-        for warning in warnings(next).iter().chain(&self.at_present) {
-            out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
-        }
+        self.print_warnings(out);
         for step in self.steps() {
             out.line(format!("  next     {step}"));
         }
@@ -280,14 +223,40 @@ mod tests {
     }
 
     #[test]
+    fn new_keys_and_a_lower_threshold_are_open_to_forks_below_protocol_8() {
+        let now = Cluster::new(5, 4);
+        for (n, t, is_open) in [(6, 5, true), (5, 3, true), (4, 4, false), (5, 5, false)] {
+            let next = now.successor(n, t, Options::default());
+            let warns = |protocol| {
+                rules_warnings(next.rules(), protocol)
+                    .concat()
+                    .contains("forks")
+            };
+            assert_eq!(
+                [0, 7, 8].map(warns),
+                [is_open, is_open, false],
+                "{t} of {n}"
+            );
+        }
+    }
+
+    #[test]
     fn rules_that_are_not_sensible_are_named() {
         let now = Cluster::new(5, 4);
-        let told = |n, t| warnings(now.successor(n, t, Options::default()).rules()).join("; ");
-        assert_eq!([told(6, 4), told(4, 3)], ["", ""]);
+        let told =
+            |n, t| rules_warnings(now.successor(n, t, Options::default()).rules(), 8).join("; ");
+        assert_eq!(told(6, 5), "");
+        assert!(!told(5, 5).contains("rolling limit"));
+        for (n, t) in [(6, 4), (4, 3)] {
+            assert!(told(n, t).starts_with("a rolling limit"));
+        }
         for (n, t, words) in [
             (1, 1, "nobody can decide"),
             (4, 4, "nobody can decide"),
             (2, 1, "alone"),
+            (6, 4, "2 now and 3 after this change."),
+            (5, 3, "2 now and 3 after this change."),
+            (4, 3, "2 now and 2 after this change, and the present keys"),
             (6, 3, "two halves"),
             (5, 3, "two thirds"),
             (8, 6, "until nodes with the new keys run"),
