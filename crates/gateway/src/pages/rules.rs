@@ -8,6 +8,7 @@ use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::wire::{self, BallotState, RulesProposal};
 use quorate_protocol::{ClusterId, Rules, Value};
+use quorate_review::rules_warnings;
 
 use super::View;
 use super::words::{copyable, state};
@@ -34,7 +35,7 @@ fn known(view: &View) -> Vec<Arc<Rules>> {
 }
 
 /// The keys are not shortened, because trustees compare them with what their owner says.
-fn describe(next: &Rules) -> Markup {
+fn describe(view: &View, next: &Rules) -> Markup {
     let Some(now) = next.previous() else {
         return html! {};
     };
@@ -51,6 +52,9 @@ fn describe(next: &Rules) -> Markup {
                 }
             }
             dt { "Digest" } dd { (copyable(&next.digest().to_string(), "digest")) }
+            @if view.rules.rules_digest == now.digest().0 {
+                @for warning in rules_warnings(next, view.rules.protocol) { dt { "Warning" } dd { (warning) } }
+            }
         }
     }
 }
@@ -64,7 +68,7 @@ pub(super) fn change(view: &View, tx_id: &str, value: Option<&wire::Choice>) -> 
     html! {
         div .notice.warn {
             @match known(view).iter().find(|it| it.digest().0[..] == digest[..]) {
-                Some(next) => { "This ballot is about who decides." (describe(next)) }
+                Some(next) => { "This ballot is about who decides." (describe(view, next)) }
                 None => "This value is not the digest of a current proposal, or of rules that came into force.",
             }
         }
@@ -96,7 +100,7 @@ pub(super) fn proposal(view: &View, proposal: &RulesProposal) -> Markup {
             @if !proposal.voters.is_empty() { " Votes so far: " (proposal.voters.join(", ")) "." }
             @match next {
                 Some(next) => {
-                    (describe(next))
+                    (describe(view, next))
                     @if waits(view, proposal) {
                         a .button href={ "./act?do=vote&tx_id=" (proposal.tx_id) "&kind=hex&value=" (hex::encode(next.digest().0)) } { "Vote for this change…" }
                     }
