@@ -10,6 +10,7 @@ mod archive;
 mod cli;
 mod commands;
 mod doctor;
+mod handover;
 mod help;
 mod screen;
 mod setup_files;

@@ -7,13 +7,14 @@ use std::path::Path;
 use prost::Message as _;
 use quorate_chains::genesis::GenesisParams;
 use quorate_crypto::Ed25519Verifier;
+use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::init::{network_name, target};
-use quorate_protocol::rules::{Member, open_member};
+use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL, Member, open_member};
 use quorate_protocol::wire::{
     ChainKind, ChainTarget, DissentPolicy, SignedMemberRecord, SilencePolicy,
 };
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::failure::{Failure, Outcome};
 use crate::files;
@@ -81,9 +82,28 @@ pub(crate) struct Terms {
     pub(crate) settle_window_ms: u64,
     pub(crate) clock_skew_ms: u64,
     pub(crate) call_gas: Option<u64>,
+    /// Releases before protocol 9 refuse an invitation that has this field.
+    #[serde(default, deserialize_with = "supported")]
+    pub(crate) first_protocol: Option<u32>,
+}
+
+/// Refuses a version that this release cannot run, before the trustee has created any keys.
+fn supported<'a, D: Deserializer<'a>>(from: D) -> Result<Option<u32>, D::Error> {
+    match u32::deserialize(from)? {
+        version @ LEAST_NAMED_PROTOCOL..=PROTOCOL_VERSION => Ok(Some(version)),
+        version => Err(D::Error::custom(format!(
+            "first_protocol is {version}, but this release needs at least {LEAST_NAMED_PROTOCOL} \
+             and at most {PROTOCOL_VERSION}. Install the same release as the founder"
+        ))),
+    }
 }
 
 impl Terms {
+    /// The protocol version that the cluster starts with.
+    pub(crate) fn starts_with(&self) -> u32 {
+        self.first_protocol.unwrap_or(FIRST_PROTOCOL)
+    }
+
     pub(crate) fn params(&self, cluster: &str, chain_id: Option<u64>) -> GenesisParams {
         let defaults = GenesisParams::new(cluster, self.threshold);
         let chain = match chain_id {
@@ -110,18 +130,24 @@ impl Terms {
             settle_window_ms: self.settle_window_ms,
             clock_skew_ms: self.clock_skew_ms,
             chain,
+            first_protocol: self.first_protocol.unwrap_or(0),
             ..defaults
         }
     }
 }
 
 impl Invitation {
+    /// The protocol version that the terms name, if any.
+    pub(crate) fn named_protocol(&self) -> Option<u32> {
+        self.terms.as_ref()?.first_protocol
+    }
+
     /// The invited trustees, for a message.
     pub(crate) fn names(&self) -> String {
         Vec::from_iter(self.trustees.iter().map(|it| it.escape_debug().to_string())).join(", ")
     }
 
-    /// Says in one sentence what a trustee agrees to.
+    /// Says what a trustee agrees to.
     pub(crate) fn summary(&self) -> String {
         let pays = match self.chain_id {
             Some(id) => format!("pays on {}", network_name(id)),
@@ -130,8 +156,10 @@ impl Invitation {
         let (cluster, names) = (&self.cluster, self.names());
         match &self.terms {
             Some(terms) => format!(
-                "The cluster {cluster} {pays}. Any {} of {names} decide.",
-                terms.threshold
+                "The cluster {cluster} {pays}. Any {} of {names} decide.\n\
+                 The cluster starts with protocol {}.",
+                terms.threshold,
+                terms.starts_with()
             ),
             None => format!("The existing cluster {cluster} {pays}. It invites {names}."),
         }
@@ -175,7 +203,7 @@ impl SetupFile for Enrolment {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterFile {
-    /// The genesis, or the chain of rules from the genesis on.
+    /// A rules file: the rules from the genesis on, and the segments that began their epochs.
     #[serde(with = "base64_lines")]
     pub(crate) rules: Vec<u8>,
     /// The cluster CA's revocation list, in PEM.

@@ -1,6 +1,10 @@
 //! Tests unusual rules and changes of the rules. The usual ones are tested by running
 //! docs/operate/rules.md.
 
+use prost::Message as _;
+use quorate_engine::PROTOCOL_VERSION;
+use quorate_wire::v1::{RulesChain, RulesDocument, RulesFile};
+
 use crate::common::chain::Chain;
 use crate::common::{Dev, Home, change_rules, metrics, until, until_status};
 
@@ -60,6 +64,80 @@ fn a_node_that_missed_three_epochs_follows_and_one_is_left_alone() {
         .run(&["vote", "other", "--value", "1", "--node", "node1", "--json"])
         .expect(1);
     assert_eq!(refused.error()["reason"], "NOT_A_MEMBER");
+    the_rules_file_names_the_branch(&home);
+}
+
+/// Epochs 1 and 3 have the t and N of node3's configuration, and the cluster is in epoch 5.
+fn the_rules_file_names_the_branch(home: &Home) {
+    let run = |words: &str| home.run(&Vec::from_iter(words.split(' ')));
+    let exported = run("rules export --node node3 -o own.rules --json")
+        .expect(0)
+        .json();
+    let bytes = std::fs::read(home.path().join("own.rules")).expect("a file");
+    // Released nodes read the file as this message.
+    assert_eq!(RulesChain::decode(&*bytes).expect("a chain").links.len(), 5);
+    let whole = RulesFile::decode(&*bytes).expect("a rules file");
+    std::fs::create_dir(home.path().join("saved")).expect("a directory");
+    let write = |name, epoch, digest: Option<&[u8]>| {
+        let mut file = whole.clone();
+        file.links.truncate(epoch);
+        file.handovers
+            .retain(|it| it.epoch == 3 && digest.is_some());
+        for handover in &mut file.handovers {
+            handover.digest = digest.unwrap_or_default().to_vec();
+        }
+        std::fs::write(home.path().join(name), file.encode_to_vec()).expect("written");
+    };
+    let config = "--config cluster/node3/config.toml";
+    let id = exported["cluster_id"].as_str().expect("an id");
+    let accept = format!("rules accept own.rules --cluster-id {id} {config}");
+    let check = format!("config check {config} --set node.data_dir=saved");
+    let (own, other) = (Some(&[0xaa; 32][..]), Some(&[0xbb; 32][..]));
+
+    write("own.rules", 3, Some(&[0xaa; 31]));
+    assert!(run(&accept).expect(2).stderr.contains("32 bytes"));
+    for digest in [None, own] {
+        write("own.rules", 3, digest);
+        for command in [&accept, &check, &format!("doctor {config} --json")] {
+            let ended = run(command);
+            let said = ended.stdout + &ended.stderr;
+            assert_eq!(
+                said.contains("do not name the segment"),
+                digest.is_none(),
+                "{said}"
+            );
+        }
+    }
+    for (epoch, saved, wanted) in [
+        (3, None, "digest aaaa"),
+        (3, other, "digest aaaa"),
+        (5, other, "digest aaaa"),
+        (5, own, "epoch 5"),
+        (5, None, "epoch 5"),
+    ] {
+        write("saved/latest.rules", epoch, saved);
+        let said = run(&check).expect(0).stdout;
+        assert!(said.contains(wanted), "{epoch}, {saved:?}: {said}");
+    }
+}
+
+#[test]
+fn a_genesis_names_a_protocol_only_on_request() {
+    let home = Home::enrolled();
+    for (file, flags, named, notes) in [
+        ("a", &[][..], 0, 1),
+        ("b", &["--protocol", "compatible"], 0, 0),
+        ("c", &["--protocol", "latest"], PROTOCOL_VERSION, 0),
+        ("d", &["--asset", "1 USD"], 0, 0),
+    ] {
+        let solo = ["--cluster", "solo", "-t", "1", "--members", "certs"];
+        let init = [&["rules", "init", "-o", file][..], &solo, flags].concat();
+        let said = home.run(&init).expect(0).stderr;
+        assert_eq!(said.matches("--protocol latest").count(), notes, "{said}");
+        let bytes = std::fs::read(home.path().join(file)).expect("a file");
+        let genesis = RulesDocument::decode(&*bytes).expect("a genesis");
+        assert_eq!(genesis.first_protocol, named);
+    }
 }
 
 #[test]

@@ -4,6 +4,9 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
+use quorate_engine::PROTOCOL_VERSION;
+use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
+
 use crate::common::trustee::{CONFIG, Trustee, finish};
 use crate::common::{Home, Run, until};
 
@@ -108,7 +111,11 @@ fn mistakes_are_named() {
 #[test]
 fn a_founder_cannot_change_the_terms_or_a_key_unnoticed() {
     type Trick = fn(&Trustee);
-    let tricks: [(Trick, _); 5] = [
+    let tricks: [(Trick, _); 6] = [
+        (
+            |alice| drop(alice.run(&format!("{INVITE} --protocol latest"))),
+            "differ from your invitation",
+        ),
         (
             |alice| drop(alice.run(&INVITE.replace('2', "1"))),
             "differ from your invitation",
@@ -220,6 +227,8 @@ fn the_flags_of_each_step_reach_the_rules_and_the_configuration() {
         "8",
         "--clock-skew-ms",
         "900",
+        "--protocol",
+        "latest",
         "--founder-dir",
         "f",
     ])
@@ -288,6 +297,7 @@ fn the_flags_of_each_step_reach_the_rules_and_the_configuration() {
         "dissent: outvote, silence: ban",
         "7000 ms, settle window 8 ms, clock skew 900 ms",
         "300000 gas",
+        &format!("starts with version {PROTOCOL_VERSION}"),
         "127.0.0.1:2",
         "/state",
         "/limits.toml",
@@ -332,7 +342,12 @@ fn a_terminal_is_asked_for_what_the_flags_do_not_say() {
         said.contains("That is not valid") && said.contains("quorate setup join"),
         "{said}"
     );
-    answer(me, "setup join club.invitation", "me\nme.example:9000");
+    assert!(!said.contains("note:"), "{said}");
+    let said = answer(me, "setup join club.invitation", "me\nme.example:9000");
+    assert!(
+        said.contains(&format!("protocol {PROTOCOL_VERSION}.")),
+        "{said}"
+    );
     let finished = me.run("setup finish me.enrolment");
     answer(
         me,
@@ -406,4 +421,92 @@ fn a_revocation_covers_the_whole_key_and_keeps_the_life_of_the_list() {
     assert!(revoked["warnings"].to_string().contains("earlier release"));
     certs("issue --node-id bob --name ann");
     assert_eq!(certs("revoke own/ann.crt")["warnings"].to_string(), "[]");
+}
+
+#[test]
+fn an_invitation_names_a_protocol_only_on_request_and_only_one_that_the_trustee_speaks() {
+    let alice = &Trustee::new("alice");
+    let said = answer(alice, INVITE, "");
+    assert_eq!(said.matches("--protocol latest").count(), 1, "{said}");
+    let invitation = alice.read("club.invitation");
+    assert!(!invitation.contains("protocol"), "{invitation}");
+    answer(alice, "setup invite", "alice,bob\nclub\n2\nnone");
+    assert_eq!(alice.read("club.invitation"), invitation);
+    for version in [8, PROTOCOL_VERSION + 1] {
+        alice.write(
+            "club.invitation",
+            &format!("{invitation}first_protocol = {version}\n"),
+        );
+        is_refused(alice.try_run("setup join club.invitation"), "same release");
+    }
+}
+
+#[test]
+fn the_latest_protocol_pays_a_request_although_one_trustee_never_starts() {
+    let anvil = Anvil::start(&AnvilOptions {
+        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    });
+    let all = ["alice", "bob", "carol", "dave"].map(Trustee::new);
+    let ([alice, bob, ..], running) = (&all, &all[..3]);
+    let rpc = format!("--rpc-url {}", anvil.endpoint());
+    alice.run(&format!(
+        "setup invite --cluster club --trustees alice,bob,carol,dave -t 3 --protocol latest \
+         --chain-id 31337 {rpc}"
+    ));
+    all.iter().for_each(|it| drop(it.join(alice, &rpc)));
+    for accepted in finish(&all) {
+        for field in ["gas_wallet", "account"] {
+            let address = accepted[field].as_str().expect("text");
+            anvil.set_balance(address.parse().expect("an address"), 10_u128.pow(19));
+        }
+    }
+    alice.run(&format!("safe create --config {CONFIG}"));
+    let _nodes = Vec::from_iter(running.iter().map(Trustee::start));
+    for trustee in running {
+        trustee.until_ready_says("\"ready\":true");
+    }
+    let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+    alice.run(&format!("request first --pay {payee} --amount 1ETH --yes"));
+    for trustee in running {
+        trustee.until("inbox", "first");
+        trustee.run("approve first --yes");
+    }
+    alice.until("status first", "CONFIRMED");
+    assert_eq!(
+        anvil.balance(payee.parse().expect("an address")),
+        10_u128.pow(18)
+    );
+
+    // Erin takes Dave's place, and learns the handover's segment from the cluster file.
+    is_refused(
+        alice.try_run("setup invite --trustees erin --protocol compatible"),
+        "other terms",
+    );
+    alice.run("setup invite --trustees erin");
+    let erin = Trustee::new("erin");
+    erin.join(alice, &rpc);
+    let warnings = &alice.run("rules propose --remove dave --add erin.enrolment")["warnings"];
+    let text = warnings.to_string();
+    assert!(
+        text.contains("keys of dave") && !text.contains("forks"),
+        "{text}"
+    );
+    for trustee in running {
+        trustee.until("rules diff", "rolling limit");
+        assert_eq!(&trustee.run("rules vote")["warnings"], warnings);
+    }
+    running
+        .iter()
+        .for_each(|it| it.until("rules show", "began at"));
+    alice.run("rules export -o next.rules");
+    alice.run("setup finish erin.enrolment --rules next.rules");
+    alice.send("club.cluster", &erin);
+    let shown = bob.run("rules show");
+    let id = shown["cluster_id"].as_str().expect("an id");
+    let accepted = erin.run(&format!("setup accept club.cluster --cluster-id {id}"));
+    for rules in [accepted, erin.run("rules show own/cluster.rules")] {
+        assert_eq!(rules["handover_segment"], shown["handover_segment"]);
+    }
 }

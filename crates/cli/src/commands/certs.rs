@@ -27,7 +27,7 @@ Examples, in the order in which you set up a cluster:
   quorate certs init --cluster bridge                    once: create the cluster CA
   quorate certs request --cluster bridge --node-id node1       each trustee, on its own machine
   quorate certs sign --node-id node1                     at the cluster CA, for each trustee
-  quorate rules init --cluster bridge -t 4 --members certs/ -o genesis.rules
+  quorate rules init --cluster bridge -t 4 --members certs/ -o genesis.rules --protocol latest
   quorate certs issue --node-id node1 --name app         each trustee, for a client of its node
   quorate certs show certs/node1.crt
   quorate certs verify certs/node1.crt --ca certs/ca.crt

@@ -7,11 +7,12 @@ use clap::Args;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, Setting, SettingLocation};
 use quorate_node::run::rehearsal::rehearse;
-use quorate_node::run::rules::configured_rules;
+use quorate_node::run::rules::{configured_rules, pinned_rules};
 use serde_json::json;
 
 use super::run::parse_setting;
 use crate::failure::{Failure, Outcome};
+use crate::handover;
 use crate::output::{Out, Tone, wrap};
 
 const EXAMPLES: &str = "\
@@ -81,6 +82,12 @@ fn warnings(config: &Config) -> Vec<String> {
     if node.data_dir.iter().any(|part| part == "~") {
         all.push("~ in node.data_dir does not mean a home directory: write the full path".into());
     }
+    if let Some(why) = pinned_rules(config)
+        .ok()
+        .and_then(|it| handover::warning(&it))
+    {
+        all.push(format!("consensus.rules_path: {why}"));
+    }
     if let Ok(rules) = configured_rules(config) {
         let peers = config.network.bootstrap_peers.iter();
         for name in peers
@@ -99,11 +106,12 @@ fn look(explained: &Explained) -> Vec<Finding> {
     let rules = Finding {
         what: match configured_rules(&explained.config) {
             Ok(rules) => format!(
-                "the rules: {}, epoch {}, t = {} of N = {}",
+                "the rules: {}, epoch {}, t = {} of N = {}{}",
                 rules.cluster_name(),
                 rules.epoch(),
                 rules.threshold(),
-                rules.total()
+                rules.total(),
+                handover::text(&rules).map_or_else(String::new, |it| format!(", began at {it}"))
             ),
             Err(_) => "the rules".to_owned(),
         },

@@ -12,17 +12,20 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use quorate_chains::genesis::read_rules;
 use quorate_protocol::{ClusterId, Rules};
+use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
 use crate::client::{Client, current};
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
+use crate::handover;
 use crate::output::{Out, Tone, message_json, short_hex};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules
+  quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
+    --protocol latest
   quorate rules init --help                see how to create rules for Ethereum
   quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
   quorate rules show                       show a node's current rules
@@ -103,7 +106,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Show(args) if args.history => {
             let rules = match &args.file {
                 Some(file) => read(file)?,
-                None => current(&Client::connect(&args.remote.target()?)?.rules().await?)?,
+                None => with_segments(&Client::connect(&args.remote.target()?)?.rules().await?)?,
             };
             history::show(&rules, out);
             Ok(())
@@ -123,6 +126,17 @@ pub(super) fn read(file: &Path) -> Outcome<Arc<Rules>> {
     read_rules(file).map_err(|why| Failure::usage(format!("{}: {why}", file.display())))
 }
 
+/// A node's current rules, with the segments that began their epochs.
+fn with_segments(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
+    current(answer)?
+        .with_handovers(&answer.handovers)
+        .ok_or_else(|| {
+            Failure::failed(
+                "the node sent a handover's segment whose digest does not have 32 bytes",
+            )
+        })
+}
+
 fn accept(args: AcceptArgs, out: Out) -> Outcome {
     let rules = read(&args.file)?;
     if rules.cluster_id() != args.cluster_id {
@@ -138,6 +152,9 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
         ));
     }
     print_rules(out, &rules);
+    if rules.handover_segment().is_some() {
+        out.line(handover::COMPARE);
+    }
     let settings = [
         config_file::text("consensus.cluster_id", rules.cluster_id()),
         config_file::path("consensus.rules_path", &args.file),
@@ -169,7 +186,7 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
 async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
     let target = remote.target()?;
     let answer = Client::connect(&target)?.rules().await?;
-    let rules = current(&answer)?;
+    let rules = with_segments(&answer)?;
     let mut json = rules_json(&rules);
     json["node_id"] = json!(answer.node_id);
     json["peer_id"] = json!(hex::encode(&answer.peer_id));
@@ -197,6 +214,11 @@ pub(super) fn print_text(out: Out, rules: &Rules) {
         rules.cluster_name(),
         rules.epoch(),
         short_hex(&rules.digest().0)
+    ));
+    handover::print(out, rules);
+    out.line(format!(
+        "protocol    starts with version {}",
+        rules.first_protocol()
     ));
     let (n, t) = (rules.total(), rules.threshold());
     out.line(format!(
@@ -256,6 +278,8 @@ fn rules_json(rules: &Rules) -> Value {
         "cluster_name": rules.cluster_name(),
         "epoch": rules.epoch(),
         "digest": rules.digest().to_string(),
+        "handover_segment": handover::json(rules),
+        "first_protocol": rules.first_protocol(),
         "threshold": rules.threshold(),
         "total_nodes": rules.total(),
         "tolerated": rules.tolerated(),

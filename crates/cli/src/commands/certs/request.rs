@@ -142,7 +142,7 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
         "Next: send {} to the holder of the cluster CA, who runs\n  \
          quorate certs sign --node-id {}{}\n\
          Also send {} to the person who creates the rules with\n  \
-         quorate rules init --cluster {}{} …",
+         quorate rules init --cluster {}{} --protocol latest …",
         files.csr.display(),
         args.node_id,
         super::san_flags(&args.node_id, &made.sans),

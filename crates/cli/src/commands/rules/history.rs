@@ -10,9 +10,11 @@ use quorate_protocol::Rules;
 use quorate_protocol::statement::{VoteBody, parse};
 use serde_json::json;
 
-use crate::client::{Client, current};
+use super::with_segments;
+use crate::client::Client;
 use crate::failure::Outcome;
 use crate::files;
+use crate::handover;
 use crate::output::{Out, Tone, clock};
 use crate::remote::RemoteArgs;
 
@@ -22,7 +24,8 @@ use crate::remote::RemoteArgs;
   quorate rules export -o cluster.rules
 
 A trustee that joins the cluster, or that has new keys, starts its node with this file. The file
-contains no secrets, and `quorate rules accept` needs only the cluster id to verify it.")]
+contains no secrets, and `quorate rules accept` verifies its rules against the cluster id. The file
+also names the segment that began the epoch, which its receiver compares with other trustees.")]
 pub(super) struct ExportArgs {
     /// The file to write the rules to
     #[arg(short, long, value_name = "FILE")]
@@ -33,12 +36,16 @@ pub(super) struct ExportArgs {
 }
 
 pub(super) async fn export(args: ExportArgs, out: Out) -> Outcome {
-    let rules = current(&Client::connect(&args.remote.target()?)?.rules().await?)?;
-    files::write_atomically(&args.output, &rules.proof().encode_to_vec())?;
+    let rules = with_segments(&Client::connect(&args.remote.target()?)?.rules().await?)?;
+    files::write_atomically(&args.output, &rules.file().encode_to_vec())?;
     let (file, epoch) = (args.output.display().to_string(), rules.epoch());
-    out.json_pretty(
-        &json!({ "file": file, "epoch": epoch, "cluster_id": rules.cluster_id().to_string() }),
-    );
+    out.json_pretty(&json!({
+        "file": file,
+        "epoch": epoch,
+        "cluster_id": rules.cluster_id().to_string(),
+        "handover_segment": handover::json(&rules),
+    }));
+    handover::print(out, &rules);
     out.line(format!(
         "wrote the rules of epoch {epoch} to {file}. Next, the trustee who receives the file \
          runs:\n  \
@@ -83,6 +90,7 @@ pub(super) fn show(latest: &Arc<Rules>, out: Out) {
         epochs.push(json!({
             "epoch": rules.epoch(),
             "digest": rules.digest().to_string(),
+            "handover_segment": handover::json(rules),
             "threshold": rules.threshold(),
             "members": members,
             "changes": changes,

@@ -7,8 +7,9 @@ use clap::{Args, ValueEnum};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, init_rules};
 use quorate_crypto::member::{member_files, read_member};
+use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::init::EthereumArgs;
-use quorate_protocol::rules::chain_of;
+use quorate_protocol::rules::{FIRST_PROTOCOL, chain_of};
 use quorate_protocol::wire::{ChainKind, DissentPolicy, LedgerAsset, SilencePolicy};
 use quorate_protocol::words::weak_threshold;
 
@@ -18,15 +19,17 @@ use crate::output::Out;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules
+  quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
+    --protocol latest
 A cluster without a chain only issues decision certificates:
-  quorate rules init --cluster oracle --threshold 4 --members members/ -o genesis.rules --chain none
+  quorate rules init --cluster oracle --threshold 4 --members members/ -o genesis.rules \\
+    --protocol latest --chain none
 For a cluster that pays on Ethereum, the member records must contain chain keys. In the second
 example, the trustees vote on numbers that are passed to one contract:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
-    --chain-id 11155111 --endpoint https://rpc.example.org/KEY
+    --protocol latest --chain-id 11155111 --endpoint https://rpc.example.org/KEY
   quorate rules init --cluster prices --threshold 4 --members members/ -o genesis.rules \\
-    --chain-id 11155111 --endpoint https://rpc.example.org/KEY \\
+    --protocol latest --chain-id 11155111 --endpoint https://rpc.example.org/KEY \\
     --contract 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --function 'updatePrice(uint256)'";
 
 /// Create the genesis rules from the member records, and print the cluster id
@@ -97,6 +100,41 @@ pub(crate) struct PolicyArgs {
     /// The largest allowed difference between two clocks, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     pub(crate) clock_skew_ms: u64,
+
+    /// The protocol version that the cluster starts with. `latest` is recommended [default:
+    /// compatible, or latest if `setup invite` asks for the terms]
+    #[arg(long, value_enum)]
+    pub(crate) protocol: Option<Protocol>,
+}
+
+impl PolicyArgs {
+    /// Says what a cluster misses that starts with the oldest protocol, unless the user chose that.
+    pub(crate) fn note_old_protocol(&self, out: Out) {
+        if self.protocol.is_none() {
+            out.note(format!(
+                "note: this cluster starts with protocol {FIRST_PROTOCOL}, so that earlier releases \
+                 can read its genesis. Until every trustee has started its node, it takes no \
+                 requests, and a change of its rules is not protected against a forking store. To \
+                 avoid that, create the cluster with --protocol latest"
+            ));
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Protocol {
+    /// This release's newest version applies from the start. Nodes and verifiers from before
+    /// protocol 9 cannot read the genesis
+    Latest,
+    /// The genesis names no version. The cluster upgrades when every trustee has started its node
+    Compatible,
+}
+
+impl Protocol {
+    /// The version that the genesis names.
+    pub(crate) fn named(self) -> Option<u32> {
+        (self == Self::Latest).then_some(PROTOCOL_VERSION)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -200,6 +238,9 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     if let Some(warning) = weak_threshold(rules.threshold(), rules.total()) {
         out.note(format!("warning: {warning}"));
     }
+    if rules.first_protocol() == FIRST_PROTOCOL {
+        args.policy.note_old_protocol(out);
+    }
     let minutes = rules.vote_timeout_ms() / 60_000;
     if minutes >= 60 {
         out.note(format!(
@@ -240,6 +281,7 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
     params.vote_timeout_ms = policy.vote_timeout_ms;
     params.settle_window_ms = policy.settle_window_ms;
     params.clock_skew_ms = policy.clock_skew_ms;
+    params.first_protocol = policy.protocol.and_then(Protocol::named).unwrap_or(0);
     if let Some(chain_id) = args.ethereum.chain_id {
         if args.chain.is_some_and(|chain| chain != Chain::Ethereum) {
             return Err(

@@ -23,6 +23,7 @@ use crate::config_file::{self, path, text};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files;
+use crate::handover;
 use crate::output::Out;
 use crate::prompt::or_ask;
 use crate::setup_files::{ClusterFile, Invitation, SetupFile as _};
@@ -160,8 +161,9 @@ fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Res
     match is_as_invited {
         true => Ok(()),
         false => Err(
-            "its trustees, threshold, chain or timeouts differ from your invitation. If \
-             the founder has sent a new invitation, read it and repeat `quorate setup join`"
+            "its trustees, threshold, chain, timeouts or first protocol differ from your \
+             invitation. If the founder has sent a new invitation, read it and repeat `quorate \
+             setup join`"
                 .into(),
         ),
     }
@@ -259,12 +261,14 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainAddress>) {
     let account = account.as_deref();
     out.json_pretty(&json!({
         "cluster_id": rules.cluster_id().to_string(), "config": config,
+        "handover_segment": handover::json(rules),
         "account": account, "gas_wallet": wallet.map(|it| it.to_string()),
     }));
     rules::print_text(out, rules);
     let config = config.display();
     let mut steps =
         vec!["Tell all other trustees that you have accepted this cluster id.".to_owned()];
+    steps.extend(rules.handover_segment().map(|_| handover::COMPARE.into()));
     steps.extend(
         wallet.map(|it| format!("Send ether for a few days of gas to your gas wallet, {it}")),
     );

@@ -105,7 +105,7 @@ pub(super) fn run(args: FinishArgs, out: Out) -> Outcome {
         pki::cluster_crl(dir),
     )?;
     let cluster = ClusterFile {
-        rules: rules.proof().encode_to_vec(),
+        rules: rules.file().encode_to_vec(),
         crl: files::read_text(&pki::cluster_crl(dir))?,
         nodes,
     };

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::home::Founder;
 use crate::commands::rules;
-use crate::commands::rules::init::{Dissent, PolicyArgs, Silence};
+use crate::commands::rules::init::{Dissent, PolicyArgs, Protocol, Silence};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
@@ -26,8 +26,8 @@ use crate::setup_files::{Invitation, SetupFile as _, Terms};
 const EXAMPLES: &str = "\
 Examples:
   quorate setup invite --cluster treasury --trustees alice,bob,carol,dave,erin --threshold 4 \\
-    --chain-id 11155111 --rpc-url https://sepolia.example.org/KEY
-  quorate setup invite --cluster oracle --trustees a,b,c,d --threshold 3 --chain-id none
+    --protocol latest --chain-id 11155111 --rpc-url https://sepolia.example.org/KEY
+  quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --protocol latest --chain-id none
   quorate setup invite --trustees frank         later: invite a trustee to the existing cluster";
 
 /// Step 1, for the founder: write the invitation for the trustees
@@ -124,7 +124,14 @@ pub(super) async fn run(args: InviteArgs, out: Out) -> Outcome {
     };
     let file = format!("{}.invitation", invitation.cluster);
     invitation.write(file.as_ref())?;
-    out.json_pretty(&json!({ "invitation": file, "trustees": invitation.trustees }));
+    out.json_pretty(&json!({
+        "invitation": file,
+        "trustees": invitation.trustees,
+        "first_protocol": invitation.terms.as_ref().map(Terms::starts_with),
+    }));
+    if invitation.terms.is_some() && invitation.named_protocol().is_none() {
+        args.policy.note_old_protocol(out);
+    }
     out.line(invitation.summary());
     out.line(format!(
         "The cluster CA is in {}. Keep that directory private, and back it up.\n\
@@ -151,6 +158,10 @@ fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome
     let first = Invitation::read(&args.founder.invitation())?;
     if args.cluster.as_ref().is_some_and(|it| *it != first.cluster)
         || args.chain_id.is_some_and(|it| it.0 != first.chain_id)
+        || args
+            .policy
+            .protocol
+            .is_some_and(|it| it.named().is_some() != first.named_protocol().is_some())
     {
         return Err(is_taken(&args.founder, &first.cluster));
     }
@@ -161,6 +172,21 @@ fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome
         terms: None,
         ..first
     })
+}
+
+/// The version that the genesis will name. A command line that gives all terms always makes the
+/// same genesis. A founder who was asked gets the latest version, or that of its earlier invitation,
+/// with which trustees may have joined already.
+fn named_protocol(args: &InviteArgs) -> Option<u32> {
+    let was_asked = args.trustees.is_none()
+        || args.cluster.is_none()
+        || args.threshold.is_none()
+        || args.chain_id.is_none();
+    match args.policy.protocol {
+        None if was_asked => Invitation::read(&args.founder.invitation())
+            .map_or(Protocol::Latest.named(), |it| it.named_protocol()),
+        given => given?.named(),
+    }
 }
 
 async fn to_new_cluster(
@@ -191,6 +217,7 @@ async fn to_new_cluster(
         settle_window_ms: policy.settle_window_ms,
         clock_skew_ms: policy.clock_skew_ms,
         call_gas: chain_id.map(|_| args.call_gas),
+        first_protocol: named_protocol(args),
     };
     rehearse(
         &terms.params(&cluster, chain_id),
