@@ -11,7 +11,7 @@ use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_node::offline::audit::{look_at_log, open_record};
 use quorate_node::run::rehearsal::rehearse;
-use quorate_node::run::rules::configured_rules;
+use quorate_node::run::rules::{configured_rules, pinned_rules};
 use quorate_protocol::Rules;
 use quorate_protocol::state::StoreKind;
 use quorate_tls::pki::{self, CertFacts, Verify};
@@ -19,6 +19,7 @@ use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, d
 use tokio::net::TcpStream;
 
 use super::{Findings, expiry, signers};
+use crate::handover;
 use crate::output::clock_ms;
 
 /// How long to wait for a port, a store or a peer to answer.
@@ -84,6 +85,12 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
 
 fn rules(config: &Config, findings: &mut Findings) -> Option<std::sync::Arc<Rules>> {
     let file = config.consensus.rules_path.display();
+    if let Some(why) = pinned_rules(config)
+        .ok()
+        .and_then(|it| handover::missing(&it))
+    {
+        findings.warn("rules", (&file, why), handover::ADVICE);
+    }
     match configured_rules(config) {
         Err(error) => {
             let advice = "get the rules file that the other trustees use, check its cluster id \
