@@ -117,3 +117,28 @@ pub enum VerifyError {
         cursor: u64,
     },
 }
+
+/// Classifies an SQLite error as `Corrupt` (an invalid column value) or `Unavailable`.
+pub(crate) fn of_sqlite(error: rusqlite::Error) -> AuditError {
+    use rusqlite::Error::{FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType};
+    match error {
+        FromSqlConversionFailure(..) | IntegralValueOutOfRange(..) | InvalidColumnType(..) => {
+            AuditError::Corrupt(error.to_string())
+        }
+        error => AuditError::Unavailable(error.to_string()),
+    }
+}
+
+/// Formats an error with its causes, because the error's own text is often just "db error".
+pub(crate) fn causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut next = error.source();
+    while let Some(cause) = next {
+        let cause_text = cause.to_string();
+        if !text.contains(&cause_text) {
+            text = format!("{text}: {cause_text}");
+        }
+        next = cause.source();
+    }
+    text
+}

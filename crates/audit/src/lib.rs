@@ -20,6 +20,7 @@ mod quarantine;
 pub mod retention;
 pub mod rows;
 pub mod seal;
+mod sql;
 pub mod sqlite;
 mod store;
 // The backends' unit tests run this suite, because they need the backends' private parts.

@@ -2,13 +2,13 @@
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
 
-use super::columns::Utc;
 use super::write::{begin, lock};
 use super::{away, query};
 use crate::archive::{
     Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes, oldest,
 };
 use crate::error::AuditError;
+use crate::sql::Utc;
 
 pub(super) async fn archivable(client: &Client, horizon: Horizon) -> Result<Archived, AuditError> {
     let count = async |old: &str, before: u64| {

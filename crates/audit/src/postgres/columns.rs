@@ -3,23 +3,20 @@
 use std::error::Error;
 
 use bytes::{Buf, BufMut, BytesMut};
-use quorate_protocol::Value;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, accepts, to_sql_checked};
 
+use crate::sql::{Utc, Wide};
 use crate::time;
 
 type Failure = Box<dyn Error + Sync + Send>;
-
-/// A `u64` as NUMERIC(20, 0). On the wire: the number of digits to base 10,000, the
-/// power of the first, the sign, the decimals to show (none), and the digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wide(pub(super) u64);
 
 /// The sign of numbers that are not negative.
 const POSITIVE: u16 = 0;
 
 const BASE: u64 = 10_000;
 
+/// A `u64` as NUMERIC(20, 0). On the wire: the number of digits to base 10,000, the
+/// power of the first, the sign, the decimals to show (none), and the digits.
 impl ToSql for Wide {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Failure> {
         let mut digits = [0; 5];
@@ -68,14 +65,11 @@ impl<'a> FromSql<'a> for Wide {
     accepts!(NUMERIC);
 }
 
-/// A time in milliseconds since the Unix epoch, as TIMESTAMPTZ: on the wire,
-/// microseconds since 2000-01-01.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Utc(pub(super) u64);
-
 /// 2000-01-01 in milliseconds since the Unix epoch.
 const Y2K_MS: i64 = 946_684_800_000;
 
+/// A time in milliseconds since the Unix epoch, as TIMESTAMPTZ: on the wire,
+/// microseconds since 2000-01-01.
 impl ToSql for Utc {
     fn to_sql(&self, kind: &Type, out: &mut BytesMut) -> Result<IsNull, Failure> {
         let ms = self.0.min(time::LAST_MS).cast_signed();
@@ -95,24 +89,6 @@ impl<'a> FromSql<'a> for Utc {
     }
 
     accepts!(TIMESTAMPTZ);
-}
-
-/// The columns `value` and `data` of a value.
-pub(super) fn split(value: Option<&Value>) -> (Option<Wide>, Option<&[u8]>) {
-    match value {
-        None => (None, None),
-        Some(Value::Number(number)) => (Some(Wide(*number)), None),
-        Some(Value::Data(data)) => (None, Some(data)),
-    }
-}
-
-/// The opposite of [`split`].
-pub(super) fn joined(number: Option<Wide>, data: Option<Vec<u8>>) -> Option<Value> {
-    match (number, data) {
-        (Some(Wide(number)), _) => Some(Value::Number(number)),
-        (None, Some(data)) => Some(Value::Data(data.into())),
-        (None, None) => None,
-    }
 }
 
 #[cfg(test)]

@@ -295,17 +295,3 @@ fn session() -> String {
         LIMIT.as_millis()
     )
 }
-
-/// Formats an error with its causes, because the error's own text is often just "db error".
-pub(super) fn causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        next = cause.source();
-    }
-    text
-}

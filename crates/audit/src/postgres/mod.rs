@@ -18,8 +18,8 @@ use quorate_protocol::{NodeId, TxId};
 use tokio_postgres::error::SqlState;
 
 use crate::archive::{Archived, Horizon};
-use crate::batch::Batch;
-use crate::error::AuditError;
+use crate::batch::{Batch, in_order};
+use crate::error::{AuditError, causes};
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
@@ -28,6 +28,8 @@ use crate::rows::{
     SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
+use crate::sql::select::{self, Query, oldest_first};
+use crate::sql::writes;
 use crate::store::AuditStore;
 use crate::time::now_ms;
 
@@ -160,6 +162,11 @@ impl PostgresAudit {
         self.shared.link.breaker()
     }
 
+    async fn fetch<T: Send + 'static>(&self, query: Query<T>) -> Result<Vec<T>, AuditError> {
+        self.run(async |client| query::fetch(client, query).await)
+            .await
+    }
+
     /// Works with a connection to a store that is prepared.
     async fn run<T>(
         &self,
@@ -200,7 +207,7 @@ impl PostgresAudit {
 
 /// Classifies a PostgreSQL error as temporary (`Unavailable`) or permanent (`Refused`).
 fn away(error: tokio_postgres::Error) -> AuditError {
-    let mut why = link::causes(&error);
+    let mut why = causes(&error);
     if error.code().is_some_and(is_of_another_session) {
         why = format!(
             "{why} (this happens with PgBouncer in transaction mode, which is not supported: \
@@ -244,17 +251,20 @@ fn is_constraint(error: &tokio_postgres::Error) -> bool {
 #[async_trait]
 impl AuditStore for PostgresAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
-        self.run(async |client| write::transactions(client, found).await)
+        let table = "chain_transactions";
+        self.run(async |client| write::record(client, table, writes::transactions(found)).await)
             .await
     }
 
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
-        self.run(async |client| write::vote_requests(client, rows).await)
+        let table = "vote_requests";
+        self.run(async |client| write::record(client, table, writes::vote_requests(rows)).await)
             .await
     }
 
     async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError> {
-        self.run(async |client| write::policy_results(client, rows).await)
+        let table = "policy_results";
+        self.run(async |client| write::record(client, table, writes::policy_results(rows)).await)
             .await
     }
 
@@ -269,13 +279,11 @@ impl AuditStore for PostgresAudit {
     }
 
     async fn digests(&self, after: u64, limit: u32) -> Result<Vec<(u64, [u8; 32])>, AuditError> {
-        self.run(async |client| query::digests(client, after, limit).await)
-            .await
+        self.fetch(select::digests(after, limit)).await
     }
 
     async fn log(&self, after: u64, limit: u32) -> Result<Vec<BoardEntry>, AuditError> {
-        self.run(async |client| query::log(client, after, limit).await)
-            .await
+        in_order(after, self.fetch(select::log(after, limit)).await?)
     }
 
     async fn lease(&self, holder: &NodeId, ttl: Duration) -> Result<bool, AuditError> {
@@ -316,8 +324,7 @@ impl AuditStore for PostgresAudit {
     }
 
     async fn submission(&self, tx_id: &TxId) -> Result<Option<SubmissionRow>, AuditError> {
-        self.run(async |client| query::submission(client, tx_id).await)
-            .await
+        Ok(self.fetch(select::submission(tx_id)).await?.pop())
     }
 
     async fn submissions(
@@ -325,8 +332,7 @@ impl AuditStore for PostgresAudit {
         state: Option<SubmissionState>,
         limit: u32,
     ) -> Result<Vec<SubmissionRow>, AuditError> {
-        self.run(async |client| query::submissions(client, state, limit).await)
-            .await
+        self.fetch(select::submissions(state, limit)).await
     }
 
     async fn head(&self) -> Result<Head, AuditError> {
@@ -335,43 +341,36 @@ impl AuditStore for PostgresAudit {
     }
 
     async fn submission_counts(&self) -> Result<SubmissionCounts, AuditError> {
-        self.run(async |client| query::submission_counts(client).await)
-            .await
+        let mut rows = self.fetch(select::submission_counts()).await?;
+        Ok(rows.pop().unwrap_or_default())
     }
 
     async fn violations(&self, filter: &Filter) -> Result<Vec<ViolationRow>, AuditError> {
-        self.run(async |client| query::violations(client, filter).await)
-            .await
+        Ok(oldest_first(self.fetch(select::violations(filter)).await?))
     }
 
     async fn votes(&self, filter: &Filter) -> Result<Vec<VoteRow>, AuditError> {
-        self.run(async |client| query::votes(client, filter).await)
-            .await
+        Ok(oldest_first(self.fetch(select::votes(filter)).await?))
     }
 
     async fn accusations(&self, filter: &Filter) -> Result<Vec<AccusationRow>, AuditError> {
-        self.run(async |client| query::accusations(client, filter).await)
-            .await
+        Ok(oldest_first(self.fetch(select::accusations(filter)).await?))
     }
 
     async fn bans(&self, node_id: Option<&NodeId>) -> Result<Vec<BanRow>, AuditError> {
-        self.run(async |client| query::bans(client, node_id).await)
-            .await
+        self.fetch(select::bans(node_id)).await
     }
 
     async fn decision(&self, tx_id: &TxId) -> Result<Option<DecisionRow>, AuditError> {
-        self.run(async |client| query::decision(client, tx_id).await)
-            .await
+        Ok(self.fetch(select::decision(tx_id)).await?.pop())
     }
 
     async fn reputations(&self) -> Result<Vec<ReputationRow>, AuditError> {
-        self.run(async |client| query::reputations(client).await)
-            .await
+        self.fetch(select::reputations()).await
     }
 
     async fn final_state(&self, tx_id: &TxId) -> Result<Option<BallotState>, AuditError> {
-        self.run(async |client| query::final_state(client, tx_id).await)
-            .await
+        Ok(self.fetch(select::final_state(tx_id)).await?.pop())
     }
 
     async fn final_states(
@@ -379,8 +378,7 @@ impl AuditStore for PostgresAudit {
         after: Option<&TxId>,
         limit: u32,
     ) -> Result<Vec<(TxId, BallotState)>, AuditError> {
-        self.run(async |client| query::final_states(client, after, limit).await)
-            .await
+        self.fetch(select::final_states(after, limit)).await
     }
 
     fn lineage(&self) -> &Lineage {

@@ -2,13 +2,13 @@
 
 use rusqlite::{Connection, Transaction, params};
 
-use super::columns::Utc;
 use super::write::immediate;
 use super::{away, query};
 use crate::archive::{
     Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes, oldest,
 };
 use crate::error::AuditError;
+use crate::sql::Utc;
 
 pub(super) fn archivable(
     connection: &Connection,

@@ -16,7 +16,8 @@ use rusqlite::{Connection, ErrorCode, OptionalExtension, params};
 use tokio::sync::Mutex;
 
 use crate::archive::{Archived, Horizon};
-use crate::error::AuditError;
+use crate::batch::in_order;
+use crate::error::{AuditError, of_sqlite as away};
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
@@ -25,6 +26,8 @@ use crate::rows::{
     SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
+use crate::sql::select::{self, Query, oldest_first};
+use crate::sql::{Wide, writes};
 use crate::store::AuditStore;
 use crate::time::now_ms;
 
@@ -80,6 +83,11 @@ impl SqliteAudit {
     /// Returns the path of the database file.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    async fn fetch<T: Send + 'static>(&self, query: Query<T>) -> Result<Vec<T>, AuditError> {
+        self.run(move |connection| query::fetch(connection, &query))
+            .await
     }
 
     /// Runs `work` with the connection on a blocking thread. Once started, the work completes even
@@ -141,7 +149,7 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
                      violations_hash, digest)
                  VALUES (1, ?1, ?2, 0, ?3, ?4)",
                 params![
-                    columns::Wide(0),
+                    Wide(0),
                     own.as_bytes(),
                     Head::before_all(own).hash,
                     mark::first(own),
@@ -166,17 +174,6 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
     all.commit().map_err(away)
 }
 
-/// Classifies an SQLite error as `Corrupt` (an invalid column value) or `Unavailable`.
-fn away(error: rusqlite::Error) -> AuditError {
-    use rusqlite::Error::{FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType};
-    match error {
-        FromSqlConversionFailure(..) | IntegralValueOutOfRange(..) | InvalidColumnType(..) => {
-            AuditError::Corrupt(error.to_string())
-        }
-        error => AuditError::Unavailable(error.to_string()),
-    }
-}
-
 /// Returns whether the error is a constraint violation, which a retry cannot fix.
 fn is_constraint(error: &rusqlite::Error) -> bool {
     error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation)
@@ -186,19 +183,19 @@ fn is_constraint(error: &rusqlite::Error) -> bool {
 impl AuditStore for SqliteAudit {
     async fn record_transactions(&self, found: &[ChainTransaction]) -> Result<(), AuditError> {
         let found = found.to_vec();
-        self.run(move |connection| write::transactions(connection, &found).map_err(away))
+        self.run(move |connection| write::record(connection, writes::transactions(&found)))
             .await
     }
 
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
-        self.run(move |connection| write::vote_requests(connection, &rows).map_err(away))
+        self.run(move |connection| write::record(connection, writes::vote_requests(&rows)))
             .await
     }
 
     async fn record_policy_results(&self, rows: &[PolicyResult]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
-        self.run(move |connection| write::policy_results(connection, &rows).map_err(away))
+        self.run(move |connection| write::record(connection, writes::policy_results(&rows)))
             .await
     }
 
@@ -207,13 +204,11 @@ impl AuditStore for SqliteAudit {
     }
 
     async fn digests(&self, after: u64, limit: u32) -> Result<Vec<(u64, [u8; 32])>, AuditError> {
-        self.run(move |connection| query::digests(connection, after, limit))
-            .await
+        self.fetch(select::digests(after, limit)).await
     }
 
     async fn log(&self, after: u64, limit: u32) -> Result<Vec<BoardEntry>, AuditError> {
-        self.run(move |connection| query::log(connection, after, limit))
-            .await
+        in_order(after, self.fetch(select::log(after, limit)).await?)
     }
 
     async fn lease(&self, holder: &NodeId, ttl: Duration) -> Result<bool, AuditError> {
@@ -260,9 +255,7 @@ impl AuditStore for SqliteAudit {
     }
 
     async fn submission(&self, tx_id: &TxId) -> Result<Option<SubmissionRow>, AuditError> {
-        let tx_id = tx_id.clone();
-        self.run(move |connection| query::submission(connection, &tx_id))
-            .await
+        Ok(self.fetch(select::submission(tx_id)).await?.pop())
     }
 
     async fn submissions(
@@ -270,31 +263,24 @@ impl AuditStore for SqliteAudit {
         state: Option<SubmissionState>,
         limit: u32,
     ) -> Result<Vec<SubmissionRow>, AuditError> {
-        self.run(move |connection| query::submissions(connection, state, limit))
-            .await
+        self.fetch(select::submissions(state, limit)).await
     }
 
     async fn submission_counts(&self) -> Result<SubmissionCounts, AuditError> {
-        self.run(|connection| query::submission_counts(connection))
-            .await
+        let mut rows = self.fetch(select::submission_counts()).await?;
+        Ok(rows.pop().unwrap_or_default())
     }
 
     async fn violations(&self, filter: &Filter) -> Result<Vec<ViolationRow>, AuditError> {
-        let filter = filter.clone();
-        self.run(move |connection| query::violations(connection, &filter))
-            .await
+        Ok(oldest_first(self.fetch(select::violations(filter)).await?))
     }
 
     async fn votes(&self, filter: &Filter) -> Result<Vec<VoteRow>, AuditError> {
-        let filter = filter.clone();
-        self.run(move |connection| query::votes(connection, &filter))
-            .await
+        Ok(oldest_first(self.fetch(select::votes(filter)).await?))
     }
 
     async fn accusations(&self, filter: &Filter) -> Result<Vec<AccusationRow>, AuditError> {
-        let filter = filter.clone();
-        self.run(move |connection| query::accusations(connection, &filter))
-            .await
+        Ok(oldest_first(self.fetch(select::accusations(filter)).await?))
     }
 
     async fn head(&self) -> Result<Head, AuditError> {
@@ -302,25 +288,19 @@ impl AuditStore for SqliteAudit {
     }
 
     async fn bans(&self, node_id: Option<&NodeId>) -> Result<Vec<BanRow>, AuditError> {
-        let node_id = node_id.cloned();
-        self.run(move |connection| query::bans(connection, node_id.as_ref()))
-            .await
+        self.fetch(select::bans(node_id)).await
     }
 
     async fn decision(&self, tx_id: &TxId) -> Result<Option<DecisionRow>, AuditError> {
-        let tx_id = tx_id.clone();
-        self.run(move |connection| query::decision(connection, &tx_id))
-            .await
+        Ok(self.fetch(select::decision(tx_id)).await?.pop())
     }
 
     async fn reputations(&self) -> Result<Vec<ReputationRow>, AuditError> {
-        self.run(|connection| query::reputations(connection)).await
+        self.fetch(select::reputations()).await
     }
 
     async fn final_state(&self, tx_id: &TxId) -> Result<Option<BallotState>, AuditError> {
-        let tx_id = tx_id.clone();
-        self.run(move |connection| query::final_state(connection, &tx_id))
-            .await
+        Ok(self.fetch(select::final_state(tx_id)).await?.pop())
     }
 
     async fn final_states(
@@ -328,9 +308,7 @@ impl AuditStore for SqliteAudit {
         after: Option<&TxId>,
         limit: u32,
     ) -> Result<Vec<(TxId, BallotState)>, AuditError> {
-        let after = after.cloned();
-        self.run(move |connection| query::final_states(connection, after.as_ref(), limit))
-            .await
+        self.fetch(select::final_states(after, limit)).await
     }
 
     fn lineage(&self) -> &Lineage {

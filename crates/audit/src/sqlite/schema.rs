@@ -247,7 +247,7 @@ fn v2(step: &Transaction<'_>) -> Result<(), AuditError> {
     if let [own] = own[..] {
         let mut head = Head { id: 0, hash: own };
         let sql = "SELECT * FROM byzantine_violations ORDER BY id";
-        for mut row in query::many(step, sql, [], query::violation_row)? {
+        for mut row in query::rows(step, sql, [], crate::sql::read::violation)? {
             // They may have gaps: what came after one that was rolled back.
             let id = row.id.cast_signed();
             head.add(&mut row);
@@ -315,7 +315,6 @@ fn apply(connection: &mut Connection, migrations: &[Migration]) -> Result<u32, A
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rows::Filter;
     use crate::seal::seal;
 
     #[test]
@@ -373,7 +372,7 @@ mod tests {
             )
             .unwrap();
         assert_eq!(migrate(&mut connection).unwrap(), 4);
-        let rows = query::violations(&connection, &Filter::default()).unwrap();
+        let rows = query::fetch(&connection, &crate::sql::select::current_violations()).unwrap();
         assert_eq!(rows.iter().map(|row| row.id).collect::<Vec<_>>(), [1, 2]);
         assert_eq!(rows[0].hash, seal(&cluster, &rows[0]));
         assert_eq!(rows[1].hash, seal(&rows[0].hash, &rows[1]));

@@ -12,7 +12,6 @@ use quorate_protocol::{Rules, Value};
 use quorate_testkit::{Cluster, NOW, number, tx};
 use tempfile::TempDir;
 
-use super::columns::Wide;
 use super::write::ProjectionStage;
 use super::*;
 use crate::suite::{AuditFixture, Builder, run_all};
@@ -233,7 +232,7 @@ fn a_bad_row_is_told_apart_from_a_store_that_is_away() {
     connection
         .execute_batch("UPDATE node_reputation SET node_id = 'Not A Node', last_seen = 'then'")
         .unwrap();
-    let bad = query::reputations(&connection);
+    let bad = query::fetch(&connection, &select::reputations());
     assert!(matches!(bad, Err(AuditError::Corrupt(_))), "{bad:?}");
 }
 
@@ -283,10 +282,10 @@ proptest! {
         proptest::collection::vec(any::<u8>(), 1..=1024).prop_map(|d| Value::Data(d.into())),
     ]) {
         let connection = Connection::open_in_memory().unwrap();
-        let (number, data) = columns::split(Some(&value));
+        let (number, data) = writes::split(Some(&value));
         let back = connection
             .query_row("SELECT ?1 AS value, ?2 AS data", params![number, data], |row| {
-                columns::joined(row)
+                Ok(crate::sql::read::Row::Sqlite(row).value().unwrap())
             })
             .unwrap();
         prop_assert_eq!(back, Some(value));
