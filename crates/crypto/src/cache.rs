@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
-use crate::verify::{Ed25519Verifier, ItemRef, VerifyItem, verify_refs};
+use crate::verify::{Ed25519Verifier, VerifyItem, verify_refs};
 
 /// How many good signatures are remembered unless told otherwise.
 pub const DEFAULT_CAPACITY: usize = 65_536;
@@ -84,7 +84,7 @@ impl CachedVerifier {
             .collect();
         let mut answers: Vec<bool> = digests.iter().map(|d| self.knows(d)).collect();
         let misses: Vec<usize> = (0..items.len()).filter(|&i| !answers[i]).collect();
-        let views: Vec<ItemRef<'_>> = misses.iter().map(|&i| ItemRef::from(&items[i])).collect();
+        let views: Vec<&VerifyItem> = misses.iter().map(|&i| &items[i]).collect();
         for (index, good) in misses.into_iter().zip(verify_refs(&views)) {
             answers[index] = good;
             if good {

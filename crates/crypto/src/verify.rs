@@ -36,13 +36,7 @@ pub struct Ed25519Verifier;
 impl Verifier for Ed25519Verifier {
     fn verify(&self, key: &PublicKey, domain: Domain, statement: &[u8], signature: &[u8]) -> bool {
         prepare(key, domain, statement, signature).is_some_and(|item| item.verify_single().is_ok())
-            && ItemRef {
-                key,
-                domain,
-                statement,
-                signature,
-            }
-            .second_half_verifies()
+            && second_half_verifies(key, domain, statement, signature)
     }
 
     /// Rejects invalid points, non-canonical encodings, and points with a small-order component.
@@ -92,47 +86,24 @@ pub fn address_of(key: &k256::ecdsa::VerifyingKey) -> ChainAddress {
 /// same as [`Ed25519Verifier`] gives one by one. When the whole does not verify, each
 /// is checked alone.
 pub fn verify_batch(items: &[VerifyItem]) -> Vec<bool> {
-    let views: Vec<ItemRef<'_>> = items.iter().map(ItemRef::from).collect();
-    verify_refs(&views)
+    verify_refs(&items.iter().collect::<Vec<_>>())
 }
 
-/// A [`VerifyItem`] by reference.
-#[derive(Clone, Copy)]
-pub(crate) struct ItemRef<'a> {
-    key: &'a PublicKey,
-    domain: Domain,
-    statement: &'a [u8],
-    signature: &'a [u8],
+/// Verifies the ML-DSA half of a hybrid signature. Call it only after the cheaper Ed25519 half has
+/// verified.
+fn second_half_verifies(key: &PublicKey, domain: Domain, signed: &[u8], signature: &[u8]) -> bool {
+    key.scheme == SignatureScheme::Ed25519
+        || ml_dsa::verify(
+            &key.bytes[32..],
+            &[domain.tag(), signed].concat(),
+            &signature[64..],
+        )
 }
 
-impl<'a> From<&'a VerifyItem> for ItemRef<'a> {
-    fn from(item: &'a VerifyItem) -> Self {
-        Self {
-            key: &item.key,
-            domain: item.domain,
-            statement: &item.statement,
-            signature: &item.signature,
-        }
-    }
-}
-
-impl ItemRef<'_> {
-    /// Verifies the ML-DSA half of a hybrid signature. Call it only after the cheaper Ed25519 half
-    /// has verified.
-    fn second_half_verifies(&self) -> bool {
-        self.key.scheme == SignatureScheme::Ed25519
-            || ml_dsa::verify(
-                &self.key.bytes[32..],
-                &[self.domain.tag(), self.statement].concat(),
-                &self.signature[64..],
-            )
-    }
-}
-
-pub(crate) fn verify_refs(items: &[ItemRef<'_>]) -> Vec<bool> {
+pub(crate) fn verify_refs(items: &[&VerifyItem]) -> Vec<bool> {
     let prepared: Vec<Option<batch::Item>> = items
         .iter()
-        .map(|item| prepare(item.key, item.domain, item.statement, item.signature))
+        .map(|item| prepare(&item.key, item.domain, &item.statement, &item.signature))
         .collect();
     let all = prepared.len() >= LEAST_BATCH && whole_batch_verifies(&prepared);
     let first = prepared
@@ -140,7 +111,9 @@ pub(crate) fn verify_refs(items: &[ItemRef<'_>]) -> Vec<bool> {
         .map(|item| item.is_some_and(|item| all || item.verify_single().is_ok()));
     first
         .zip(items)
-        .map(|(first, item)| first && item.second_half_verifies())
+        .map(|(first, item)| {
+            first && second_half_verifies(&item.key, item.domain, &item.statement, &item.signature)
+        })
         .collect()
 }
 
