@@ -97,7 +97,7 @@ type Observer = Arc<dyn Fn(SocketAddr, &Refused) + Send + Sync>;
 /// A port that takes TLS 1.3 connections with client certificates only.
 pub struct Listener {
     tcp: TcpListener,
-    shared: Arc<Shared>,
+    shared: Shared,
 }
 
 struct Shared {
@@ -157,31 +157,18 @@ impl Listener {
             told: Told::default(),
             observer: None,
         };
-        Self {
-            tcp,
-            shared: Arc::new(shared),
-        }
+        Self { tcp, shared }
     }
 
     /// Also tells this function of every refusal. It runs on the reactor: it must not
     /// block.
     #[must_use]
     pub fn on_refused(
-        self,
+        mut self,
         observer: impl Fn(SocketAddr, &Refused) + Send + Sync + 'static,
     ) -> Self {
-        let shared = Shared {
-            material: Arc::clone(&self.shared.material),
-            registry: self.shared.registry.clone(),
-            options: self.shared.options,
-            counters: Arc::clone(&self.shared.counters),
-            told: Told::default(),
-            observer: Some(Arc::new(observer)),
-        };
-        Self {
-            tcp: self.tcp,
-            shared: Arc::new(shared),
-        }
+        self.shared.observer = Some(Arc::new(observer));
+        self
     }
 
     /// Where it listens.
@@ -203,7 +190,7 @@ impl Listener {
     /// connections that were yielded live on.
     pub fn incoming(self, stop: CancellationToken) -> ReceiverStream<io::Result<Connection>> {
         let (ready, incoming) = mpsc::channel(64);
-        tokio::spawn(accept_all(self.tcp, self.shared, ready, stop));
+        tokio::spawn(accept_all(self.tcp, Arc::new(self.shared), ready, stop));
         ReceiverStream::new(incoming)
     }
 }
