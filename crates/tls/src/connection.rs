@@ -79,9 +79,7 @@ impl Connection {
             Poll::Pending => Ok(()),
         }
     }
-}
 
-impl Connection {
     /// Counts the bytes that came, until there are enough; also registers this task to
     /// be woken when it is too late for them.
     fn poll_first_words(&mut self, cx: &mut Context<'_>, came: usize) -> io::Result<()> {
@@ -124,13 +122,8 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.poll_alive(cx)?;
-        let read = self.first.position() as usize;
-        let rest = self.first.get_ref().get(read..).unwrap_or_default();
-        if !rest.is_empty() {
-            let len = rest.len().min(buffer.remaining());
-            buffer.put_slice(&rest[..len]);
-            self.first.set_position((read + len) as u64);
-            return Poll::Ready(Ok(()));
+        if self.first.position() < self.first.get_ref().len() as u64 {
+            return Pin::new(&mut self.first).poll_read(cx, buffer);
         }
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.io).poll_read(cx, buffer);
