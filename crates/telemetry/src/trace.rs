@@ -161,14 +161,14 @@ impl fmt::Display for TraceContext {
     }
 }
 
-/// Parses an id. The standard requires lower-case hexadecimal digits that are not all zero.
-fn parse_id<const N: usize>(text: &str) -> Option<[u8; N]> {
+/// Parses a field. The standard requires lower-case hexadecimal digits.
+fn parse_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     if text.bytes().any(|b| b.is_ascii_uppercase()) {
         return None;
     }
     let mut bytes = [0; N];
     hex::decode_to_slice(text, &mut bytes).ok()?;
-    (bytes != [0; N]).then_some(bytes)
+    Some(bytes)
 }
 
 impl FromStr for TraceContext {
@@ -177,32 +177,22 @@ impl FromStr for TraceContext {
     fn from_str(text: &str) -> Result<Self, TraceparentError> {
         let parse = || {
             let mut parts = text.split('-');
-            let version = parse_byte(parts.next()?)?;
-            let trace_id = parse_id(parts.next()?)?;
-            let span_id = parse_id(parts.next()?)?;
-            let flags = parse_byte(parts.next()?)?;
+            let [version] = parse_hex::<1>(parts.next()?)?;
+            let trace_id = parse_hex::<16>(parts.next()?).filter(|id| *id != [0; 16])?;
+            let span_id = parse_hex::<8>(parts.next()?)?;
+            let [flags] = parse_hex::<1>(parts.next()?)?;
             // A later version may append fields; version 00 has exactly four.
             if version == 0xff || (version == 0 && parts.next().is_some()) {
                 return None;
             }
             Some(Self {
                 trace_id: TraceId(trace_id),
-                span_id: SpanId(span_id),
+                span_id: SpanId::from_bytes(span_id)?,
                 sampled: flags & 1 == 1,
             })
         };
         parse().ok_or(TraceparentError)
     }
-}
-
-/// Unlike an id, a version or a flag may be zero.
-fn parse_byte(text: &str) -> Option<u8> {
-    let mut byte = [0];
-    if text.bytes().any(|b| b.is_ascii_uppercase()) {
-        return None;
-    }
-    hex::decode_to_slice(text, &mut byte).ok()?;
-    Some(byte[0])
 }
 
 #[cfg(test)]
