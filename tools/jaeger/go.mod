@@ -348,3 +348,6 @@ require (
 )
 
 replace github.com/Shopify/sarama => github.com/Shopify/sarama v1.33.0
+
+// This client is half of all the source code that Jaeger needs, and our Jaeger stores in memory.
+replace github.com/elastic/go-elasticsearch/v9 => ./elasticsearch
