@@ -18,7 +18,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For changes to payments: invoices spreadsheet libreoffice bridge-load
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
-#: For maintainers who make a release: nightly upgrade-test deny sbom release
+#: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
 #: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-idle bench-requests bench-policy bench-signals bench-sdk
 .PHONY: help
 help: ## List all targets
@@ -86,6 +86,11 @@ test: ## Run every test, and repeat the main node tests on etcd with PostgreSQL 
 	$(MORE_FILES) QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
 
+.PHONY: test-full
+test-full: ## Run the long forms of the tests that `make test` and `make limits` shorten
+	@tools/setup test
+	$(MORE_FILES) cargo test --workspace --locked --tests -- --ignored at_full_size
+
 .PHONY: limits
 limits: ## Check that PBFT orders 10,000 notes a second, and that a member catches up within 64 MiB
 	$(MAKE) limits-memory
@@ -98,11 +103,11 @@ limits-memory:
 
 limits-speed:
 	@tools/setup build
-	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft:: --skip a_member_comes_back
+	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft:: --skip a_member_comes_back --skip at_full_size
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It

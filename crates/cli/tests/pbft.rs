@@ -227,13 +227,24 @@ fn a_process_that_dies_at_every_write_keeps_its_word() {
 }
 
 #[test]
-#[ignore = "takes minutes: make limits"]
-fn a_member_comes_back_after_ten_thousand_segments_within_64_mib() {
+#[ignore = "writes 80 MB on each member: make limits"]
+fn a_member_comes_back_within_64_mib() {
+    catches_up_within_64_mib(2_000, 40_000);
+}
+
+#[test]
+#[ignore = "takes minutes: make test-full"]
+fn ten_thousand_segments_are_fetched_within_64_mib_at_full_size() {
+    catches_up_within_64_mib(10_000, 12_000);
+}
+
+/// The segments must add up to more than 64 MiB, so that a member that keeps them all fails.
+fn catches_up_within_64_mib(segments: u64, size: usize) {
     let network = Network::start();
     network.run(&["stop", "3"]);
-    network.submit(0, 12_000, |number| number < 10_000);
+    network.submit(0, size, |number| number < segments);
     network.run(&["start"]);
-    network.agree(10_000);
+    network.agree(segments);
     let status = std::fs::read_to_string(format!("/proc/{}/status", network.pid(3))).unwrap();
     let kib = |name| {
         status

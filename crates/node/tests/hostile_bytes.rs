@@ -33,56 +33,83 @@ fn seeded() -> StdRng {
 }
 
 /// A request of each method that asks for something, as it should be.
-fn good(cluster: &Cluster) -> Vec<Vec<u8>> {
+fn good(cluster: &Cluster) -> Vec<(&'static str, Vec<u8>)> {
     let tx_id = || "tx".to_owned();
     let node_id = |i: usize| cluster.ids[i].to_string();
     let vote = cluster.vote(0, "tx", Value::Number(1), now_ms());
     vec![
-        number("tx", 1).encode_to_vec(),
-        handed("tx", vote.clone()).encode_to_vec(),
-        StatusRequest { tx_id: tx_id() }.encode_to_vec(),
-        WatchRequest {
-            tx_id: tx_id(),
-            from_revision: 1,
-            past_only: false,
-        }
-        .encode_to_vec(),
-        ListRequest {
-            page_size: 10,
-            ..ListRequest::default()
-        }
-        .encode_to_vec(),
-        GetCertificateRequest { tx_id: tx_id() }.encode_to_vec(),
-        ReputationRequest {
-            node_id: node_id(1),
-        }
-        .encode_to_vec(),
-        ViolationsRequest {
-            node_id: node_id(1),
-            tx_id: tx_id(),
-            limit: 10,
-        }
-        .encode_to_vec(),
-        BanRequest {
-            node_id: node_id(2),
-        }
-        .encode_to_vec(),
-        UnbanRequest {
-            node_id: node_id(3),
-            pardoned: vec![vec![7; 32]],
-            acts: vec![vote],
-        }
-        .encode_to_vec(),
-        GiveUpRequest { tx_id: tx_id() }.encode_to_vec(),
-        SendRequest {
-            node_id: node_id(1),
-            data: b"hello".to_vec(),
-        }
-        .encode_to_vec(),
-        SetLogLevelRequest {
-            level: "info".to_owned(),
-        }
-        .encode_to_vec(),
+        ("/Submit", number("tx", 1).encode_to_vec()),
+        ("/Submit", handed("tx", vote.clone()).encode_to_vec()),
+        ("/Status", StatusRequest { tx_id: tx_id() }.encode_to_vec()),
+        (
+            "/Watch",
+            WatchRequest {
+                tx_id: tx_id(),
+                from_revision: 1,
+                past_only: false,
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "/List",
+            ListRequest {
+                page_size: 10,
+                ..ListRequest::default()
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "/GetCertificate",
+            GetCertificateRequest { tx_id: tx_id() }.encode_to_vec(),
+        ),
+        (
+            "/Reputation",
+            ReputationRequest {
+                node_id: node_id(1),
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "/Violations",
+            ViolationsRequest {
+                node_id: node_id(1),
+                tx_id: tx_id(),
+                limit: 10,
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "/Ban",
+            BanRequest {
+                node_id: node_id(2),
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "/Unban",
+            UnbanRequest {
+                node_id: node_id(3),
+                pardoned: vec![vec![7; 32]],
+                acts: vec![vote],
+            }
+            .encode_to_vec(),
+        ),
+        ("/GiveUp", GiveUpRequest { tx_id: tx_id() }.encode_to_vec()),
+        (
+            "/Send",
+            SendRequest {
+                node_id: node_id(1),
+                data: b"hello".to_vec(),
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "/SetLogLevel",
+            SetLogLevelRequest {
+                level: "info".to_owned(),
+            }
+            .encode_to_vec(),
+        ),
     ]
 }
 
@@ -180,6 +207,18 @@ fn check(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_takes_any_bytes() {
+    call_every_method(10).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes a minute: make test-full"]
+async fn every_method_takes_any_bytes_at_full_size() {
+    call_every_method(1).await;
+}
+
+/// A damaged request goes to its own method, and to one in `one_in` of the other methods. All
+/// other inputs go to every method.
+async fn call_every_method(one_in: u32) {
     let mut rng = seeded();
     let mut cluster = Cluster::new(4, 3).without_pbft();
     // What is refused for coming too fast is read by no method.
@@ -202,17 +241,21 @@ async fn every_method_takes_any_bytes() {
         inputs.push([&[field << 3 | 2][..], &[0xff; 9], &[1]].concat());
         inputs.push(vec![field << 3 | 2, 2, 0]);
     }
-    for good in &good {
-        inputs.extend((0..good.len()).map(|len| good[..len].to_vec()));
-        inputs.extend((0..40).map(|_| mangled(&mut rng, good)));
-    }
     inputs.extend((0..40).map(|_| random(&mut rng, 300)));
-    // All methods take all of it, several at once. Only `Drain` does not: it asks for
-    // nothing, so of these bytes all that can be read would end the node, as they should.
+    let mut inputs: Vec<_> = inputs.into_iter().map(|bytes| (None, bytes)).collect();
+    for (own, good) in &good {
+        assert!(METHODS.iter().any(|method| method.ends_with(own)), "{own}");
+        inputs.extend((0..good.len()).map(|len| (Some(own), good[..len].to_vec())));
+        inputs.extend((0..40).map(|_| (Some(own), mangled(&mut rng, good))));
+    }
+    // `Drain` is left out, because any bytes that it can read would stop the node.
     let methods = METHODS.iter().filter(|method| *method != DRAIN);
     let mut calls = tokio::task::JoinSet::new();
-    for bytes in inputs {
+    for (own, bytes) in inputs {
         for method in methods.clone() {
+            if own.is_some_and(|own| !method.ends_with(own)) && !rng.random_ratio(1, one_in) {
+                continue;
+            }
             while calls.len() >= 32 {
                 calls.join_next().await.unwrap().unwrap();
             }

@@ -157,8 +157,9 @@ async fn pays(profile: Profile) {
 }
 
 macro_rules! profiles {
-    ($($name:ident: $profile:expr;)*) => {$(
+    ($($(#[$attribute:meta])* $name:ident: $profile:expr;)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        $(#[$attribute])*
         async fn $name() {
             pays($profile).await;
         }
@@ -171,7 +172,9 @@ profiles! {
     payments_work_through_alchemy: Profile::ALCHEMY;
     payments_work_through_quicknode: Profile::QUICKNODE;
     payments_work_on_base_whose_final_state_is_pruned: Profile::BASE;
-    payments_work_on_arbitrum: Profile::ARBITRUM;
+    payments_work_on_arbitrum: Profile { finality_lag: Some(340), ..Profile::ARBITRUM };
+    #[ignore = "anvil needs a minute to mine 6,800 blocks: make test-full"]
+    payments_work_on_arbitrum_at_full_size: Profile::ARBITRUM;
     payments_work_on_polygon: Profile::POLYGON;
     payments_work_on_a_pruned_arbitrum_node_with_logs_of_five_blocks: Profile {
         finality_lag: Some(300),
