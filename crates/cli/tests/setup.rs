@@ -67,6 +67,21 @@ fn every_step_can_be_repeated_and_keeps_keys_and_edits() {
 }
 
 #[test]
+fn a_first_start_is_recorded_only_for_a_new_node_key() {
+    let [alice, bob] = &joined();
+    assert_eq!(bob.read("own/data/pbft/first-start"), "0\n");
+    let config: toml::Table = bob.read(CONFIG).parse().unwrap();
+    assert_eq!(config["pbft"]["recorded_dir"], config["node"]["data_dir"]);
+
+    let data_dir = std::path::Path::new(config["node"]["data_dir"].as_str().unwrap());
+    std::fs::remove_dir_all(data_dir).unwrap();
+    bob.join(alice, "");
+    std::fs::remove_file(data_dir.with_file_name("config.toml")).unwrap();
+    bob.join(alice, "");
+    assert!(!data_dir.exists());
+}
+
+#[test]
 fn mistakes_are_named() {
     let [alice, bob] = &joined();
     for (trustee, words, why) in [

@@ -77,6 +77,7 @@ impl Members {
                 BASE,
                 Role::Voter {
                     known_end: BASE.number,
+                    may_have_voted: false,
                 },
             )
             .unwrap();

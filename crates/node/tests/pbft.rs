@@ -9,12 +9,15 @@ use quorate_chains::CHAINS;
 use quorate_crypto::{Ed25519Verifier, SigningKey};
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_node::offline::audit::check_record;
+use quorate_node::record::first_start;
 use quorate_node::{Cause, NodeHandle};
+use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{PbftVoteBody, bytes_to_sign};
 use quorate_protocol::wire::pbft_message::Kind;
+use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
     BallotState, MoveLogRequest, MoveLogResponse, PbftFrame, PbftHello, PbftMessage, PbftPhase,
-    PbftSignature, PbftStatus, PbftVotes, ViolationsRequest,
+    PbftSignature, PbftStatus, PbftVotes, ProposeRulesRequest, SubmitRequest, ViolationsRequest,
 };
 use quorate_protocol::{Domain, proof};
 use quorate_testkit::servers::Etcd;
@@ -333,6 +336,8 @@ async fn a_connected_member_that_does_not_vote_does_not_make_the_others_ready() 
     .unwrap();
 
     nodes.pop().unwrap().shutdown().await;
+    let record = cluster.home(2).join("data/pbft/first-start");
+    assert!(record.exists(), "a node set up by hand writes it itself");
     std::fs::remove_dir_all(cluster.home(2).join("data/pbft")).unwrap();
     let _quiet = cluster.start(2).await;
     for node in &nodes {
@@ -350,4 +355,81 @@ async fn a_connected_member_that_does_not_vote_does_not_make_the_others_ready() 
     )
     .await
     .unwrap();
+}
+
+/// Begins the next epoch, of which node 3 is not a member.
+async fn next_epoch(cluster: &Cluster, nodes: &[NodeHandle], threshold: usize) {
+    let rules = nodes[0]
+        .look(|it| it.state().rules().clone())
+        .await
+        .unwrap();
+    let mut records = rules.records();
+    records.remove(&cluster.ids[3]);
+    let document = rules.amended(records, threshold, rules.settings());
+    let tx_id = format!("rules:{}:1", rules.epoch() + 1);
+    let vote = SubmitRequest {
+        vote: Some(Vote::Data(digest_of(&document).0.to_vec())),
+        ..number(&tx_id, 0)
+    };
+    let proposal = ProposeRulesRequest { document };
+    let is_passing = |it: &Status| it.code() == Code::Unavailable;
+    let propose = async || operator(cluster, 0).propose_rules(proposal.clone()).await;
+    again_while(is_passing, propose).await.unwrap();
+    for (i, node) in nodes.iter().enumerate() {
+        if i > 0 {
+            ballot_in(node, &tx_id, &[BallotState::Collecting]).await;
+        }
+        let submit = async || cluster.client(i).submit(vote.clone()).await;
+        again_while(is_passing, submit).await.unwrap();
+    }
+    for node in nodes {
+        ballot_in(node, &tx_id, &[BallotState::Confirmed]).await;
+    }
+}
+
+/// Starts three of the four nodes with `pbft.recorded_dir`.
+async fn start_recorded(cluster: &mut Cluster, restart_at: Option<u64>) -> Vec<NodeHandle> {
+    let mut nodes = Vec::new();
+    for i in 0..3 {
+        let node = cluster.start_with(i, |parts| {
+            parts.storage.pbft.recorded_dir = Some(parts.data_dir.clone());
+            parts.storage.pbft.restart_at = restart_at;
+        });
+        nodes.push(node.await);
+    }
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_node_learns_of_its_removal_and_empty_disks_begin_no_second_log() {
+    let mut cluster = on_pbft();
+    for i in 0..3 {
+        first_start::write(&first_start::dir(&cluster.home(i).join("data")), 0).unwrap();
+    }
+    let mut nodes = start_recorded(&mut cluster, None).await;
+    pay(&cluster, 0..3, &nodes[0], "without-the-fourth").await;
+    next_epoch(&cluster, &nodes, 3).await;
+    next_epoch(&cluster, &nodes, 2).await;
+
+    let late = cluster.start(3).await;
+    let words = format!("removed {} in epoch 2", cluster.ids[3]);
+    let found = late.until_found(|it| it.findings.iter().any(|it| it.detail.contains(&words)));
+    soon("the removal", found).await.unwrap();
+    assert!(info(&cluster, 3).await.signing_stopped.contains(&words));
+    late.shutdown().await;
+
+    // No peer remembers a vote. Only the operators can say that the log begins again.
+    for restart_at in [None, Some(0)] {
+        for (i, node) in nodes.into_iter().enumerate() {
+            node.shutdown().await;
+            std::fs::remove_dir_all(cluster.home(i).join("data")).unwrap();
+        }
+        nodes = start_recorded(&mut cluster, restart_at).await;
+        for i in 0..3 {
+            replica_is(&cluster, i, |it| {
+                it.reached == 3 && it.quiet == restart_at.is_none()
+            })
+            .await;
+        }
+    }
 }

@@ -3,8 +3,10 @@
 //! The log is handed over when it moves to another store, or to PBFT among other members. A node
 //! that missed the handover cannot read it from the old committee, so it has to ask its peers.
 
-use quorate_protocol::Rules;
+use std::sync::Arc;
+
 use quorate_protocol::segment::Head;
+use quorate_protocol::{NodeId, Rules};
 
 use crate::committee::tolerated;
 
@@ -21,6 +23,17 @@ pub fn vouched_handover(reported: &[Head], rules: &Rules, restart_at: Option<u64
     reported.iter().filter(is_vouched).max().copied()
 }
 
+/// The rules that removed or replaced the keys that `own` has in `known`, if `latest` shows any.
+/// Peers give no segments to such a node, but their handshake still proves their latest rules.
+pub fn retired_by<'a>(
+    latest: &'a Arc<Rules>,
+    known: &Rules,
+    own: &NodeId,
+) -> Option<&'a Arc<Rules>> {
+    let later = latest.history().take_while(|it| it.epoch() > known.epoch());
+    later.take_while(|it| !it.keeps(known, own)).last()
+}
+
 /// The part that a node takes in one instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -29,6 +42,8 @@ pub enum Role {
         /// The last segment that the node knows to exist. A replica whose files end before that
         /// segment does not trust them.
         known_end: u64,
+        /// See [`crate::Past::may_have_voted`]. A replica without votes then starts quiet.
+        may_have_voted: bool,
     },
     /// The node got new keys before it had read the handover. It signs nothing, and fetches the
     /// rest of the instance under COMMIT certificates, for which one peer is enough. If many members
@@ -45,11 +60,20 @@ impl Role {
     /// A node that has `latest` rules of a later epoch knows that the log goes on. After a lost
     /// disk, it could otherwise order the log of an ended instance a second time, because no peer
     /// runs that instance and shows it its earlier votes.
-    pub fn of(has_key: bool, position: u64, rules: &Rules, latest: &Rules) -> Option<Self> {
+    pub fn of(
+        has_key: bool,
+        position: u64,
+        rules: &Rules,
+        latest: &Rules,
+        may_have_voted: bool,
+    ) -> Option<Self> {
         let has_ended = latest.epoch() > rules.epoch();
         let known_end = position + u64::from(has_ended);
         match has_key {
-            true => Some(Self::Voter { known_end }),
+            true => Some(Self::Voter {
+                known_end,
+                may_have_voted,
+            }),
             false => has_ended.then_some(Self::Learner),
         }
     }
@@ -57,7 +81,7 @@ impl Role {
     /// The last segment that the instance must have before the node can write to it.
     pub const fn known_end(self) -> u64 {
         match self {
-            Self::Voter { known_end } => known_end,
+            Self::Voter { known_end, .. } => known_end,
             Self::Learner => 0,
         }
     }

@@ -26,14 +26,16 @@ mod committee;
 mod handover;
 mod memory;
 mod parts;
+mod past;
 mod replica;
 
 pub use api::{Cause, Config, Notice, Output, Signer, To};
 pub use archive::{Archive, fetch_after_the_end, serve};
 pub use committee::{MAX_MEMBERS, quorum, tolerated};
-pub use handover::{Role, vouched_handover};
+pub use handover::{Role, retired_by, vouched_handover};
 pub use memory::MemoryDisk;
 pub use parts::MAX_PAYLOAD;
+pub use past::Past;
 pub use quorate_protocol::wire::pbft_message::Kind as Message;
 pub use quorate_protocol::wire::pbft_record::Kind as Record;
 pub use replica::Replica;

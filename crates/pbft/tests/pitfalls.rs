@@ -254,6 +254,34 @@ fn old_backup_is_quiet() {
 }
 
 #[test]
+fn lost_disk_with_unseen_votes_is_quiet() {
+    // The seed decides whether the name of the new disk sorts before or after that of the old one.
+    for seed in 0..8 {
+        let mut world = World::of(quorate_testkit::Cluster::new(4, 4).into(), seed, 2_000);
+        world.let_pass(|_, _, it| matches!(it, Message::Progress(_) | Message::Welcome(_)));
+        world.submit(0);
+        world.machines[0].disk = Default::default();
+        (0..4).for_each(|at| world.start(at));
+        world.submit(0);
+        world.run(600);
+        assert!((0..4).all(|at| world.status(at).quiet == (at == 0)));
+    }
+}
+
+#[test]
+fn registration_survives_a_power_cut() {
+    let mut world = World::new(4);
+    world.machines[0].disk = Default::default();
+    (0..4).for_each(|at| world.start(at));
+    world.run(600);
+    assert!(world.status(0).quiet);
+    world.run(70_000);
+    world.start(0);
+    world.run(600);
+    assert!(world.status(0).active, "one loss makes it quiet only once");
+}
+
+#[test]
 fn power_cut() {
     let mut world = World::new(4);
     world.let_pass(|_, _, it| !is(it, Commit));

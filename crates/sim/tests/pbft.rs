@@ -39,23 +39,20 @@ fn a_script_replays_its_schedule_exactly() {
     }
 }
 
-/// `docs/pbft.md` states both limits under "Lost disks".
 #[test]
-fn the_bounds_on_lost_disks_are_needed() {
-    let first_vote_unseen = "at 7 partition node1,node2 for 1095
-        at 1090 partition node2 for 53
-        at 1090 crash node1 lost down 50";
-    let old_rules_file = "at 100 rules 1 remove node2,node3,node4 renew nobody
-        at 3000 rules 3 remove nobody renew node2,node3,node4
-        at 9000 crash node1 lost down 50";
-    for steps in [first_vote_unseen, old_rules_file] {
-        let violated = ["", "unbounded"].map(|bounds| {
-            let script = format!("nodes 4\npbft 2000 {bounds}\ntimeout 15000\n{steps}");
-            let outcome = Runner::default().run(&Arc::new(script.parse().expect("a script")));
-            outcome.failure.map(|it| it.invariant)
-        });
-        assert_eq!(violated, [None, Some("ordered")], "{steps}");
-    }
+fn payments_go_on_and_are_judged_when_too_many_members_lie() {
+    let script = include_str!("../corpus/pbft-liars-fork-the-log.txt");
+    let plan: Plan = script.parse().expect("a script");
+    let forks = |seed| {
+        let (outcome, story) = Runner::default().tell(&Arc::new(Plan {
+            seed,
+            ..plan.clone()
+        }));
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        let says = |words: &&str| story.lines.iter().any(|it| it.contains(words));
+        ["board/2", "-> CONFIRMED"].iter().all(says)
+    };
+    assert!((plan.seed..200).any(forks));
 }
 
 #[test]

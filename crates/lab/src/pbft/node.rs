@@ -79,7 +79,10 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
         view_timeout_ms: 2_000,
         observer: Arc::new(|_, _| ()),
     }));
-    let role = quorate_log::pbft::Role::Voter { known_end: 0 };
+    let role = quorate_log::pbft::Role::Voter {
+        known_end: 0,
+        may_have_voted: false,
+    };
     pbft.enter(&home.rules, Head::first(home.rules.cluster_id()), role)
         .map_err(Failure::failed)?;
     let socket = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;

@@ -51,6 +51,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::text("storage.postgres_ca_path"),
     Key::new("pbft.view_timeout_ms", Kind::Number(100, 60_000)).or("2000"),
     Key::new("pbft.restart_at", NUMBER),
+    Key::text("pbft.recorded_dir"),
     Key::text("consensus.cluster_id"),
     Key::text("consensus.rules_path"),
     Key::new("consensus.total_nodes", NUMBER).short("TOTAL_NODES"),

@@ -134,12 +134,15 @@ pub struct NetworkSection {
 }
 
 /// `[pbft]`: local settings of PBFT. Anything that members must agree on is in the rules.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct PbftSection {
     /// How long a batch may wait before the primary is replaced.
     pub view_timeout_ms: u64,
     /// For disaster recovery: PBFT restarts after this segment.
     pub restart_at: Option<u64>,
+    /// The data directory that has had a first-start record. This is a path and not a switch,
+    /// because the configuration from set-up may be used with another directory, as on Kubernetes.
+    pub recorded_dir: Option<PathBuf>,
 }
 
 /// Text that must never appear in log output or in a message.

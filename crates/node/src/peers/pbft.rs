@@ -75,6 +75,8 @@ pub struct Streams {
     pbft: Arc<Pbft>,
     node: Arc<Surroundings>,
     process: u64,
+    /// The rules that the node started with, which name its keys.
+    started_with: Arc<Rules>,
     /// The latest rules that a peer has proven.
     proven: watch::Sender<Arc<Rules>>,
     heard: Arc<Mutex<BTreeMap<NodeId, Heartbeat>>>,
@@ -83,9 +85,10 @@ pub struct Streams {
 impl Streams {
     /// Begins to keep a stream to every member.
     pub fn start(pbft: Arc<Pbft>, node: Surroundings) -> Self {
-        let proven = watch::Sender::new(node.rules.borrow().clone());
+        let started_with = node.rules.borrow().clone();
         let streams = Self {
-            proven,
+            proven: watch::Sender::new(started_with.clone()),
+            started_with,
             pbft,
             node: node.into(),
             process: rand::random(),
@@ -142,6 +145,25 @@ impl Streams {
             self.node.rules.borrow().clone(),
             |it| it.epoch(),
         )
+    }
+
+    /// Says that this node's keys have left the rules, if a peer has proven that. The engine may
+    /// never read of it, because peers refuse such a node after the handshake.
+    pub(crate) fn retirement(&self) -> Option<String> {
+        let (own, latest) = (&self.pbft.options().own, self.proven.borrow().clone());
+        let since = quorate_pbft::retired_by(&latest, &self.started_with, own)?;
+        let epoch = since.epoch();
+        Some(match latest.is_member(own) {
+            true => format!(
+                "the keys of this node left the rules in epoch {epoch}: start the node with the new \
+                 keys of {own} and with the rules from `quorate rules export`"
+            ),
+            false => {
+                let without = latest.history().take_while(|it| !it.is_member(own));
+                let epoch = without.last()?.epoch();
+                format!("the trustees removed {own} in epoch {epoch}: stop this node")
+            }
+        })
     }
 
     /// The rules that name a peer's key. Members that left in the last change are included,

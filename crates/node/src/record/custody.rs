@@ -3,11 +3,11 @@
 //! The configuration names the first store. The log itself says when it moves to another store,
 //! or to PBFT among other members, and this module then opens and seeds the new one.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use quorate_engine::{Engine, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, Pbft, StoreError};
-use quorate_pbft::Role;
+use quorate_pbft::{Past, Role};
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{Custody, StoreKind};
 use quorate_protocol::wire::BoardEntry;
@@ -15,6 +15,7 @@ use quorate_protocol::{NodeId, Rules};
 use tokio::sync::{Mutex, watch};
 
 use crate::config::StorageSection;
+use crate::record::first_start;
 use crate::record::journal::SegmentReader;
 
 /// The engine's state at the log's last handover, or at the node's start.
@@ -37,6 +38,7 @@ pub(crate) struct Switch {
     configured: Arc<dyn LogStore>,
     pbft: Arc<Pbft>,
     own: SegmentReader,
+    past: std::sync::Mutex<Past>,
     opener: Opener,
     told: watch::Sender<Option<Told>>,
     banned: watch::Sender<Vec<NodeId>>,
@@ -55,6 +57,7 @@ impl Switch {
         configured: Arc<dyn LogStore>,
         pbft: Arc<Pbft>,
         own: SegmentReader,
+        past: Past,
         opener: Opener,
     ) -> Self {
         let store = watch::Sender::new(configured.clone());
@@ -64,6 +67,7 @@ impl Switch {
             configured,
             pbft,
             own,
+            past: past.into(),
             opener,
             told,
             banned,
@@ -86,14 +90,20 @@ impl Switch {
             .borrow()
             .as_ref()
             .is_none_or(|it| (it.custody, it.restarts) != (custody, restarts));
+        let past = self.past(engine);
         if is_news && engine.has_replayed() {
             // A restart gives up whatever followed, including later epochs.
             let latest = if restarts { rules } else { latest };
+            let in_log = state.member(engine.node_id()).map_or(0, |it| it.generation);
+            // With `restart_at`, the operator states that this instance is new.
+            let base = custody.base.number;
+            let is_new = restarts || self.storage.pbft.restart_at == Some(base);
+            let may_have_voted = !is_new && past.may_have_voted(base, in_log);
             self.told.send_replace(Some(Told {
                 custody,
                 restarts,
                 rules: rules.clone(),
-                role: Role::of(engine.is_member(), position, rules, latest),
+                role: Role::of(engine.is_member(), position, rules, latest, may_have_voted),
             }));
         }
         let banned: Vec<_> = rules
@@ -106,6 +116,20 @@ impl Switch {
             self.banned.send_replace(banned);
             self.pbft.set_banned(&self.banned.borrow());
         }
+    }
+
+    /// Writes a missing first-start record as soon as the node is in service on PBFT.
+    fn past(&self, engine: &Engine) -> Past {
+        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let store = engine.state().custody().store;
+        if store.unwrap_or_else(|| self.kind()) == StoreKind::Pbft
+            && engine.is_in_service()
+            && past.booted(engine.position())
+            && let Err(error) = first_start::write(&self.pbft.options().dir, engine.position())
+        {
+            tracing::warn!(%error, "pbft.not_recorded: the node tries again at its next start");
+        }
+        *past
     }
 
     /// Stops voting in PBFT because another process runs with this member's keys. Votes of both

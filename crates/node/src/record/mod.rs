@@ -5,6 +5,7 @@ pub(crate) mod collector;
 pub(crate) mod compaction;
 pub(crate) mod custody;
 pub(crate) mod feed;
+pub mod first_start;
 pub mod journal;
 pub(crate) mod notifier;
 pub(crate) mod own_copy;

@@ -5,6 +5,10 @@
 //! lacks one of them, the replica becomes *quiet*. It follows the log without voting, and submits a
 //! fresh probe batch. The view that commits the probe is the last view in which it can have cast
 //! the lost votes.
+//!
+//! A replica's first votes may reach only a few members. It therefore sends a *registration*, which
+//! names its disk, and each member stores that before it answers. Any later quorum includes one of
+//! those members, and shows a replica with a new disk the name of the old one.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +26,16 @@ use crate::{Digest, Message, Record, Role, To};
 
 /// The replica is quiet and does not know yet until which view.
 const UNKNOWN: u64 = u64::MAX;
+
+/// The registration of a replica that no longer needs the name of its disk, because it has become
+/// quiet or has left a view. It sorts after every name, and before every real VIEW-CHANGE.
+const NAMELESS: Point = Point {
+    view: 0,
+    head: Head {
+        number: 1,
+        digest: [0; 32],
+    },
+};
 
 /// See [`PbftPromises`].
 pub(super) struct Promises {
@@ -56,6 +70,13 @@ impl Promises {
             self.signed.insert(vote.phase(), Point::of(vote));
         }
         is_later
+    }
+
+    /// Whether this vote of the member is the registration of another disk.
+    fn names_another_disk(&self, vote: &PbftVotes) -> bool {
+        let own = self.signed.get(&PbftPhase::ViewChange);
+        vote.phase() == PbftPhase::ViewChange
+            && own.is_some_and(|own| *own < NAMELESS && *own != Point::of(vote))
     }
 
     pub(super) fn record(&self) -> Record {
@@ -183,7 +204,9 @@ impl Replica {
     /// Gives the replica its role. Call this after [`Replica::replay`] and before the first step.
     pub fn assume(&mut self, role: Role) {
         self.is_learner = role == Role::Learner;
-        if role.known_end() > self.head.number {
+        let may_have_voted = matches!(role, Role::Voter { may_have_voted, .. } if may_have_voted);
+        let is_lost = may_have_voted && self.promises.signed.is_empty();
+        if is_lost || role.known_end() > self.head.number {
             self.distrust_disk();
         }
     }
@@ -191,6 +214,34 @@ impl Replica {
     /// Marks the disk as outdated or lost, which makes the replica quiet.
     pub fn distrust_disk(&mut self) {
         (self.promises.quiet_until, self.promised) = (UNKNOWN, true);
+        self.promises
+            .sign(&NAMELESS.unsigned(PbftPhase::ViewChange));
+    }
+
+    /// This replica's signed registration. The first challenge becomes the name of the disk.
+    pub(super) fn registration(&mut self) -> Option<PbftVotes> {
+        if self.registration.is_none() && !self.is_learner {
+            let (phase, digest) = (PbftPhase::ViewChange, self.committee.config.challenge);
+            let head = Head { number: 0, digest };
+            let own = self
+                .promises
+                .signed
+                .entry(phase)
+                .or_insert(Point { view: 0, head });
+            self.registration = Some(self.committee.sign(NAMELESS.min(*own).unsigned(phase)));
+            self.promised = true;
+        }
+        self.registration.clone()
+    }
+
+    /// Stores a member's first registration. It is durable before the welcome is sent.
+    pub(super) fn register(&mut self, member: usize, vote: &PbftVotes) {
+        if !self.peers[member].last.contains_key(&PbftPhase::ViewChange)
+            && self.committee.is_vote(vote, PbftPhase::ViewChange, member)
+        {
+            self.note(member, vote);
+        }
+        self.write_what_was_heard();
     }
 
     pub(super) fn is_welcome(&self) -> bool {
@@ -302,7 +353,8 @@ impl Replica {
         }
         self.peers[from].welcomed = true;
         for vote in &yours {
-            if self.promises.sign(vote) {
+            let is_foreign = self.promises.names_another_disk(vote);
+            if self.promises.sign(vote) || is_foreign {
                 self.distrust_disk();
             }
         }

@@ -77,6 +77,8 @@ pub struct Replica {
     catch_up: catch_up::CatchUp,
     /// The batch with which a replica with an outdated disk learns the current view.
     probe: Option<Digest>,
+    /// See [`PbftProgress::registration`]. It is signed once in each process.
+    registration: Option<PbftVotes>,
     beat_ms: u64,
     out: Output,
 }
@@ -101,6 +103,7 @@ impl Replica {
             timers: view_change::Timers::default(),
             catch_up: catch_up::CatchUp::default(),
             probe: None,
+            registration: None,
             beat_ms: 0,
             out: Output::default(),
             committee: Committee::new(config),
@@ -306,6 +309,7 @@ impl Replica {
                 true => Bytes::new(),
                 false => Bytes::copy_from_slice(&self.committee.config.challenge),
             },
+            registration: self.registration().filter(|_| !self.peers[member].welcomed),
         };
         self.out
             .messages
@@ -314,6 +318,7 @@ impl Replica {
 
     fn on_progress(&mut self, from: usize, mut progress: PbftProgress) {
         let challenge = std::mem::take(&mut progress.challenge);
+        let registration = progress.registration.take();
         let committed = self.committed();
         let is_behind =
             progress.number < committed.head.number || progress.committed_view < committed.view;
@@ -328,6 +333,7 @@ impl Replica {
                 .push((To::Member(from), Message::Votes(commits)));
         }
         if !challenge.is_empty() && !self.is_learner {
+            registration.iter().for_each(|it| self.register(from, it));
             self.welcome(from, &challenge);
         }
     }

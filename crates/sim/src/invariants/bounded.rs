@@ -82,11 +82,6 @@ fn at_rest(world: &World, place: usize) -> Result<(), String> {
     let Some(engine) = engine.filter(|_| is_asked(world) && !world.is_liar(place)) else {
         return Ok(());
     };
-    // PBFT peers refuse a node that left two epochs ago, so it may never read of its removal.
-    let mut admitted = world.cluster().rules().history().take(2);
-    if world.plan().pbft.is_some() && !admitted.any(|it| it.is_member(world.node_id(place))) {
-        return Ok(());
-    }
     let load = engine.load();
     let most = followed(engine.state()) + world.cluster().n();
     match load.own_votes + load.held_votes > 0 || load.questions > most {

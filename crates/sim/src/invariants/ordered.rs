@@ -8,6 +8,7 @@ use prost::bytes::Bytes;
 use quorate_engine::Effect;
 use quorate_pbft::{Notice, Record};
 
+use super::honest_store;
 use super::liveness::is_asked;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -29,6 +30,10 @@ impl Invariant for Ordered {
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
+        // Too many liars break assumption `pbft` in docs/security.md. Lost disks excuse nothing here.
+        if !honest_store(world) {
+            return Ok(());
+        }
         match *what {
             Happening::Stepped {
                 place,

@@ -25,7 +25,8 @@ impl Invariant for Welcome {
     }
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
-        if !honest_store(world) {
+        // Without assumption `pbft` in docs/security.md, an accusation may never reach the log.
+        if !honest_store(world) || world.pbft_may_stall() {
             return Ok(());
         }
         match world.unexplained_refusal() {

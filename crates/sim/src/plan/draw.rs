@@ -215,8 +215,8 @@ impl Draw {
                 steps.push(TimedAct { at_ms, act });
             }
         }
-        if pbft.is_some() {
-            self.pbft_faults(&shape, span_ms, &mut steps);
+        if let Some(pbft) = pbft {
+            self.pbft_faults(pbft, &shape, span_ms, &mut steps);
         }
         let may_change = pbft.is_some() || self.family == Family::LyingStore;
         if self.family == Family::Rules || may_change && self.rng.bool() {

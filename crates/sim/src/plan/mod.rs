@@ -51,9 +51,10 @@ pub struct Plan {
 pub struct Pbft {
     /// How long a batch may wait before the primary is replaced.
     pub view_timeout_ms: u64,
-    /// Whether the world keeps liars and lost disks within what PBFT tolerates. Only a script that
-    /// shows a known limit turns this off.
+    /// Whether the world spares a disk whose loss could stop the log.
     pub is_bounded: bool,
+    /// Whether the nodes were set up by hand, without a first-start record.
+    pub is_manual: bool,
 }
 
 /// The amounts that fall under a rolling limit. A schedule's other ballots are not affected by it.

@@ -7,7 +7,7 @@
 //! ```text
 //! nodes 5               # N
 //! chain safe            # where decided values are sent; ledger if left out
-//! pbft 200              # PBFT orders the log, with this view timeout; `unbounded` may follow
+//! pbft 200              # PBFT's view timeout; `unbounded` and `manual` may follow
 //! threshold 4           # t; two thirds of N, rounded up, if left out
 //! dissent abort         # or outvote
 //! silence mark          # or ban
@@ -284,7 +284,8 @@ impl fmt::Display for Plan {
         writeln!(f, "chain {}", self.chain.name())?;
         if let Some(pbft) = self.pbft {
             let bounds = if pbft.is_bounded { "" } else { " unbounded" };
-            writeln!(f, "pbft {}{bounds}", pbft.view_timeout_ms)?;
+            let setup = if pbft.is_manual { " manual" } else { "" };
+            writeln!(f, "pbft {}{bounds}{setup}", pbft.view_timeout_ms)?;
         }
         writeln!(f, "seed {}", self.seed)?;
         for (index, kind) in &self.liars {

@@ -74,6 +74,7 @@ impl World {
         };
         let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
+            && !self.pbft_may_stall()
             && self.plan.liars.len() < self.least_threshold()
             // Assumption `upgraded`: only former members could observe an old result that is undone.
 && (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())

@@ -130,9 +130,6 @@ pub struct World {
     /// Members that lost data from their disks. Whatever they signed that never reached the log is
     /// gone. If the store has lost data too, nothing may remain of what they signed.
     forgetful: BTreeSet<usize>,
-    /// A reader that read less than there was has told its engine so: from here on there
-    /// are two logs, and nothing can be said. The same holds if PBFT has too many liars.
-    split: bool,
     /// Who was able to decide the last ballot when it was asked for.
     once_more: Option<Vec<usize>>,
     pub(super) story: Option<Story>,
@@ -178,7 +175,6 @@ impl World {
             fingerprint: plan.seed,
             calm: false,
             undone_ms: None,
-            split: false,
             once_more: None,
             story,
             epochs: epochs::Epochs::default(),
@@ -248,7 +244,7 @@ impl World {
         // lifetime, quarantine, lease patience, the pauses between retries.
         let lifetime = shape.vote_timeout_ms + 4 * shape.clock_skew_ms;
         let end = self.plan.calm_ms + 4 * lifetime + 300_000;
-        while self.failure.is_none() && !self.split {
+        while self.failure.is_none() {
             let Some(due) = self.next_due(end) else { break };
             if let (true, Due::Rest) = (self.calm, &due) {
                 self.mend_chain();
@@ -266,7 +262,8 @@ impl World {
                 );
             }
         }
-        if self.failure.is_none() && !self.split {
+        if self.failure.is_none() {
+            self.stop_removed_nodes();
             self.end();
         }
     }

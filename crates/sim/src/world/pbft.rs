@@ -1,8 +1,8 @@
 //! Runs a real PBFT replica beside each engine, in plans that have no other store.
 //!
 //! This module starts, steps and stops the replicas, as a node's PBFT host does. `calls` answers
-//! the engine's appends and reads, `links` carries the messages, and `bounds` keeps the faults
-//! within what PBFT tolerates. The world's store only mirrors the first delivery of each segment,
+//! the engine's appends and reads, `links` carries the messages, and `bounds` handles faults
+//! that PBFT cannot tolerate. The world's store only mirrors the first delivery of each segment,
 //! for the invariants and the liars. No engine reads from it.
 
 mod bounds;
@@ -12,7 +12,7 @@ mod links;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_pbft::{Config, Digest, MemoryDisk, Message, Replica, Role};
+use quorate_pbft::{Config, Digest, MemoryDisk, Message, Past, Replica, Role};
 use quorate_protocol::Rules;
 use quorate_protocol::segment::Head;
 use quorate_protocol::statement::KeyRole;
@@ -21,7 +21,7 @@ use quorate_testkit::{FakeVerifier, fake_signature};
 
 use super::happening::Happening;
 use super::{Due, World};
-use crate::plan::Disk;
+use crate::plan::{Disk, Pbft};
 pub(super) use calls::Call;
 
 /// How soon a replica that waits for its disk or its key tries again.
@@ -38,11 +38,12 @@ pub(super) enum Input {
     Message(usize, Head, Message),
 }
 
-/// One machine's part in PBFT. Only `disks` survives a crash.
+/// One machine's part in PBFT. Only `disks` and `past` survive a crash.
 #[derive(Default)]
 pub(super) struct Host {
     /// The files of each instance, by its base.
     disks: BTreeMap<Head, MemoryDisk>,
+    past: Past,
     /// The last handover that the engine has read.
     base: Option<Head>,
     instance: Option<Box<Instance>>,
@@ -71,11 +72,20 @@ struct Instance {
 }
 
 impl Host {
+    /// A machine before its first start.
+    pub(super) fn set_up(pbft: Option<Pbft>) -> Self {
+        let mut host = Self::default();
+        host.past.was_recorded = pbft.is_some_and(|it| !it.is_manual);
+        host.past.complete_from = host.past.was_recorded.then_some(0);
+        host
+    }
+
     /// The process has died. A backup leaves the PBFT files out, so a restore loses them too.
     pub(super) fn lose(&mut self, disk: Disk) {
-        let disks = std::mem::take(self).disks;
+        let Self { disks, past, .. } = std::mem::take(self);
+        self.past.was_recorded = past.was_recorded;
         if matches!(disk, Disk::Kept | Disk::Unsynced) {
-            self.disks = disks;
+            (self.disks, self.past) = (disks, past);
         }
     }
 
@@ -83,6 +93,7 @@ impl Host {
     pub(super) fn copied(&self) -> Self {
         Self {
             disks: self.disks.clone(),
+            past: self.past,
             ..Self::default()
         }
     }
@@ -135,7 +146,14 @@ impl World {
     pub(super) fn pbft_follow(&mut self, place: usize) -> Option<()> {
         let view_timeout_ms = self.plan.pbft?.view_timeout_ms;
         let machine = &mut self.places[place];
-        let base = machine.engine()?.state().custody().base;
+        let engine = machine.engine.as_ref()?;
+        let base = engine.state().custody().base;
+        if machine.pbft.base.is_none() {
+            machine.pbft.past.generation = machine.journal.durable.generation;
+        }
+        if engine.is_in_service() {
+            machine.pbft.past.booted(engine.position());
+        }
         if !machine.pbft.retired && machine.pbft.base.replace(base) != Some(base) {
             self.leave_instance(place);
             self.enter_instance(place, base, view_timeout_ms);
@@ -162,8 +180,19 @@ impl World {
         let engine = machine.engine()?;
         let rules = engine.state().rules().clone();
         let latest = machine.keys.rules();
-        let role = Role::of(engine.is_member(), engine.position(), &rules, latest)
-            .filter(|it| *it != Role::Learner || machine.pbft.disks.contains_key(&base))?;
+        let in_log = engine
+            .state()
+            .member(&machine.node_id)
+            .map_or(0, |it| it.generation);
+        let may_have_voted = machine.pbft.past.may_have_voted(base.number, in_log);
+        let role = Role::of(
+            engine.is_member(),
+            engine.position(),
+            &rules,
+            latest,
+            may_have_voted,
+        )
+        .filter(|it| *it != Role::Learner || machine.pbft.disks.contains_key(&base))?;
         let members = self.committee(&rules);
         let key = machine.keys.key(machine.member, KeyRole::Node).clone();
         let mut replica = Replica::new(Config {
@@ -260,7 +289,8 @@ impl World {
         let view = &self.store.views[0];
         let (from, entries) = (view.stored() + 1, view.log.len());
         for (number, segment) in (from..).zip(self.places[place].pbft.read(from)) {
-            if self.latest_base() == base {
+            let follows = Head::before(&segment) == Some(self.store.views[0].state().head());
+            if self.latest_base() == base && follows {
                 self.log_append(0, number, segment);
                 self.check_committee();
             }

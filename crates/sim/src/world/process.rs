@@ -28,7 +28,7 @@ impl World {
             liar: kind.filter(|_| !second).map(|kind| kind.make()),
             life: 0,
             journal: Journal::default(),
-            pbft: Default::default(),
+            pbft: super::pbft::Host::set_up(self.plan.pbft),
             mandate: Default::default(),
             unsynced: Vec::new(),
             backup: Journal::default(),

@@ -3,13 +3,14 @@
 
 use std::fs::{self, Permissions};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::PathBuf;
 
 use clap::Args;
 use prost::Message as _;
 use quorate_crypto::{file, read_member};
 use quorate_http::Endpoint;
+use quorate_node::record::first_start;
 use quorate_protocol::ids::check_cluster_name;
 use quorate_protocol::{Address, NodeId};
 use quorate_signer::{Curve, KeySource};
@@ -325,9 +326,23 @@ impl<'a> Joining<'a> {
     /// Creates the keys and the member record, and returns the settings that name the keys.
     async fn create_keys(&self, out: Out) -> Outcome<Vec<Setting>> {
         let (keys, wallet) = (self.keys()?, self.given_wallet()?);
+        // A key that exists already may have voted on a disk that is lost.
+        let is_unused = match keys.node.path() {
+            Some(file) => !file.exists(),
+            None => keys.node.generate_if_missing(Curve::Ed25519).await?,
+        };
         let (record, _) = keys.enrol().await?;
         files::write_atomically(&self.files.member, &record.encode_to_vec())?;
         let mut settings = keys.settings();
+        if is_unused && self.record_first_start().is_ok() {
+            settings.push(path("pbft.recorded_dir", &self.data_dir()));
+        } else {
+            out.note(
+                "note: no first start was recorded, because the node key is not new or the data \
+                 directory is missing, read-only or used. Set pbft.recorded_dir as \"Lost PBFT \
+                 votes\" in docs/recovery.md describes",
+            );
+        }
         if self.on_ethereum() {
             let wallet = wallet.unwrap_or_else(|| {
                 KeySource::file(self.home.file(&format!("{}-gas.key", self.name)))
@@ -346,6 +361,24 @@ impl<'a> Joining<'a> {
             .into_iter()
             .for_each(|advice| out.line(advice));
         Ok(settings)
+    }
+
+    /// Lets the node tell its first start from a lost disk. A data directory outside the trustee's
+    /// directory is not created, because it may need another owner or be on another machine.
+    fn record_first_start(&self) -> Outcome {
+        let data_dir = files::absolute(&self.data_dir());
+        if data_dir.starts_with(self.home.file("")) {
+            file::create_private_dir(&data_dir).map_err(Failure::failed)?;
+        }
+        let owner = data_dir.metadata().map_err(Failure::failed)?;
+        let dir = first_start::dir(&data_dir);
+        // This fails if the path exists, so root follows no link that the node's user has left.
+        fs::create_dir(&dir).map_err(Failure::failed)?;
+        let written = first_start::write(&dir, 0).map_err(Failure::failed);
+        let given =
+            written.and_then(|()| lchown(&dir, Some(owner.uid()), None).map_err(Failure::failed));
+        // The node could not use a directory that belongs to another user.
+        given.inspect_err(|_| drop(fs::remove_dir_all(&dir)))
     }
 
     /// Creates the certificate request, and the trustee's own CA with its first two clients.

@@ -54,7 +54,7 @@ pub(super) async fn assemble(
     let clock = Clock::start(parts.faults.clock_ahead_ms);
     let (mailbox, inbox) = Mailbox::new();
     let meter = Arc::new(Meter::new(&parts.node_id, engine.state().rules()));
-    let (switch, pbft) = pbft::switch(&parts, &meter);
+    let (switch, pbft) = pbft::switch(&parts, &meter, journal.durable()?.generation);
     parts.store = switch.clone();
     parts.store = Distant::over(parts.store, parts.faults.network.as_ref());
     meter.resume(engine.state());

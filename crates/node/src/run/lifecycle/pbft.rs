@@ -5,21 +5,32 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use quorate_log::pbft::{Options, Pbft, Signer};
+use quorate_pbft::Past;
 use quorate_protocol::Verifier as _;
 use tokio::runtime::Handle;
 
 use crate::config::PeerAddress;
 use crate::peers::clocks::Whereabouts;
 use crate::record::custody::Switch;
+use crate::record::first_start;
 use crate::record::journal::SegmentReader;
 use crate::run::parts::Parts;
 use crate::run::stores::open_for_move;
 use crate::watch::metrics::Meter;
 
-pub(super) fn switch(parts: &Parts, meter: &Arc<Meter>) -> (Arc<Switch>, Arc<Pbft>) {
-    let meter = meter.clone();
+pub(super) fn switch(
+    parts: &Parts,
+    meter: &Arc<Meter>,
+    generation: u64,
+) -> (Arc<Switch>, Arc<Pbft>) {
+    let (meter, dir) = (meter.clone(), first_start::dir(&parts.data_dir));
+    let past = Past {
+        complete_from: first_start::read(&dir),
+        was_recorded: parts.storage.pbft.recorded_dir.as_ref() == Some(&parts.data_dir),
+        generation,
+    };
     let pbft = Arc::new(Pbft::new(Options {
-        dir: parts.data_dir.join("pbft"),
+        dir,
         own: parts.node_id.clone(),
         signer: blocking_signer(parts),
         verifier: parts.verifier.clone(),
@@ -33,6 +44,7 @@ pub(super) fn switch(parts: &Parts, meter: &Arc<Meter>) -> (Arc<Switch>, Arc<Pbf
             parts.store.clone(),
             pbft.clone(),
             own,
+            past,
             |storage, kind, genesis| {
                 open_for_move(storage, kind, genesis).map_err(|error| error.to_string())
             },

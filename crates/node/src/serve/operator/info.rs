@@ -70,6 +70,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         causes: causes.collect(),
         coordinator: node.switch.kind().to_string(),
         pbft: node.streams.status(),
+        signing_stopped: node.streams.retirement().unwrap_or(seen.signing_stopped),
         audit_store: node.audit.store().backend().to_owned(),
         audit_revision,
         chain: node.chain.kind().to_owned(),

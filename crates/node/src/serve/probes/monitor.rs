@@ -244,6 +244,7 @@ impl Monitor {
         let Ok(Ok((stopped, ahead, too_few, writes, warnings))) = answered else {
             return (Vec::new(), Vec::new());
         };
+        let stopped = self.streams.retirement().or(stopped);
         let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
         let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));
         let too_few = too_few.map(|why| Finding::new(Cause::TooFewTrustees, why));

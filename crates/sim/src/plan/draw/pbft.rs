@@ -14,7 +14,7 @@ const VOTE_TIMEOUT_MS: u64 = 15_000;
 const VIEW_TIMEOUTS_MS: [u64; 2] = [100, 200];
 
 impl Draw {
-    /// Chooses the settings, and no more liars than PBFT tolerates.
+    /// Chooses the settings. Only an unbounded plan has more faults than PBFT tolerates.
     pub(super) fn pbft(
         &mut self,
         shape: &mut Shape,
@@ -25,7 +25,8 @@ impl Draw {
         // A segment takes four hops and four writes, where another store needs one round trip.
         noise.frame_ms.1 = noise.frame_ms.1.min(100);
         noise.store_ms.1 = noise.store_ms.1.min(30);
-        while liars.len() > tolerated(shape.nodes) {
+        let (is_bounded, is_manual) = self.pick(&[(true, false), (true, true), (false, false)]);
+        while is_bounded && liars.len() > tolerated(shape.nodes) {
             liars.pop_last();
         }
         for kind in liars.values_mut() {
@@ -34,12 +35,19 @@ impl Draw {
         }
         Pbft {
             view_timeout_ms: self.pick(&VIEW_TIMEOUTS_MS),
-            is_bounded: true,
+            is_bounded,
+            is_manual,
         }
     }
 
-    /// Kills the first primaries in turn, and takes a disk away.
-    pub(super) fn pbft_faults(&mut self, shape: &Shape, span_ms: u64, steps: &mut Vec<TimedAct>) {
+    /// Kills the first primaries in turn, and takes disks away.
+    pub(super) fn pbft_faults(
+        &mut self,
+        pbft: Pbft,
+        shape: &Shape,
+        span_ms: u64,
+        steps: &mut Vec<TimedAct>,
+    ) {
         let primaries = (0..shape.nodes.min(2)).map(|node| (node, Disk::Unsynced));
         let loss = (self.node(shape), self.pick(&[Disk::Lost, Disk::Restored]));
         let mut at_ms = 0;
@@ -56,6 +64,17 @@ impl Draw {
                 down_ms,
             };
             steps.push(TimedAct { at_ms, act });
+        }
+        if !pbft.is_bounded && self.rng.bool() {
+            for node in 0..self.rng.usize(1..=shape.nodes) {
+                let act = Act::Crash {
+                    node,
+                    effects: self.rng.u32(0..60),
+                    disk: Disk::Lost,
+                    down_ms: 500,
+                };
+                steps.push(TimedAct { at_ms, act });
+            }
         }
     }
 }

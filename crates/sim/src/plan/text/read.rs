@@ -256,6 +256,7 @@ impl Reader {
                 self.pbft = Some(Pbft {
                     view_timeout_ms: words.parse::<NonZeroU32>("a timeout above 0")?.get().into(),
                     is_bounded: !words.takes("unbounded"),
+                    is_manual: words.takes("manual"),
                 });
             }
             "dissent" => {

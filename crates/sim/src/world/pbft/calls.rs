@@ -116,6 +116,11 @@ impl World {
         if segments.is_empty() && self.now >= host.fed_ms + PAUSE_MS {
             segments = self.download(place, from).unwrap_or_default();
         }
+        if self.store.views[0].is_forged() && !segments.is_empty() {
+            segments.truncate(1);
+            self.follow_branch(place, from, &segments[0]);
+            self.news(place);
+        }
         // An engine pauses at each handover. It gets the rest from the next read.
         if !segments.is_empty() {
             self.places[place].pbft.fed_ms = self.now;

@@ -2,7 +2,7 @@
 //! they have streams of their own, which bans do not close.
 
 use prost::Message as _;
-use quorate_pbft::{Message, To, fetch_after_the_end, serve};
+use quorate_pbft::{Message, To, fetch_after_the_end, retired_by, serve};
 use quorate_protocol::Domain;
 use quorate_protocol::segment::{Head, header_digest};
 use quorate_protocol::statement::{KeyRole, PbftVoteBody, bytes_to_sign};
@@ -10,6 +10,7 @@ use quorate_protocol::wire::{PbftPrePrepare, Segment, SegmentHeader};
 
 use super::Input;
 use crate::liars::LiarKind;
+use crate::plan::Disk;
 use crate::world::World;
 
 impl World {
@@ -28,6 +29,28 @@ impl World {
             && to.engine.is_some()
             && !self.faults.blocked(from.member, to.member, self.now)
             && (self.rules().epoch() == 1 || are_admitted())
+    }
+
+    /// A node that its peers refuse still gets their rules in the handshake. If those rules make it
+    /// report its removal, its operator stops it. That happens only at the end of a run, so that
+    /// the node can do harm for as long as possible.
+    pub(in crate::world) fn stop_removed_nodes(&mut self) {
+        for place in 0..self.places.len() {
+            let machine = &self.places[place];
+            let tells = |peer: usize| {
+                let engine = self.places[peer]
+                    .engine()
+                    .filter(|_| !self.is_linked(place, peer))?;
+                retired_by(
+                    engine.state().rules(),
+                    machine.keys.rules(),
+                    &machine.node_id,
+                )
+            };
+            if self.has_pbft() && self.honest().any(|peer| tells(peer).is_some()) {
+                self.die(place, Disk::Kept, 1);
+            }
+        }
     }
 
     /// Sends a replica's messages. Returns `None` if its process dies in the meantime.
