@@ -165,6 +165,9 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
     let after = tree(dave.home.path());
     let mail = ["invitation", "enrolment", "cluster", "issued"];
     before.retain(|path, _| !mail.iter().any(|it| path.extension() == Some(it.as_ref())));
+    // A backup must not bring back the record of the first start.
+    let record = dave.home.path().join("own/data/pbft/first-start");
+    assert_ne!(before.remove(&record).as_ref(), after.get(&record));
     for (path, file) in &before {
         assert!(after.get(path) == Some(file), "{}", path.display());
     }
@@ -264,6 +267,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
         "cp -R plain damaged; echo >> $(find damaged -name policy.toml)
          mkdir old; cp plain/*.db old; head -c $(($(wc -c < sealed) - 1)) sealed > short",
     );
+    fs::remove_dir_all(other.home.path().join("own/data")).unwrap();
     let before = tree(home);
     for (words, why) in [
         ("sealed", "--identity"),
