@@ -10,6 +10,7 @@ use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
 use quorate_node::offline::audit::{look_at_log, open_record};
+use quorate_node::record::first_start;
 use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::{configured_rules, pinned_rules};
 use quorate_protocol::Rules;
@@ -90,6 +91,14 @@ fn rules(config: &Config, findings: &mut Findings) -> Option<std::sync::Arc<Rule
         .and_then(|it| handover::missing(&it))
     {
         findings.warn("rules", (&file, why), handover::ADVICE);
+    }
+    let data_dir = &config.node.data_dir;
+    if first_start::read(&first_start::dir(data_dir)).is_some()
+        && config.storage.pbft.recorded_dir.as_ref() != Some(data_dir)
+    {
+        let why = "after several lost disks, this node could take its empty disk for a first start";
+        let advice = "set pbft.recorded_dir to the value of node.data_dir";
+        findings.warn("pbft", (data_dir.display(), why), advice);
     }
     match configured_rules(config) {
         Err(error) => {

@@ -16,7 +16,7 @@ pub fn dir(data_dir: &Path) -> PathBuf {
 const NAME: &str = "first-start";
 
 /// A record that cannot be read counts as lost.
-pub(crate) fn read(dir: &Path) -> Option<u64> {
+pub fn read(dir: &Path) -> Option<u64> {
     fs::read_to_string(dir.join(NAME)).ok()?.trim().parse().ok()
 }
 

@@ -2,7 +2,7 @@
 //! transaction of the previous epoch is on its way to the chain. Keys that were removed from the
 //! rules no longer count.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::statement::{AbortBody, Body, DecisionBody, ObservationBody, VoteBody};
@@ -18,7 +18,7 @@ use crate::world::happening::{Happening, Invariant, Sort};
 
 #[derive(Default)]
 pub(super) struct Epochs {
-    branches: [Branch; 2],
+    branches: BTreeMap<usize, Branch>,
 }
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl Invariant for Epochs {
         let Happening::Entry { view, entry } = what else {
             return Ok(());
         };
-        let branch = &mut self.branches[*view];
+        let branch = self.branches.entry(*view).or_default();
         if branch.revision + 1 != entry.revision {
             // The log has forked here. Its earlier entries are judged already.
             *branch = Branch::default();
