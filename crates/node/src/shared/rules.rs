@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prost::Message as _;
+use quorate_crypto::file;
 use quorate_protocol::{NodeId, Rules};
 use tokio::sync::watch;
 
@@ -56,14 +57,30 @@ impl InForce {
         let (path, mut changes) = (data_dir.as_ref().join(COPY), self.0.subscribe());
         loop {
             let rules = self.get();
-            // A truncated copy is harmless: it proves an earlier epoch or is ignored.
-            if rules.epoch() > 1
-                && let Err(error) = tokio::fs::write(&path, rules.proof().encode_to_vec()).await
-            {
-                tracing::warn!(%error, "rules.not_copied: `quorate chain check` may use \
-                     outdated rules");
+            if rules.epoch() > 1 {
+                let path = path.clone();
+                // This fails only when the node is stopping.
+                let _ = tokio::task::spawn_blocking(move || save(&path, &rules)).await;
             }
             let _ = changes.changed().await;
         }
+    }
+}
+
+/// Saves rules that are decided but not in force, for `quorate chain recover`. Their handover can
+/// execute even if the cluster never learns of it. Each change has its own file, because a change
+/// that seemed to have failed can still execute when the chain undoes blocks.
+pub(crate) fn save_decided(data_dir: &Path, next: &Rules) {
+    let (epoch, digest) = (next.epoch(), next.digest().to_string());
+    let path = data_dir.join(format!("decided-{epoch}-{digest:.16}.rules"));
+    if next.settlement().has_owners() && !path.exists() {
+        save(&path, next);
+    }
+}
+
+fn save(path: &Path, rules: &Rules) {
+    if let Err(error) = file::write_atomic(path, &rules.file().encode_to_vec(), file::PUBLIC) {
+        tracing::warn!(%error, "rules.not_copied: `quorate chain check` and `quorate chain \
+             recover` may find only outdated rules");
     }
 }

@@ -175,6 +175,10 @@ impl Driver {
             is_current: self.engine.is_in_service(),
         };
         if self.owners.as_ref() != Some(&owners) {
+            if let Some(next) = &owners.next {
+                // This blocks, so that the file is durable before this node signs the handover.
+                crate::shared::rules::save_decided(&self.ports.data_dir, next);
+            }
             self.ports.audit.store().lineage().learn(&owners.rules);
             self.traces.rules = owners.rules.clone();
             self.ports.chain.expect_owners(owners.clone());
