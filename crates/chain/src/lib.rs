@@ -2,6 +2,7 @@
 //!
 //! A [`ChainProvider`] holds a chain's settings and opens its [`Chain`], which sends decided
 //! payments and observes their outcome. [`contracts`] and [`source`] serve policies and watchers.
+//! [`recovery`] empties the paying account without a node.
 
 mod api;
 pub mod contracts;
@@ -9,6 +10,7 @@ pub mod contracts;
 pub mod faults;
 mod none;
 mod provider;
+pub mod recovery;
 pub mod source;
 #[cfg(feature = "suite")]
 pub mod suite;

@@ -11,6 +11,7 @@ use quorate_settings::{ConfigError, Key, Settings};
 use quorate_signer::{AccountKey, KeySource};
 
 use crate::api::{Chain, ChainError};
+use crate::recovery::Recovery;
 
 type Read = fn(&Settings) -> Result<Arc<dyn ChainProvider>, ConfigError>;
 
@@ -82,6 +83,11 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
         Err(ChainError::Settings(format!(
             "this cluster pays {place}, and has no account on a network"
         )))
+    }
+
+    /// How the account is emptied without a node, if the trustees' chain keys control it.
+    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
+        None
     }
 
     /// The block explorer that responses link to, without a trailing slash.

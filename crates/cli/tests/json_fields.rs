@@ -422,6 +422,24 @@ fn with_ethereum(seen: &mut Seen) {
     seen.run(home, "pause", &[]);
     seen.run(home, "policy explain", &["bill"]);
     seen.run(home, "resume", &[]);
+    with_a_recovery(home, seen, &dev, payee);
+}
+
+fn with_a_recovery(home: &Home, seen: &mut Seen, dev: &Dev, payee: &str) {
+    let _: Value = Chain::of(dev).ask("anvil_setIntervalMining", serde_json::json!([1]));
+    crate::common::until_status(home, "node1", "late", |it| it["state"] != "SUBMITTED");
+    let mut step = |name, words: &str, code| {
+        let words = format!("{words} --config cluster/node1/config.toml");
+        seen.ends(home, name, &Vec::from_iter(words.split(' ')), code)
+    };
+    let not_a_token = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
+    step(
+        "chain recover plan",
+        &format!("--to {payee} --token {not_a_token}"),
+        0,
+    );
+    step("chain recover sign", "recovery.plan --yes", 0);
+    step("chain recover send", "recovery.plan", 1);
 }
 
 fn with_requests(home: &Home, seen: &mut Seen, payee: &str) {

@@ -18,6 +18,9 @@ const POLICY: &str = "
 fn payments_on_the_ledger_pass_the_same_guards() {
     let home = &Home::new();
     let _dev = alone(home, &["--payments"]);
+    let plan = "chain recover plan --to dev:acme --config cluster/node1/config.toml --json";
+    let plan = home.run(&Vec::from_iter(plan.split(' '))).expect(2);
+    assert_eq!(plan.error()["reason"], "RECOVERY_UNSUPPORTED");
     let path = "cluster/node1/data/policy.toml";
     std::fs::write(home.path().join(path), POLICY).unwrap();
     let refused = home.run(&["policy", "check", path]).expect(2).stderr;

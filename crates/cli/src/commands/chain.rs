@@ -1,6 +1,8 @@
 //! `quorate chain check` tests whether a node's endpoints, the network and the paying
-//! account can process a payment. `quorate chain repair` recovers from broken finality.
+//! account can process a payment. `quorate chain repair` recovers from broken finality, and
+//! `quorate chain recover` empties the account.
 
+mod recover;
 mod repair;
 
 use std::path::{Path, PathBuf};
@@ -29,7 +31,7 @@ The command tests everything that a payment needs:
   - the fee, this node's gas wallet, and whether the endpoint accepts such a transaction
 It costs no gas and needs no running node. The exit code is 1 if a payment would not go through.";
 
-/// Check the chain that a cluster pays on, or repair the paying account
+/// Check the chain that a cluster pays on, or repair or empty the paying account
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ChainArgs {
@@ -48,12 +50,15 @@ enum ChainCommand {
     },
     /// Let payments go on after the chain has undone final blocks
     Repair(repair::RepairArgs),
+    /// Move the account's assets to one address, with t chain keys and no running node
+    Recover(Box<recover::RecoverArgs>),
 }
 
 pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     let config = match args.command {
         ChainCommand::Check { config } => config,
         ChainCommand::Repair(args) => return repair::run(args, out).await,
+        ChainCommand::Recover(args) => return Box::pin(recover::run(*args, out)).await,
     };
     let (config, rules) = configured(&config)?;
     let found = check(&config, &rules).await?;

@@ -12,6 +12,7 @@ mod independent;
 mod keystores;
 mod no_chain;
 mod owners;
+mod recover;
 mod refusals;
 mod repair;
 mod rolling;

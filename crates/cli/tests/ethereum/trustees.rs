@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use prost::Message as _;
+use quorate_protocol::wire::RulesFile;
 use quorate_testkit::servers::{Etcd, Postgres};
 use serde_json::json;
 
@@ -100,7 +102,7 @@ fn pay_and_hand_over(store: &str) {
         &frank.config(),
     ])
     .expect(0);
-    let _frank = frank.start();
+    let newcomer = frank.start();
     // Behind a newcomer, which the list has in front.
     change_rules(&home, &["--remove", "bob"], "dave,erin");
     until_status(&home, "frank", "rules:3:1", |it| it["state"] == "CONFIRMED");
@@ -117,7 +119,34 @@ fn pay_and_hand_over(store: &str) {
         let sql = "DO $$ BEGIN ASSERT (SELECT total_votes FROM node_reputation WHERE node_id = 'frank') = 1; END $$";
         database.sql(sql).ok()
     });
-    drop(nodes);
+    drop((nodes, newcomer));
+    recover_as_if_the_last_epoch_had_not_begun(&home);
+    assert!(anvil.balance(payee) > 3 * ETHER / 10);
+}
+
+fn recover_as_if_the_last_epoch_had_not_begun(home: &Home) {
+    let latest = home.path().join("dave/data/latest.rules");
+    let saved = RulesFile::decode(&*std::fs::read(&latest).expect("the rules"));
+    assert_eq!(saved.expect("a rules file").handovers.len(), 2);
+    std::fs::remove_file(latest).expect("the rules");
+    let run = |who: &str, words: &str| {
+        let words = format!("chain recover {words} --config {who}/node.toml");
+        home.run(&Vec::from_iter(words.split_whitespace()))
+    };
+    for (flags, code, words) in [
+        ("--epoch 2", 1, "with --epoch 3"),
+        ("--rules cluster.rules", 1, "decided-*.rules"),
+        ("", 0, "no proof that epoch 3 has begun"),
+    ] {
+        let said = run("dave", &format!("plan --to {PAYEE} {flags}"))
+            .expect(code)
+            .stderr;
+        assert!(said.contains(words), "{said}");
+    }
+    for (who, code) in [("bob", 2), ("erin", 0), ("frank", 0)] {
+        run(who, "sign recovery.plan --yes").expect(code);
+    }
+    run("dave", "send recovery.plan").expect(0);
 }
 
 #[test]

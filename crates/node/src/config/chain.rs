@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use quorate_chain::{ChainClient, ChainProvider, NoChain};
@@ -33,6 +34,24 @@ pub struct ChainSection {
 }
 
 impl ChainSection {
+    /// Like [`Config::load`](super::Config::load), but needs none of a node's other settings and
+    /// files. `endpoints` replaces the configured endpoints, and may be empty.
+    ///
+    /// # Errors
+    /// The first [`ConfigError`] that applies.
+    pub fn load(
+        path: Option<&Path>,
+        endpoints: Option<String>,
+        flags: &[(String, String)],
+    ) -> Result<Self, ConfigError> {
+        let mut environment = super::environment();
+        if let Some(endpoints) = endpoints {
+            environment.insert("QUORATE_CHAIN_ENDPOINTS".into(), endpoints);
+            environment.insert("QUORATE_CHAIN_ENDPOINTS_PATH".into(), String::new());
+        }
+        Self::read(super::load_settings(path, &environment, flags)?)
+    }
+
     pub(super) fn read(mut settings: Settings) -> Result<Self, ConfigError> {
         let providers = quorate_chains::clients()
             .map(|(kind, it)| Ok((kind, (it.read)(&settings)?)))

@@ -220,6 +220,34 @@ pub struct Config {
     pub notify: Option<NotifySection>,
 }
 
+fn environment() -> BTreeMap<String, String> {
+    // Names that are not UTF-8 are none of ours.
+    std::env::vars_os()
+        .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+        .collect()
+}
+
+fn load_settings(
+    path: Option<&Path>,
+    environment: &BTreeMap<String, String>,
+    flags: &[(String, String)],
+) -> Result<Settings, ConfigError> {
+    let text = path.map(quorate_crypto::file::read_text).transpose()?;
+    let name = path.map(Path::to_string_lossy);
+    merge_settings(name.as_deref().zip(text.as_deref()), environment, flags)
+}
+
+fn merge_settings(
+    file: Option<(&str, &str)>,
+    environment: &BTreeMap<String, String>,
+    flags: &[(String, String)],
+) -> Result<Settings, ConfigError> {
+    let keys: Vec<_> = keys().collect();
+    let mut settings = Settings::merge(&keys, file, environment, flags)?;
+    paths::anchor(Path::new(file.map_or("", |(path, _)| path)), &mut settings);
+    Ok(settings)
+}
+
 impl Config {
     /// Reads the file, if a path is given. The process's environment overrides the file, and
     /// `flags` (pairs of `section.key` and text) override both.
@@ -227,14 +255,7 @@ impl Config {
     /// # Errors
     /// The first [`ConfigError`] that applies.
     pub fn load(path: Option<&Path>, flags: &[(String, String)]) -> Result<Self, ConfigError> {
-        let text = path.map(quorate_crypto::file::read_text).transpose()?;
-        let name = path.map(Path::to_string_lossy);
-        let file = name.as_deref().zip(text.as_deref());
-        // Names that are not UTF-8 are none of ours.
-        let environment = std::env::vars_os()
-            .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
-            .collect();
-        Self::from_parts(file, &environment, flags)
+        reader::config(load_settings(path, &environment(), flags)?)
     }
 
     /// Like [`Config::load`], but takes the file's name and text, and the environment, as
@@ -247,10 +268,7 @@ impl Config {
         environment: &BTreeMap<String, String>,
         flags: &[(String, String)],
     ) -> Result<Self, ConfigError> {
-        let keys: Vec<_> = keys().collect();
-        let mut settings = Settings::merge(&keys, file, environment, flags)?;
-        paths::anchor(Path::new(file.map_or("", |(path, _)| path)), &mut settings);
-        reader::config(settings)
+        reader::config(merge_settings(file, environment, flags)?)
     }
 
     /// Compares the configuration with the rules document in force.

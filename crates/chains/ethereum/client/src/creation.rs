@@ -10,10 +10,11 @@ use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::{COURIER, FACTORY, FALLBACK, MULTI_SEND, SAFE};
 use quorate_ethereum_rules::{Amount, ChainAddress, Safe, Word};
 use quorate_protocol::Rules;
+use quorate_signer::AccountKey;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::account::code_of;
+use super::account::{self, code_of};
 use super::blocks::Header;
 use super::courier::{self, DEPLOYER};
 use super::fees::{Fees, words};
@@ -153,26 +154,12 @@ pub fn creation_calls(rules: &Rules) -> Vec<(&'static str, ChainAddress, Vec<u8>
 pub async fn create_account(options: &Options) -> Result<Created, CreateError> {
     let rules = &options.rules;
     let safe = rules.safe().ok_or(CreateError::NoAccount)?;
-    let Ok([courier, account]) = <[_; 2]>::try_from(creation_calls(rules)) else {
-        return Err(CreateError::NoAccount);
-    };
-    let maker = Maker::new(options, safe)?;
-    for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {
-        let found = code_of(&maker.wallet.endpoints, &contract, &json!("latest")).await?;
-        if let Err(why) = found.is {
-            let name = contract.name;
-            return Err(CreateError::Missing { name, why });
-        }
-    }
-    Ok(Created {
-        courier: maker.make(&COURIER.address, courier).await?,
-        account: maker.make(&safe.account, account).await?,
-    })
+    Maker::new(options, safe)?.create(rules).await
 }
 
 /// Sends the transactions of a command from the gas wallet.
 pub(super) struct Maker {
-    pub(super) wallet: GasWallet,
+    wallet: GasWallet,
     ceiling: u128,
 }
 
@@ -190,14 +177,53 @@ struct Sent {
 impl Maker {
     pub(super) fn new(options: &Options, safe: &Safe) -> Result<Self, CreateError> {
         let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
-        Ok(Self {
-            wallet: GasWallet::new(
-                Arc::new(endpoints.of_chain(safe.chain_id)),
-                options.wallet.clone().ok_or(CreateError::NoWallet)?,
-                safe.chain_id,
-            ),
-            ceiling: u128::from(options.max_fee_gwei) * GWEI,
+        let endpoints = Arc::new(endpoints.of_chain(safe.chain_id));
+        let key = options.wallet.clone().ok_or(CreateError::NoWallet)?;
+        Ok(Self::with(endpoints, key, safe, options.max_fee_gwei))
+    }
+
+    pub(super) fn with(
+        endpoints: Arc<Endpoints>,
+        key: AccountKey,
+        safe: &Safe,
+        max_fee_gwei: u64,
+    ) -> Self {
+        Self {
+            wallet: GasWallet::new(endpoints, key, safe.chain_id),
+            ceiling: u128::from(max_fee_gwei) * GWEI,
+        }
+    }
+
+    /// Checks Safe's published contracts, and deploys the courier and the account unless they exist.
+    pub(super) async fn create(&self, rules: &Rules) -> Result<Created, CreateError> {
+        let safe = rules.safe().ok_or(CreateError::NoAccount)?;
+        let Ok([courier, account]) = <[_; 2]>::try_from(creation_calls(rules)) else {
+            return Err(CreateError::NoAccount);
+        };
+        for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {
+            let found = code_of(&self.wallet.endpoints, &contract, &json!("latest")).await?;
+            if let Err(why) = found.is {
+                let name = contract.name;
+                return Err(CreateError::Missing { name, why });
+            }
+        }
+        Ok(Created {
+            courier: self.make(&COURIER.address, courier).await?,
+            account: self.make(&safe.account, account).await?,
         })
+    }
+
+    /// Sends a call until the Safe has used this nonce, for that call or for another one.
+    pub(super) async fn use_nonce(
+        &self,
+        what: &'static str,
+        call: Call<'_>,
+        safe: &Safe,
+        nonce: u64,
+    ) -> Result<CreationOutcome, CreateError> {
+        let (endpoints, latest) = (&self.wallet.endpoints, json!("latest"));
+        let is_used = async || Ok(account::nonce(endpoints, &safe.account, &latest).await? > nonce);
+        self.send(what, call, is_used).await
     }
 
     async fn is_there(&self, at: &ChainAddress) -> Result<bool, RpcError> {
@@ -232,7 +258,7 @@ impl Maker {
     }
 
     /// Sends a call until the chain shows its effect, whoever has caused that.
-    pub(super) async fn send(
+    async fn send(
         &self,
         what: &'static str,
         call: Call<'_>,

@@ -11,6 +11,7 @@
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
 //! | `repair` | what the Safe's owners do after broken finality |
+//! | `recovery` | empty the Safe without a node |
 //! | `source`, `signature` | read the events of another chain for a watcher |
 
 mod account;
@@ -27,6 +28,7 @@ mod follower;
 mod gas;
 mod network;
 mod outcome;
+mod recovery;
 mod refusal;
 mod repair;
 mod rpc;
@@ -50,7 +52,6 @@ use quorate_protocol::payment::Token;
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{NodeId, Rules, Value};
 use quorate_signer::AccountKey;
-use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -68,7 +69,6 @@ pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
 use self::blocks::{Header, trouble};
 use self::deliverer::Deliverer;
 use self::deliverer::terms::Terms;
-use self::encoding::Quantity;
 use self::follower::pace::{Demand, SLOW};
 use self::follower::{Follower, View};
 use self::network::Network;
@@ -202,24 +202,7 @@ impl Ethereum {
         let endpoints = endpoints.with_budget(options.requests.max_per_day);
         // A rate limit must not delay the start.
         let endpoints = endpoints.with_patience(Duration::ZERO);
-        for (host, answer) in endpoints
-            .ask_each::<Quantity>("eth_chainId", json!([]))
-            .await
-        {
-            match answer {
-                Ok(Quantity(found)) if found != safe.chain_id => {
-                    return Err(ChainError::OtherChain {
-                        found: format!("{found} (at {host})"),
-                        expected: safe.chain_id.to_string(),
-                    });
-                }
-                Ok(_) => {}
-                Err(why) => {
-                    tracing::warn!(host, %why, "chain.endpoint_away: the endpoint is unavailable \
-                        and will be retried")
-                }
-            }
-        }
+        endpoints.check_chain_id(safe.chain_id).await?;
         let endpoints = Arc::new(endpoints.of_chain(safe.chain_id).with_patience(PATIENCE));
         let owners = watch::Sender::new(Ownership {
             is_current: false,

@@ -5,11 +5,11 @@ use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::MULTI_SEND;
 use quorate_ethereum_rules::repair::SafeState;
 use quorate_protocol::Rules;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::blocks::{Header, by_hash};
 use super::creation::{CreateError, Maker};
-use super::rpc::Endpoints;
+use super::rpc::{Endpoints, RpcError};
 use super::wallet::Call;
 use super::{Options, account};
 
@@ -24,11 +24,24 @@ pub async fn read_safe(options: &Options, rules: &Rules) -> Result<SafeState, Cr
     let safe = rules.safe().ok_or(CreateError::NoAccount)?;
     let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
     let endpoints = endpoints.of_chain(safe.chain_id);
+    safe_at(&endpoints, rules, &latest_block(&endpoints).await?).await
+}
+
+/// Names the latest block by its hash, so that several requests read the same state.
+pub(super) async fn latest_block(endpoints: &Endpoints) -> Result<Value, RpcError> {
     let latest: Header = endpoints
         .ask("eth_getBlockByNumber", json!(["latest", false]))
         .await?;
-    let at = by_hash(&latest.hash.0);
-    let found = account::state(&endpoints, &safe.account, rules.epoch(), &at).await?;
+    Ok(by_hash(&latest.hash.0))
+}
+
+pub(super) async fn safe_at(
+    endpoints: &Endpoints,
+    rules: &Rules,
+    at: &Value,
+) -> Result<SafeState, CreateError> {
+    let safe = rules.safe().ok_or(CreateError::NoAccount)?;
+    let found = account::state(endpoints, &safe.account, rules.epoch(), at).await?;
     found.ok_or_else(|| CreateError::Missing {
         name: "account",
         why: format!(
@@ -56,13 +69,7 @@ pub async fn send_repair(
             to: MULTI_SEND.address,
             data: &safe.together(calls),
         };
-        let is_done = async || {
-            Ok(
-                account::nonce(&maker.wallet.endpoints, &safe.account, &json!("latest")).await?
-                    >= nonce,
-            )
-        };
-        maker.send("the repair", call, is_done).await?;
+        maker.use_nonce("the repair", call, safe, nonce - 1).await?;
     }
     Ok(())
 }

@@ -171,6 +171,26 @@ impl Endpoints {
         Self { chain_id, ..self }
     }
 
+    /// Fails if an endpoint serves another chain. An unavailable endpoint is not an error.
+    pub(super) async fn check_chain_id(&self, chain_id: u64) -> Result<(), ChainError> {
+        for (host, answer) in self.ask_each::<Quantity>("eth_chainId", json!([])).await {
+            match answer {
+                Ok(Quantity(found)) if found != chain_id => {
+                    return Err(ChainError::OtherChain {
+                        found: format!("{found} (at {host})"),
+                        expected: chain_id.to_string(),
+                    });
+                }
+                Ok(_) => {}
+                Err(why) => {
+                    tracing::warn!(host, %why, "chain.endpoint_away: the endpoint is unavailable \
+                        and will be retried")
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Waits this long for an endpoint that answers nothing but a rate limit.
     #[must_use]
     pub(super) fn with_patience(self, patience: Duration) -> Self {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use quorate_chain::recovery::Recovery;
 use quorate_chain::{Chain, ChainClient, ChainError, ChainProvider, Finding, KeySources, Setup};
 use quorate_ethereum_rules::ChainAddress;
 use quorate_http::Endpoint;
@@ -11,6 +12,7 @@ use quorate_settings::{ConfigError, Key, Kind, Settings, de, lists};
 use quorate_signer::KeySource;
 use serde::{Deserialize, Deserializer};
 
+use crate::recovery::SafeRecovery;
 use crate::{Endpoints, Ethereum, Options, Requests, check_chain, follower};
 
 /// Ethereum's entry in the registry.
@@ -171,6 +173,14 @@ impl ChainProvider for EthereumSettings {
 
     async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
         check_chain(&self.options(setup)).await
+    }
+
+    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
+        Some(Box::new(SafeRecovery {
+            endpoints: &self.endpoints,
+            ca_path: self.ca_path.as_deref(),
+            max_fee_gwei: self.max_fee_gwei,
+        }))
     }
 
     fn explorer_url(&self) -> Option<String> {

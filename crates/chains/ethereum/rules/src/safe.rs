@@ -187,6 +187,26 @@ impl Safe {
         }
     }
 
+    /// The transaction of a recovery, and the marker that it sets. It signs no gas, so a call that
+    /// reverts leaves the nonce unused. Trustees with different versions must build the same bytes.
+    pub fn recovery(&self, calls: &[Call], nonce: u64) -> (SafeTx, Mark) {
+        let calls = Vec::from_iter(calls.iter().flat_map(Call::packed));
+        // No `tx_id` contains a space, so no payment has this marker.
+        let key = keccak(&[b"recovery ", &abi::number(nonce), &calls]);
+        let mut payment = key;
+        payment[24..].fill(0);
+        let mark = pack(&COURIER.address, Amount(0), &[key, payment].concat());
+        let tx = SafeTx {
+            to: MULTI_SEND.address,
+            data: abi::call("multiSend(bytes)", &[Arg::Bytes(&[mark, calls].concat())]),
+            delegates: true,
+            gas: 0,
+            changes_owners: false,
+            nonce,
+        };
+        (tx, Mark { key, payment })
+    }
+
     /// The Safe transaction that executes a reservation.
     pub fn payment(&self, reservation: &Reservation) -> SafeTx {
         // A voted value may never call the account itself, so such a payload is a handover.

@@ -1,0 +1,111 @@
+//! Defines how t chain keys empty the paying account without a node, for `quorate chain recover`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use quorate_protocol::payment::{Address, Token};
+use quorate_protocol::rules::Member;
+use quorate_protocol::{NodeId, Rules};
+use quorate_signer::{AccountKey, SignError};
+
+use crate::api::ChainError;
+
+/// What a recovery moves. Trustees get it from each other, so it holds no bytes to sign.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The epoch whose account is emptied, and whose members sign.
+    pub rules: Arc<Rules>,
+    /// Who gets everything.
+    pub to: Address,
+    /// The amount of each asset, in its smallest unit.
+    pub amounts: BTreeMap<Token, u128>,
+    /// What else the chain needs to build the transactions, such as a nonce, coins or a fee.
+    pub parameters: BTreeMap<String, String>,
+}
+
+/// A transaction that was built from a plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unsigned {
+    /// The hash that trustees compare, as the chain's own tools write it.
+    pub hash: String,
+    /// What a signer must know beside the recipient and the amounts, such as the network and fees.
+    pub summary: String,
+    /// What each trustee signs. A chain may need one signature for each input.
+    pub messages: Vec<Vec<u8>>,
+}
+
+/// Each trustee's signatures of all messages of a plan, in the order of the messages.
+pub type Signatures = BTreeMap<NodeId, Vec<Vec<u8>>>;
+
+/// The assets that a plan cannot move, each with a human-readable reason.
+pub type LeftOut = Vec<(Token, String)>;
+
+/// Why a step of a recovery has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// The settings are wrong, or no endpoint answers.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+    /// No transaction can be built from the plan.
+    #[error("the plan is not valid: {0}")]
+    Invalid(String),
+    /// The members of the epoch do not control the account.
+    #[error("the keys of epoch {epoch} do not control the account, which needs {found}")]
+    OtherOwners {
+        /// The epoch.
+        epoch: u64,
+        /// Whose signatures the chain requires.
+        found: String,
+    },
+    /// Another transaction has taken the place of the plan.
+    #[error("the plan is outdated and has moved nothing, because {0}")]
+    Outdated(String),
+    /// The chain would not execute the plan now.
+    #[error("nothing was sent, because {0}")]
+    WouldFail(String),
+    /// Nothing pays for the fees.
+    #[error("sending the plan costs fees, but no gas wallet is given")]
+    NoWallet,
+    /// The plan was not seen in a block. It is safe to send it again.
+    #[error("{0}")]
+    NotSent(String),
+}
+
+/// A chain's part of a recovery. The methods that build, sign and verify use no endpoint.
+#[async_trait(?Send)]
+pub trait Recovery {
+    /// Fails with [`RecoveryError::OtherOwners`] unless this epoch's members control its account.
+    async fn check_owners(&self, rules: &Arc<Rules>) -> Result<(), RecoveryError>;
+
+    /// Plans to move the native asset and these tokens. A chain that can list an account's tokens
+    /// may add others. The plan must not expire with time.
+    async fn plan(
+        &self,
+        rules: &Arc<Rules>,
+        to: &Address,
+        tokens: &[Address],
+    ) -> Result<(Plan, LeftOut), RecoveryError>;
+
+    /// Builds the transactions. Whatever the parameters are, they must move nothing but the plan's
+    /// amounts to its recipient, and the fees that their summaries name.
+    fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError>;
+
+    /// Signs one message of a transaction.
+    async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError>;
+
+    /// Whether a member's chain key has signed the message.
+    fn verifies(&self, member: &Member, message: &[u8], signature: &[u8]) -> bool;
+
+    /// Sends what the chain has not executed yet, with the verified signatures of at least t
+    /// members, and waits for its block. Returns the ids of the transactions that this call sent.
+    async fn send(
+        &self,
+        plan: &Plan,
+        signatures: &Signatures,
+        wallet: Option<AccountKey>,
+    ) -> Result<Vec<String>, RecoveryError>;
+
+    /// What the account holds now, or `None` if the token reports no balance.
+    async fn balance(&self, rules: &Rules, token: &Token) -> Result<Option<u128>, RecoveryError>;
+}

@@ -1,0 +1,136 @@
+//! The command line of `quorate chain recover`. URLs and key URIs are taken as text, because clap
+//! would repeat an invalid one with its secrets.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorate_protocol::ClusterId;
+
+use crate::commands::run::parse_setting;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate chain recover plan --config alice.toml --to ADDRESS --token TOKEN
+  quorate chain recover sign recovery.plan --config bob.toml --output bob.plan
+  quorate chain recover send alice.plan bob.plan --config alice.toml
+
+Without a node's configuration:
+  quorate chain recover plan --cluster-id ID --rules cluster.rules --rpc-url URL --to ADDRESS
+  quorate chain recover sign recovery.plan --cluster-id ID --chain-key bob-chain.key
+  quorate chain recover send recovery.plan --cluster-id ID --rpc-url URL --wallet-key gas.key
+
+A recovery bypasses all votes, pauses and limits, and pending payments can survive it. Stop the
+nodes first. docs/guides/withdraw.md has the whole procedure.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct RecoverArgs {
+    #[command(subcommand)]
+    pub(super) step: Step,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Step {
+    /// Read the account's balances, and write a plan that moves them. This needs no key
+    #[command(after_help = EXAMPLES)]
+    Plan(PlanArgs),
+    /// Review a plan, and sign it with your chain key. This needs no endpoint
+    #[command(after_help = EXAMPLES)]
+    Sign(SignArgs),
+    /// Send a plan that t trustees have signed, and report what remains. It is safe to repeat
+    #[command(after_help = EXAMPLES)]
+    Send(SendArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ClusterArgs {
+    /// A node's configuration file, which gives the cluster id, the rules, the endpoints and the keys
+    #[arg(short, long, value_name = "FILE")]
+    pub(super) config: Option<PathBuf>,
+
+    /// The cluster id from your own records, as 64 hexadecimal digits
+    #[arg(long, value_name = "HEX", env = "QUORATE_CLUSTER_ID")]
+    pub(super) cluster_id: Option<ClusterId>,
+
+    /// Set a configuration key, such as chain.max_fee_gwei=300. Repeat the flag for more keys
+    #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = parse_setting)]
+    pub(super) set: Vec<(String, String)>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PlanArgs {
+    /// The address that gets everything
+    #[arg(long, value_name = "ADDRESS")]
+    pub(super) to: String,
+
+    /// The address of a token to move beside the native asset. Repeat the flag for every token
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    pub(super) token: Vec<String>,
+
+    /// The epoch whose members sign [default: the latest one whose keys control the account]
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) epoch: Option<u64>,
+
+    /// A rules file [default: the configured file, and those in the node's data directory]
+    #[arg(long, value_name = "FILE", required_unless_present = "config")]
+    pub(super) rules: Option<PathBuf>,
+
+    /// An endpoint of the chain, instead of the configured ones
+    #[arg(long, value_name = "URL")]
+    pub(super) rpc_url: Option<String>,
+
+    /// The file to write, which must not exist
+    #[arg(short, long, value_name = "FILE", default_value = "recovery.plan")]
+    pub(super) output: PathBuf,
+
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SignArgs {
+    /// The plan
+    #[arg(value_name = "FILE")]
+    pub(super) file: PathBuf,
+
+    /// Your chain key: a key file, a keystore, or a pkcs11:, awskms: or azurekv: URI
+    #[arg(long, value_name = "KEY")]
+    pub(super) chain_key: Option<String>,
+
+    /// A file whose first line is the password of that keystore
+    #[arg(long, value_name = "FILE", requires = "chain_key")]
+    pub(super) chain_password_file: Option<PathBuf>,
+
+    /// Where to write the signed plan [default: the same file]
+    #[arg(short, long, value_name = "FILE")]
+    pub(super) output: Option<PathBuf>,
+
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub(super) yes: bool,
+
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SendArgs {
+    /// The signed plan, or several copies of it that different trustees have signed
+    #[arg(value_name = "FILE", required = true)]
+    pub(super) files: Vec<PathBuf>,
+
+    /// Any wallet that can pay the fees: a key file, a keystore, or a key's URI
+    #[arg(long, value_name = "KEY")]
+    pub(super) wallet_key: Option<String>,
+
+    /// A file whose first line is the password of that keystore
+    #[arg(long, value_name = "FILE", requires = "wallet_key")]
+    pub(super) wallet_password_file: Option<PathBuf>,
+
+    /// An endpoint of the chain, instead of the configured ones
+    #[arg(long, value_name = "URL")]
+    pub(super) rpc_url: Option<String>,
+
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+}

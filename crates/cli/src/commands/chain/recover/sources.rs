@@ -1,0 +1,201 @@
+//! Finds the rules, the chain and the keys of a recovery in flags and in a node's configuration.
+//! Only what a step needs is opened, because the rest of the node may be lost.
+
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_chain::ChainError;
+use quorate_chain::recovery::{Recovery, RecoveryError};
+use quorate_crypto::EthereumKeyError;
+use quorate_http::Endpoint;
+use quorate_node::config::ChainSection;
+use quorate_protocol::{ClusterId, NodeId, Rules};
+use quorate_signer::{AccountKey, KeySource, KeyUri, OpenError};
+
+use super::args::ClusterArgs;
+use super::rules;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::files;
+use crate::output::Out;
+
+pub(super) const LATER_RULES: &str = "write a plan with later rules. Each node saves latest.rules \
+    and decided-*.rules in its data directory, and --rules takes such a file from any trustee";
+
+pub(super) struct Sources {
+    pub(super) cluster_id: ClusterId,
+    chain: ChainSection,
+}
+
+impl Sources {
+    pub(super) fn online(args: ClusterArgs, url: Option<String>) -> Outcome<Self> {
+        if let Some(Err(why)) = url.as_deref().map(str::parse::<Endpoint>) {
+            return Err(Failure::named("BAD_ENDPOINT", format!("--rpc-url: {why}")));
+        }
+        Self::load(args, url)
+    }
+
+    pub(super) fn offline(args: ClusterArgs) -> Outcome<Self> {
+        Self::load(args, Some(String::new()))
+    }
+
+    fn load(args: ClusterArgs, endpoints: Option<String>) -> Outcome<Self> {
+        let chain = ChainSection::load(args.config.as_deref(), endpoints, &args.set);
+        let chain = chain.map_err(Failure::bad_config)?;
+        let pinned = chain
+            .settings
+            .parse("consensus.cluster_id")
+            .map_err(Failure::bad_config)?;
+        match (args.cluster_id, pinned) {
+            (Some(given), Some(pinned)) if given != pinned => Err(Failure::usage(format!(
+                "--cluster-id or QUORATE_CLUSTER_ID is {given}, but the configuration pins {pinned}"
+            ))),
+            (Some(cluster_id), _) | (_, Some(cluster_id)) => Ok(Self { cluster_id, chain }),
+            (None, None) => Err(Failure::usage("the cluster id is missing")
+                .hint("add --config, or --cluster-id with the id from your own records")),
+        }
+    }
+
+    /// The epochs in the given file, or else in all of the node's rules files. The latest comes
+    /// first, and there is at least one.
+    pub(super) fn epochs(&self, given: Option<&Path>, out: Out) -> Outcome<Vec<Arc<Rules>>> {
+        let read = |path: &Path| {
+            rules::verify(&files::read(path)?, &self.cluster_id).map_err(|why| {
+                Failure::named("INVALID_RULES", format!("{}: {why}", path.display()))
+            })
+        };
+        if let Some(path) = given {
+            return Ok(read(path)?.history().cloned().collect());
+        }
+        let setting = |name| self.chain.settings.text(name).map(PathBuf::from);
+        let saved = setting("node.data_dir").and_then(|it| it.read_dir().ok());
+        let saved = saved.into_iter().flatten().flatten().map(|it| it.path());
+        let saved = saved.filter(|it| it.extension().is_some_and(|it| it == "rules"));
+        let mut all = Vec::new();
+        for path in saved.chain(setting("consensus.rules_path")) {
+            match read(&path) {
+                Ok(rules) => all.extend(rules.history().cloned()),
+                Err(why) => out.note(format!("warning: {}", why.message())),
+            }
+        }
+        all.sort_by_key(|it| Reverse((it.epoch(), rules::is_proven(it), it.digest().0)));
+        all.dedup();
+        if all.is_empty() {
+            return Err(
+                Failure::named("INVALID_RULES", "the node has no valid rules file")
+                    .hint("ask any trustee for its rules file, and name it with --rules"),
+            );
+        }
+        Ok(all)
+    }
+
+    pub(super) fn recovery(&self, rules: &Rules) -> Outcome<Box<dyn Recovery + '_>> {
+        self.chain.provider(rules).recovery().ok_or_else(|| {
+            let place = rules.settlement().place();
+            let message = format!("this cluster pays {place}, so it has no account that the trustees' chain keys can empty");
+            Failure::named("RECOVERY_UNSUPPORTED", message)
+        })
+    }
+
+    /// Opens the chain key, and finds its member.
+    pub(super) async fn chain_key(
+        &self,
+        given: Option<KeySource>,
+        rules: &Rules,
+    ) -> Outcome<(NodeId, AccountKey)> {
+        let source = given
+            .as_ref()
+            .or(self.chain.provider(rules).keys().approver);
+        let source = source.ok_or_else(|| {
+            Failure::usage("the chain key is missing").hint("add --chain-key or --config")
+        })?;
+        // A Web3Signer holds many keys, so the trustee's name selects one.
+        let name = self
+            .chain
+            .settings
+            .parse("node.node_id")
+            .map_err(Failure::bad_config)?;
+        let own = name.and_then(|it: NodeId| rules.member(&it)?.chain_address);
+        if own.is_none() && matches!(source, KeySource::Web3Signer(_)) {
+            return Err(Failure::usage(
+                "node.node_id must name the member whose key the Web3Signer holds",
+            )
+            .hint("add --set node.node_id=NAME"));
+        }
+        let key = source.find_account_key(own).await?;
+        let (address, epoch) = (key.address(), rules.epoch());
+        match rules.members().find(|it| it.chain_address == Some(address)) {
+            Some(member) => Ok((member.node_id.clone(), key)),
+            None => Err(Failure::named(
+                "NOT_AN_OWNER",
+                format!("{address} is not a chain key of epoch {epoch}"),
+            )
+            .hint("name your key of that epoch with --chain-key. Nothing was signed")),
+        }
+    }
+
+    pub(super) async fn wallet(
+        &self,
+        given: Option<KeySource>,
+        rules: &Rules,
+    ) -> Outcome<Option<AccountKey>> {
+        let keys = self.chain.provider(rules).keys();
+        let Some(source) = given.as_ref().or(keys.wallet) else {
+            return Ok(None);
+        };
+        let opened = source.find_account_key(keys.wallet_address).await;
+        opened.map(Some).map_err(|error| {
+            let hint = match error {
+                OpenError::ChainKey(EthereumKeyError::NoPassword(_)) => {
+                    "add --wallet-password-file"
+                }
+                _ => "any other wallet can pay the fees: name its key with --wallet-key",
+            };
+            Failure::from(error).hint(hint)
+        })
+    }
+}
+
+/// Reads a flag that names a key by its file or its URI.
+pub(super) fn key(
+    flag: &str,
+    given: Option<String>,
+    password: Option<PathBuf>,
+) -> Outcome<Option<KeySource>> {
+    if given.as_deref().is_some_and(KeyUri::is_meant) {
+        return quorate_console::keys::uri(flag, given.as_ref());
+    }
+    Ok(given
+        .map(PathBuf::from)
+        .map(|path| KeySource::File { path, password }))
+}
+
+/// Gives a chain's error its reason, its exit code and advice.
+pub(super) fn failure(error: RecoveryError) -> Failure {
+    use RecoveryError as E;
+    const REPEAT: &str = "it is safe to repeat the command, also with another --rpc-url";
+    let (reason, exit, hint) = match &error {
+        E::Chain(ChainError::Unavailable(_)) => ("CHAIN_UNAVAILABLE", Exit::Unavailable, REPEAT),
+        E::Chain(ChainError::OtherChain { .. }) => (
+            "WRONG_CHAIN",
+            Exit::Usage,
+            "name an endpoint of the cluster's chain with --rpc-url",
+        ),
+        E::Chain(_) => return Failure::usage(error),
+        E::Invalid(_) => return Failure::named("INVALID_PLAN", error),
+        E::OtherOwners { .. } => ("OTHER_OWNERS", Exit::Failed, LATER_RULES),
+        E::Outdated(_) => (
+            "OUTDATED_PLAN",
+            Exit::Failed,
+            "stop all nodes, look at the account's history, and then write and sign a new plan",
+        ),
+        E::WouldFail(_) => (
+            "WOULD_FAIL",
+            Exit::Failed,
+            "repeat the command later, or write a new plan, which leaves out tokens that cannot be moved. The signatures of this plan stay valid",
+        ),
+        E::NoWallet => ("NO_WALLET", Exit::Usage, "add --wallet-key"),
+        E::NotSent(_) => ("NOT_SENT", Exit::Failed, REPEAT),
+    };
+    Failure::named(reason, error).ending(exit).hint(hint)
+}

@@ -1,0 +1,250 @@
+//! Trustees who have lost everything but their chain keys empty the account. No node ever runs.
+//! `trustees.rs` tests a recovery after a change of the rules.
+
+use quorate_crypto::{EthereumKey, file};
+use quorate_ethereum_rules::{ChainAddress, abi};
+use quorate_testkit::servers::{Anvil, AnvilOptions, Moto, SoftHsm};
+use serde_json::{Value, json};
+
+use super::cluster::ETHER;
+use crate::common::Run;
+use crate::common::trustee::{Trustee, finish};
+
+const TO: ChainAddress = ChainAddress([0xab; 20]);
+const TOKENS: [ChainAddress; 3] = [
+    ChainAddress([0xa1; 20]),
+    ChainAddress([0xa2; 20]),
+    ChainAddress([0xa3; 20]),
+];
+
+/// A token's `balanceOf`, which reads the slot of an address. Other calls run the code after it.
+const BALANCE_OF: &str = "3660241415601257600435545f5260205ff35b";
+/// A `transfer` that returns nothing, as that of USDT does.
+const MOVES: &str = "602435335403335560243560043554016004355500";
+const RETURNS_FALSE: &str = "60205ff3";
+const REVERTS: &str = "5f5ffd";
+
+struct Scene {
+    anvil: Anvil,
+    all: [Trustee; 4],
+    /// The flags that name each trustee's chain key.
+    keys: [String; 4],
+    cluster_id: String,
+    account: ChainAddress,
+}
+
+impl Scene {
+    fn new(moto: &Moto) -> Self {
+        let anvil = Anvil::start(&AnvilOptions::default());
+        let mut all = ["alice", "bob", "carol", "dave"].map(Trustee::new);
+        let hsm = SoftHsm::create(&all[1].home.path().join("hsm"));
+        all[1].home.env.extend(hsm.env());
+        all[2].home.env.extend(moto.env());
+        let (alice, url) = (&all[0], anvil.endpoint());
+        alice.run(&format!("setup invite --cluster club --trustees alice,bob,carol,dave -t 3 --chain-id 31337 --rpc-url {url}"));
+        for trustee in [alice, &all[3]] {
+            trustee.run("keygen --kind ethereum -o chain.key");
+        }
+        let keys = [
+            "--chain-key chain.key".into(),
+            format!("--chain-key-uri {}", hsm.uri("chain")),
+            format!("--chain-key-uri {}", moto.uri("chain")),
+            "--chain-key chain.key".into(),
+        ];
+        for (trustee, key) in all.iter().zip(&keys) {
+            trustee.join(alice, &format!("--rpc-url {url} {key}"));
+        }
+        let accepted = finish(&all).remove(0);
+        let keep = |of: &Trustee, name| {
+            let home = of.home.path();
+            std::fs::copy(home.join("own").join(name), home.join(name)).expect(name);
+        };
+        keep(alice, "cluster.rules");
+        keep(&all[3], "config.toml");
+        for trustee in &all {
+            std::fs::remove_dir_all(trustee.home.path().join("own")).expect("its files");
+        }
+        let mut keys = keys.map(|it: String| it.replace("--chain-key-uri", "--chain-key"));
+        // Dave's configuration names many files that are gone.
+        keys[3] = "--config config.toml".into();
+        let address = |it: &Value| it.as_str().expect("text").parse().expect("an address");
+        let wallet = alice.run("keygen --kind ethereum -o gas.key");
+        anvil.set_balance(address(&wallet["address"]), ETHER);
+        Self {
+            cluster_id: accepted["cluster_id"].as_str().expect("an id").into(),
+            account: address(&accepted["account"]),
+            anvil,
+            all,
+            keys,
+        }
+    }
+
+    fn run(&self, who: usize, words: &str) -> Run {
+        self.all[who].try_run(&format!(
+            "chain recover {words} --cluster-id {}",
+            self.cluster_id
+        ))
+    }
+
+    fn online(&self, words: &str) -> Run {
+        self.run(
+            0,
+            &format!("{words} --rpc-url {} --json", self.anvil.endpoint()),
+        )
+    }
+
+    fn plan(&self, to: ChainAddress, file: &str) -> Run {
+        let [a, b, c] = TOKENS;
+        self.online(&format!(
+            "plan --rules cluster.rules --to {to} --token {a} --token {b},{c} --output {file}"
+        ))
+    }
+
+    /// Mails Alice's file to a trustee, who signs it and mails it back as `signed`.
+    fn sign(&self, who: usize, file: &str, signed: &str) {
+        self.all[0].send(file, &self.all[who]);
+        self.run(
+            who,
+            &format!("sign {file} {} --output {signed} --yes", self.keys[who]),
+        )
+        .expect(0);
+        self.all[who].send(signed, &self.all[0]);
+    }
+
+    fn plan_and_sign_in_turn(&self, file: &str) {
+        self.plan(TO, file).expect(0);
+        (0..4).for_each(|who| self.sign(who, file, file));
+    }
+
+    fn send(&self, files: &str) -> Run {
+        self.online(&format!("send {files} --wallet-key gas.key"))
+    }
+
+    fn set_tokens(&self, transfers: [&str; 3]) {
+        for (token, transfer) in TOKENS.into_iter().zip(transfers) {
+            self.anvil.set_code(
+                token,
+                &hex::decode([BALANCE_OF, transfer].concat()).expect("code"),
+            );
+        }
+    }
+
+    fn received(&self) -> (u128, [u8; 3]) {
+        let tokens = TOKENS.map(|it| self.anvil.storage(it, &abi::address(&TO))[31]);
+        (self.anvil.balance(TO), tokens)
+    }
+}
+
+#[track_caller]
+fn refused(run: Run, code: i32, words: &str) -> Run {
+    let run = run.expect(code);
+    assert!(run.stderr.contains(words), "{}", run.stderr);
+    run
+}
+
+#[test]
+fn keys_in_a_file_a_token_and_kms_empty_a_safe_that_was_never_created() {
+    let moto = Moto::start();
+    let it = Scene::new(&moto);
+    refused(it.plan(TO, "first"), 1, "NOTHING_TO_RECOVER");
+    it.anvil.set_balance(it.account, 4 * ETHER);
+    it.set_tokens([MOVES, RETURNS_FALSE, REVERTS]);
+    for token in TOKENS {
+        it.anvil
+            .set_storage(token, &abi::address(&it.account), &abi::number(25_u64));
+    }
+    let left_out = it.plan(TO, "first").expect(0).json()["left_out"].take();
+    assert_eq!(left_out[0]["why"], "its transfer returns false");
+    assert_eq!(left_out[1]["token"], TOKENS[2].to_string());
+    for (who, copy) in ["a", "b", "c"].into_iter().enumerate() {
+        it.sign(who, "first", copy);
+    }
+    make_mistakes(&it);
+
+    // This plan has the same nonce as the first, as a pending payment would.
+    it.anvil.set_balance(it.account, 5 * ETHER);
+    it.plan_and_sign_in_turn("rival");
+    let sent = refused(it.send("a b c"), 1, "ASSETS_REMAIN").json();
+    assert!(sent["sent"][0].is_string(), "{sent}");
+    let remaining = [0, 1, 2, 3].map(|at| sent["remaining"][at]["units"].clone());
+    assert_eq!(remaining, [&*ETHER.to_string(), "0", "25", "25"]);
+    refused(it.send("rival"), 1, "OUTDATED_PLAN");
+    assert_eq!(
+        refused(it.send("c b a"), 1, "ASSETS_REMAIN").json()["sent"],
+        json!([])
+    );
+    assert_eq!(it.received(), (4 * ETHER, [25, 0, 0]));
+
+    // A token stops working after the trustees have signed.
+    it.set_tokens([MOVES; 3]);
+    it.plan_and_sign_in_turn("second");
+    it.set_tokens([MOVES, MOVES, REVERTS]);
+    refused(
+        it.send("second"),
+        1,
+        &format!("the transfer of {} fails", TOKENS[2]),
+    );
+    it.set_tokens([MOVES, MOVES, RETURNS_FALSE]);
+    refused(it.send("second"), 1, "ASSETS_REMAIN");
+    assert_eq!(it.received(), (5 * ETHER, [25, 25, 0]));
+
+    it.set_tokens([MOVES; 3]);
+    it.plan(TO, "third").expect(0);
+    (2..4).for_each(|who| it.sign(who, "third", "third"));
+    sign_and_send_with_a_keystore(&it, "third");
+    it.online("send third").expect(0);
+    assert_eq!(it.received(), (5 * ETHER, [25; 3]));
+}
+
+fn sign_and_send_with_a_keystore(it: &Scene, plan: &str) {
+    let [plain, store, password] =
+        ["chain.key", "key.json", "pass"].map(|name| it.all[0].home.path().join(name));
+    file::write_new(&password, b"secret", file::SECRET).expect("a file");
+    let key = EthereumKey::read(&plain, None).expect("a key");
+    key.write_new(&store, Some(&password)).expect("a keystore");
+    it.anvil.set_balance(key.address(), ETHER);
+    let sign = format!("sign {plan} --chain-key key.json --chain-password-file pass --yes");
+    it.run(0, &sign).expect(0);
+    let send = format!("send {plan} --wallet-key key.json --wallet-password-file pass");
+    it.online(&send).expect(0);
+}
+
+fn make_mistakes(it: &Scene) {
+    let alice = &it.all[0];
+    refused(it.plan(TO, "a"), 2, "PLAN_EXISTS");
+    refused(it.plan(TO, "other --epoch 2"), 2, "UNKNOWN_EPOCH");
+    for to in [it.account, ChainAddress::ZERO, TOKENS[0], TOKENS[2]] {
+        refused(it.plan(to, "other"), 2, "INVALID_PLAN");
+    }
+    let review = refused(it.run(0, "sign first --chain-key chain.key"), 2, "--yes").stdout;
+    for line in [&*format!("to     {TO}"), "4 ETH", "25 of the smallest unit"] {
+        assert!(review.contains(line), "{review}");
+    }
+    refused(
+        it.run(0, "sign first --chain-key gas.key --yes --json"),
+        2,
+        "NOT_AN_OWNER",
+    );
+    let foreign = format!("chain recover sign first --cluster-id {}", "1".repeat(64));
+    refused(alice.try_run(&foreign), 2, "not to the pinned cluster");
+    refused(it.send("first b c b"), 2, "can still sign: alice, dave");
+    refused(it.online("send a b c"), 2, "NO_WALLET");
+    it.anvil.set_next_base_fee(5_000_000_000);
+    it.anvil.mine(1);
+    refused(it.send("a b c --set chain.max_fee_gwei=1"), 1, "NOT_SENT");
+
+    let signed = alice.read("c");
+    alice.write(
+        "edited",
+        &signed.replace(&TO.to_string(), &ChainAddress([7; 20]).to_string()),
+    );
+    refused(it.send("a b edited"), 2, "DIFFERENT_PLANS");
+    refused(it.send("edited"), 2, "0 of 3");
+    alice.write("edited", signed.split("[parameters]").next().expect("text"));
+    refused(it.send("edited"), 2, "INVALID_PLAN");
+
+    it.anvil.ask("anvil_setChainId", json!([5]));
+    refused(it.plan(TO, "other"), 2, "WRONG_CHAIN");
+    refused(it.send("a b c"), 2, "WRONG_CHAIN");
+    it.anvil.ask("anvil_setChainId", json!([31337]));
+}
