@@ -54,7 +54,7 @@ def until(what: str, look: Callable[[], object]) -> None:
 def shell(name: str, command: str) -> dict[str, Any]:
     home = Path(name).resolve()
     own = {"HOME": str(home), "NAME": name, "QUORATE_SETUP_DIR": f"{home}/etc", "SOFTHSM2_CONF": f"{home}/hsm.conf"}
-    own["PATH"] = f"{TOOLS}/withdraw/bin:{os.environ['PATH']}"
+    own["PATH"] = f"{TOOLS}/withdraw/bin:{QUORATE.parent}:{os.environ['PATH']}"
     command = command.replace("/etc/quorate", f"{home}/etc").replace("/usr/lib/hsm.so", MODULE)
     return {"args": ["bash", "-ec", command], "cwd": home, "env": VARIABLES | own, "stdin": subprocess.DEVNULL}
 
@@ -99,11 +99,15 @@ def set_up() -> None:
         said = must(name, f"{QUORATE} setup accept ../alice/treasury.cluster --cluster-id {cluster_id}")
         rpc("anvil_setBalance", re.search(r"your gas wallet, (0x\w+)", said)[1], hex(ETHER))
     said = must("alice", f"{QUORATE} safe create --config etc/config.toml")
-    account = VARIABLES["ACCOUNT"] = re.search(r"the account (0x\w+)", said)[1]
+    VARIABLES["ACCOUNT"] = re.search(r"the account (0x\w+)", said)[1]
     artefacts = TOOLS / "chain/node_modules/@safe-global/safe-contracts/build/artifacts/contracts"
     code = json.loads((artefacts / "test/ERC20Token.sol/ERC20Token.json").read_text())["bytecode"]
-    for call in ({"data": code}, {"to": TOKEN, "data": f"0xa9059cbb{account[2:]:0>64}{25_000_000:064x}"}):
-        rpc("eth_sendTransaction", {"from": rpc("eth_accounts")[0], "gas": hex(3_000_000), **call})
+    transact(data=code)
+
+
+def transact(**call: str) -> None:
+    sent = rpc("eth_sendTransaction", {"from": rpc("eth_accounts")[0], "gas": hex(3_000_000), **call})
+    until("a block", lambda: rpc("eth_getTransactionReceipt", sent))
 
 
 def pay(tx_id: str) -> None:
@@ -127,7 +131,10 @@ def make_mistakes() -> None:
     must("bob", f"PASSWORD_FILE=pass {script} send wallet.json bob.sig", "error: bob.sig is not an owner's…")
 
 
-def follow(page: str) -> None:
+def follow(page: str, when_repeated: str) -> None:
+    rpc("anvil_setBalance", VARIABLES["ACCOUNT"], hex(4 * ETHER))
+    transact(to=TOKEN, data=f"0xa9059cbb{VARIABLES['ACCOUNT'][2:]:0>64}{25_000_000:064x}")
+    VARIABLES.pop("HASH", None)
     parts = r"^<!-- (\S+) sends (\S+) to (\S+) -->|^```console\n(\S+)# (.*?)^```"
     for senders, file, receivers, names, step in re.findall(parts, page, re.MULTILINE | re.DOTALL):
         for name in (senders or names).split(","):
@@ -136,11 +143,12 @@ def follow(page: str) -> None:
                     must(name, f"cp {file} ../{receiver}")
                 continue
             command, *shown = step.replace("\\\n", "").splitlines()
-            if " send " in command:
+            command = command.replace("recover sign", "recover sign --yes")
+            if "withdraw.mjs send" in command:
                 make_mistakes()
             if found := re.search(r"^hash +(\w+)", must(name, command, *shown), re.MULTILINE):
                 assert VARIABLES.setdefault("HASH", found[1]) == found[1]
-    must(name, command, "error: The plan has nonce 1, but the account is at nonce 2…")
+    must(name, command, when_repeated)
 
 
 def check() -> None:
@@ -149,9 +157,11 @@ def check() -> None:
     node = f"{QUORATE} run --config etc/config.toml --set node.health_addr=none --log-level warn > node.log 2>&1"
     with serving(NAMES, node):
         pay("before")
-    follow((ROOT / "docs/guides/withdraw.md").read_text())
-    assert int(rpc("eth_getBalance", RECIPIENT, "latest"), 16) == 4 * ETHER
-    assert int(rpc("eth_call", {"to": TOKEN, "data": f"0x70a08231{RECIPIENT[2:]:0>64}"}, "latest"), 16) == 25_000_000
+    command, sdk = (ROOT / "docs/guides/withdraw.md").read_text().split("## Without any Quorate software")
+    follow(sdk, "error: The plan has nonce 1, but the account is at nonce 2…")
+    follow(command, "The chain has already executed this plan.")
+    assert int(rpc("eth_getBalance", RECIPIENT, "latest"), 16) == 8 * ETHER
+    assert int(rpc("eth_call", {"to": TOKEN, "data": f"0x70a08231{RECIPIENT[2:]:0>64}"}, "latest"), 16) == 50_000_000
     with serving(NAMES, node):
         pay("after")
         until("the alert", lambda: re.search("orphan_submission|nonce_taken", Path("alice/node.log").read_text()))
