@@ -12,9 +12,9 @@ use crate::common::trustee::{Trustee, finish};
 
 const TO: ChainAddress = ChainAddress([0xab; 20]);
 const TOKENS: [ChainAddress; 3] = [
-    ChainAddress([0xa1; 20]),
-    ChainAddress([0xa2; 20]),
-    ChainAddress([0xa3; 20]),
+    ChainAddress([0x11; 20]),
+    ChainAddress([0x12; 20]),
+    ChainAddress([0x13; 20]),
 ];
 
 /// A token's `balanceOf`, which reads the slot of an address. Other calls run the code after it.
@@ -60,6 +60,7 @@ impl Scene {
             std::fs::copy(home.join("own").join(name), home.join(name)).expect(name);
         };
         keep(alice, "cluster.rules");
+        keep(alice, "config.toml");
         keep(&all[3], "config.toml");
         for trustee in &all {
             std::fs::remove_dir_all(trustee.home.path().join("own")).expect("its files");
@@ -189,24 +190,47 @@ fn keys_in_a_file_a_token_and_kms_empty_a_safe_that_was_never_created() {
     assert_eq!(it.received(), (5 * ETHER, [25, 25, 0]));
 
     it.set_tokens([MOVES; 3]);
-    it.plan(TO, "third").expect(0);
-    (2..4).for_each(|who| it.sign(who, "third", "third"));
-    sign_and_send_with_a_keystore(&it, "third");
+    override_a_configuration_with_flags_and_a_keystore(&it);
     it.online("send third").expect(0);
     assert_eq!(it.received(), (5 * ETHER, [25; 3]));
 }
 
-fn sign_and_send_with_a_keystore(it: &Scene, plan: &str) {
+fn override_a_configuration_with_flags_and_a_keystore(it: &Scene) {
     let [plain, store, password] =
         ["chain.key", "key.json", "pass"].map(|name| it.all[0].home.path().join(name));
     file::write_new(&password, b"secret", file::SECRET).expect("a file");
     let key = EthereumKey::read(&plain, None).expect("a key");
     key.write_new(&store, Some(&password)).expect("a keystore");
     it.anvil.set_balance(key.address(), ETHER);
-    let sign = format!("sign {plan} --chain-key key.json --chain-password-file pass --yes");
-    it.run(0, &sign).expect(0);
-    let send = format!("send {plan} --wallet-key key.json --wallet-password-file pass");
-    it.online(&send).expect(0);
+    std::fs::remove_file(plain).expect("the configured key");
+    let (home, id, unpin) = (
+        &it.all[0].home,
+        it.cluster_id.as_str(),
+        "consensus.cluster_id=",
+    );
+    let (url, to, token) = (it.anvil.endpoint(), TO.to_string(), TOKENS[2].to_string());
+    #[rustfmt::skip]
+    let plan = [
+        "chain", "recover", "plan", "--to", &to, "--token", &token, "--output", "unsigned",
+        "--config", "config.toml", "--set", unpin, "--cluster-id", id,
+        "--rules", "cluster.rules", "--epoch", "1", "--rpc-url", &url,
+    ];
+    #[rustfmt::skip]
+    let sign = [
+        "chain", "recover", "sign", "unsigned", "--output", "third", "--yes",
+        "--config", "config.toml", "--set", unpin, "--cluster-id", id,
+        "--chain-key", "key.json", "--chain-password-file", "pass",
+    ];
+    #[rustfmt::skip]
+    let send = [
+        "chain", "recover", "send", "third", "--rpc-url", &url,
+        "--config", "config.toml", "--set", unpin, "--cluster-id", id,
+        "--wallet-key", "key.json", "--wallet-password-file", "pass",
+    ];
+    home.run(&plan).expect(0);
+    home.run(&sign).expect(0);
+    (2..4).for_each(|who| it.sign(who, "third", "third"));
+    home.run(&send).expect(0);
 }
 
 fn make_mistakes(it: &Scene) {
