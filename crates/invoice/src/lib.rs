@@ -1,10 +1,12 @@
 //! The conventions for payments that a node and its clients must agree on.
 //!
 //! [`amount`] reads amounts as people write them, [`id`] turns invoice numbers into transaction
-//! ids, and [`warning`] says which warnings of a review come first.
+//! ids, [`outcome`] labels failed and undone payments, and [`warning`] says which warnings of a
+//! review come first.
 
 pub mod amount;
 pub mod id;
+pub mod outcome;
 pub mod warning;
 
 /// A user's text in quotes for a message. It is shortened, and control characters are escaped.

@@ -35,7 +35,7 @@ async fn later(cluster: &mut Cluster, ahead: Duration) -> Vec<NodeHandle> {
     nodes
 }
 
-async fn collected(node: &NodeHandle, tx_id: &str) -> BallotState {
+pub(crate) async fn collected(node: &NodeHandle, tx_id: &str) -> BallotState {
     let tx_id = TxId::new(tx_id).unwrap();
     let look = move |engine: &quorate_engine::Engine| engine.state().collected(&tx_id);
     soon("it is collected", node.until(look)).await.unwrap()

@@ -465,3 +465,66 @@ async fn new_events_wait_while_500_are_set_aside() {
         ["request.created later OPEN"]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undone_payment_is_announced_with_its_new_end() {
+    undo_and_pay_again(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_payment_undone_after_its_collection_is_announced_with_its_new_end() {
+    undo_and_pay_again(2).await;
+}
+
+/// Pays a request, and loses the ledger so many days later.
+async fn undo_and_pay_again(days: i64) {
+    let (mut cluster, receiver) = (Cluster::new(1, 1).without_pbft(), Receiver::start().await);
+    let told_until = async |last: &str| {
+        let mut told = Vec::new();
+        while told.last().is_none_or(|it| it != last) {
+            let mut post = receiver.next().await;
+            assert_eq!(post.body["data"]["events"][0]["memo"], "March");
+            told.extend(post.events());
+            post.answer("200 OK").await;
+        }
+        // A restart can repeat the events of the request.
+        told.retain(|it| it.starts_with("payment."));
+        told
+    };
+    let mut node = receiver.node(&mut cluster, "json", |_| {}).await;
+    takes_requests(&[&node]).await;
+    let at = |cluster: &Cluster| requests(cluster, 0, "client");
+    let name = create(at(&cluster), &["old"], "March").await.unwrap();
+    approve(at(&cluster), &name).await.unwrap();
+    assert!(told_until("request.closed old CONFIRMED").await.is_empty());
+    let later = |parts: &mut Parts| parts.faults.clock_ahead_ms = days * 86_400_000;
+    if days > 0 {
+        node.shutdown().await;
+        node = cluster.start_with(0, later).await;
+        crate::collected::collected(&node, "old").await;
+    }
+    node.shutdown().await;
+    for file in ["ledger.db", "ledger.db-wal", "ledger.db-shm"] {
+        let _ = std::fs::remove_file(cluster.shared().join(file));
+    }
+
+    let node = receiver.node(&mut cluster, "json", later).await;
+    let expected = [
+        "payment.undone old SUBMITTED",
+        "payment.ended old CONFIRMED",
+    ];
+    assert_eq!(told_until(expected[1]).await, expected);
+    let export = wire::ListPaymentsRequest {
+        confirmed_only: true,
+        ..Default::default()
+    };
+    let page = at(&cluster)
+        .list_payments(export)
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!(page.payments, page.undone);
+    assert!(page.undone[0].advice.contains("paid again"), "{page:?}");
+    let samples = scrape::Samples::of(&node).await;
+    assert_eq!(samples.value("ballots{state=\"CONFIRMED\"}") as i64, 1);
+}

@@ -4,25 +4,28 @@
 //! refused. Each further line holds a refused event, which is set aside and sent again later.
 //! The file is written after the delivery, so a crash can repeat an event but cannot lose one.
 
+mod events;
+
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_crypto::file;
-use quorate_protocol::wire::{BoardEntry, Request, RequestChange, board_event::Event};
-use quorate_protocol::{NodeId, TxId, Value};
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::BoardEntry;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::record::feed::Feed;
+use crate::record::replica::Replica;
 use crate::shared::book::AddressBook;
 use crate::shared::clock::wall_ms;
-use crate::shared::mailbox::Pulse;
+use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::rules::InForce;
-use crate::watch::notify::{Batch, Format, Kind, Message, Webhook};
+use crate::watch::notify::{Batch, Format, Message, Webhook};
 
 /// The name of the file in the data directory.
 const CURSOR: &str = "notify.cursor";
@@ -74,6 +77,8 @@ pub(crate) struct Notifier {
     pub(crate) signs_votes: bool,
     pub(crate) data_dir: PathBuf,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) kept: Arc<Replica>,
+    pub(crate) mailbox: Mailbox,
     pub(crate) rules: InForce,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) pulse: watch::Receiver<Pulse>,
@@ -106,7 +111,9 @@ impl Notifier {
                 pause = (pause * 2).min(PAUSES.1);
                 aside.len() < before
             } else {
-                let batch = self.gather(&mut cursor, &aside).await;
+                let Some(batch) = self.gather(&mut cursor, &aside).await else {
+                    return;
+                };
                 let has_events = batch.count() > 0;
                 self.send(batch, &mut aside).await;
                 has_events
@@ -176,7 +183,8 @@ impl Notifier {
     }
 
     /// Reads on from `cursor`. If it finds events, it waits for those that follow closely.
-    async fn gather(&self, cursor: &mut u64, aside: &[Aside]) -> Batch {
+    /// Returns `None` if the node is stopping.
+    async fn gather(&self, cursor: &mut u64, aside: &[Aside]) -> Option<Batch> {
         let mut heads = self.feed.heads();
         let mut batch = Batch::new(self.webhook.format);
         let mut quiet_at = Instant::now();
@@ -187,11 +195,13 @@ impl Notifier {
             });
         loop {
             let before = batch.count();
-            for entry in self.read(*cursor, aside).await {
-                self.add(&entry, &mut batch);
+            let entries = self.read(*cursor, aside).await;
+            let troubled = self.troubled(&entries).await.ok()?;
+            for entry in entries {
+                self.add(&entry, &troubled, &mut batch);
                 *cursor = entry.revision;
                 if batch.is_full() {
-                    return batch;
+                    return Some(batch);
                 }
             }
             let now = Instant::now();
@@ -199,11 +209,11 @@ impl Notifier {
                 quiet_at = now + QUIET;
             }
             if batch.count() == 0 || now >= quiet_at.min(latest) {
-                return batch;
+                return Some(batch);
             }
             let more = heads.wait_for(|head| *head > *cursor);
             if timeout_at(quiet_at.min(latest), more).await.is_err() {
-                return batch;
+                return Some(batch);
             }
         }
     }
@@ -219,36 +229,6 @@ impl Notifier {
             }
             sleep(PAUSES.0).await;
         }
-    }
-
-    fn add(&self, entry: &BoardEntry, batch: &mut Batch) {
-        for (index, event) in entry.events.iter().enumerate() {
-            let Some(Event::RequestChanged(changed)) = &event.event else {
-                continue;
-            };
-            let Some(request) = &changed.request else {
-                continue;
-            };
-            let kind = match changed.change() {
-                RequestChange::Requested => Kind::Created,
-                RequestChange::Closed => Kind::Closed(request.state()),
-                RequestChange::Released if self.must_vote(request) => Kind::VoteDue,
-                _ => continue,
-            };
-            let describe = || {
-                let tx_id = TxId::new(&request.tx_id).ok()?;
-                let value = Value::try_from(request.value.as_ref()?).ok()?;
-                // A broken address book has its own warning, and must not hold notifications up.
-                let book = self.book.current_or_empty();
-                Some(book.describe(&self.rules.get(), &tx_id, &value))
-            };
-            let place = (format!("{}-{index}", entry.revision), entry.time_ms);
-            batch.add(place, kind, request, || describe().unwrap_or_default());
-        }
-    }
-
-    fn must_vote(&self, request: &Request) -> bool {
-        !self.signs_votes && request.approved_by.iter().any(|id| id == self.own.as_str())
     }
 
     /// Repeats the message until the receiver accepts it, or has refused its content `tries` times.

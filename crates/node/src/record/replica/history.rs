@@ -9,7 +9,7 @@ use quorate_invoice::id;
 use quorate_protocol::payment::{Action, Asset, PaymentFormat};
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_event::Event;
-use quorate_protocol::wire::{BoardEvent, Request, RequestState};
+use quorate_protocol::wire::{Ballot, BallotState, BoardEvent, Choice, Request, RequestState};
 use quorate_protocol::{TxId, Value};
 use rusqlite::types::FromSqlError;
 use rusqlite::{Connection, Row, params};
@@ -60,6 +60,15 @@ pub(crate) fn closed_by(event: &BoardEvent) -> Option<&Request> {
     }
 }
 
+/// Whether a ballot has decided a request, as one of its tries or by direct votes for its value.
+pub(crate) fn stands_for(ballot: &Ballot, request: &Request) -> bool {
+    let was_decided = matches!(
+        request.state(),
+        RequestState::Confirmed | RequestState::Failed
+    );
+    request.tries.contains(&ballot.tx_id) || was_decided && ballot.value == request.value
+}
+
 /// Whether a request has ended without a ballot that stands for it in the history.
 pub(crate) fn is_untried(request: &Request) -> bool {
     request.tries.is_empty()
@@ -67,6 +76,19 @@ pub(crate) fn is_untried(request: &Request) -> bool {
             request.state(),
             RequestState::Confirmed | RequestState::Failed
         )
+}
+
+/// The value that gets a nonce in an event, or that may have got one on another branch of the log.
+fn payable(event: &BoardEvent) -> Option<&Choice> {
+    match event.event.as_ref()? {
+        Event::Reserved(it) => it.value.as_ref(),
+        Event::StateChanged(it)
+            if it.to() == BallotState::Failed && it.from() != BallotState::Submitted =>
+        {
+            it.value.as_ref()
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn note(
@@ -83,8 +105,7 @@ pub(super) fn note(
             listed_ms,
             request.encode_to_vec()
         ])?;
-    } else if let Some(Event::Reserved(reserved)) = &event.event
-        && let Some(Ok(value)) = reserved.value.as_ref().map(Value::try_from)
+    } else if let Some(Ok(value)) = payable(event).map(Value::try_from)
         && let Ok(tx_id) = TxId::new(&event.tx_id).map(|it| it.user_id())
     {
         let (id, call) = (tx_id.as_str(), format.and_then(|it| it.decode(&value)));

@@ -137,6 +137,7 @@ impl Driver {
                 self.ports
                     .meter
                     .believed(&entries, self.engine.state().rules());
+                self.ports.meter.recount(&entries, self.engine.state());
                 self.ports.alerts.believed(&entries);
                 self.ports.quota.believed(&self.engine, &entries);
                 self.ports.oversight.applied(&self.engine, &entries);

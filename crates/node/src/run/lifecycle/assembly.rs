@@ -150,6 +150,8 @@ pub(super) async fn assemble(
             signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
             feed: common.storage.feed(),
+            kept: common.storage.replica(),
+            mailbox: common.mailbox.clone(),
             rules: in_force.clone(),
             book: common.book.clone(),
             pulse: common.pulse.clone(),

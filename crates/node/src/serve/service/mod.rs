@@ -46,6 +46,7 @@ use crate::record::seen::SeenAudit;
 use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
+use crate::shared::outcome::advice;
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, invalid, no_room, unavailable};
 use crate::watch::metrics::Meter;
@@ -152,6 +153,11 @@ impl Api {
         let mut answer = self
             .submit_vote(client, submit, deadline, (arrived, link))
             .await?;
+        if answer.ballot.failure != 0 || answer.ballot.undone_ms > 0 {
+            let id = tx_id(&answer.ballot.tx_id)?;
+            let advised = self.look(move |engine| ballot_of(engine, &id, None)).await;
+            answer.ballot = advised.ok().flatten().unwrap_or(answer.ballot);
+        }
         self.payments.add_transaction(&mut answer.ballot).await;
         Ok(SubmitResponse {
             ballot: Some(answer.ballot),
@@ -377,6 +383,7 @@ fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Bal
             view.reason = format!("{}; an open request can still pay it", view.reason);
         }
     }
+    view.advice = advice(state, tx_id, &view);
     Some(view)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
 
-use quorate_protocol::ballot::{is_final, state_name};
+use quorate_protocol::ballot::{STATES, is_final, state_name};
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{
     AccusationKind, BallotState, BoardEntry, BoardEvent, StateChanged, ViolationType, board_event,
@@ -17,6 +17,8 @@ use super::{Meter, seconds};
 #[derive(Debug, Default)]
 pub(super) struct InLog {
     open: HashMap<Box<str>, Times>,
+    /// Whether a ballot was reopened since the last count.
+    is_miscounted: bool,
 }
 
 /// Milliseconds since the Unix epoch, by the log's time.
@@ -92,6 +94,22 @@ impl Meter {
         }
         if let Some(last) = entries.last() {
             self.board_revision.set(last.revision as f64);
+        }
+    }
+
+    /// Counts the ballots again after one was reopened. Its events do not say whether it had been
+    /// collected, and so had left the gauge already.
+    pub(crate) fn recount(&self, entries: &[BoardEntry], from: &LogState) {
+        let mut log_state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_current = entries
+            .last()
+            .is_some_and(|it| it.revision == from.revision());
+        if is_current && std::mem::take(&mut log_state.is_miscounted) {
+            let census = from.census();
+            for state in STATES {
+                let count = census.get(&state).copied().unwrap_or(0);
+                self.ballots.of([state_name(state)]).set(count as f64);
+            }
         }
     }
 
@@ -218,6 +236,7 @@ impl Meter {
         is_news: bool,
     ) {
         let (from, to) = (change.from(), change.to());
+        log_state.is_miscounted |= is_final(from);
         if from != BallotState::Unspecified {
             self.ballots.of([state_name(from)]).dec();
         }

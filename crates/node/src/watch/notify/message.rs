@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::wire::{Payment, Request, RequestState};
+use quorate_invoice::outcome::evidence_word;
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::wire::{BallotState, Payment, Request, RequestState};
 use quorate_protocol::words::request_word;
 use serde_json::{Value, json};
 
@@ -21,6 +23,12 @@ const SLACK_TEXT: usize = 256;
 /// What a trustee is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
+    /// The chain has undone a confirmed payment.
+    Undone,
+    /// The chain has undone a failure, so the payment can be made after all.
+    Reopened,
+    /// A ballot that was undone or reopened has ended again.
+    Ended(BallotState),
     /// The request is released, and the trustee's client must sign the vote.
     VoteDue,
     Created,
@@ -30,6 +38,9 @@ pub(crate) enum Kind {
 impl Kind {
     fn name(self) -> &'static str {
         match self {
+            Self::Undone => "payment.undone",
+            Self::Reopened => "payment.reopened",
+            Self::Ended(_) => "payment.ended",
             Self::VoteDue => "request.vote_due",
             Self::Created => "request.created",
             Self::Closed(_) => "request.closed",
@@ -38,6 +49,12 @@ impl Kind {
 
     fn words(self) -> String {
         match self {
+            Self::Undone => "undone by the chain".into(),
+            Self::Reopened => "no longer failed".into(),
+            Self::Ended(state) => format!(
+                "{} after a reorganisation",
+                state_name(state).to_lowercase()
+            ),
             Self::VoteDue => "waiting for your vote".into(),
             Self::Created => "new".into(),
             Self::Closed(state) => request_word(state).to_lowercase(),
@@ -154,7 +171,10 @@ impl Batch {
             .collect();
         let summary = format!("{title}: {}", counts.join(", "));
         let mut texts = vec![summary.clone()];
-        texts.extend(self.shown.iter().map(Event::slack));
+        for event in &self.shown {
+            texts.push(event.slack());
+            texts.extend(Some(event.payment.advice.clone()).filter(|it| !it.is_empty()));
+        }
         match self.count() - self.shown.len() {
             0 => {}
             more => texts.push(format!(
@@ -177,6 +197,11 @@ impl Batch {
 impl Event {
     fn json(&self) -> Value {
         let (request, payment) = (&self.request, &self.payment);
+        let state = match self.kind {
+            Kind::Undone | Kind::Reopened => state_name(BallotState::Submitted),
+            Kind::Ended(state) => state_name(state),
+            _ => request_word(request.state()),
+        };
         let declined_by = request.declines.iter().map(|decline| &*decline.node_id);
         json!({
             "id": self.id,
@@ -184,7 +209,9 @@ impl Event {
             "timestamp": rfc3339(self.time_ms),
             "tx_id": request.tx_id,
             "digest": hex::encode(&request.digest),
-            "state": request_word(request.state()),
+            "state": state,
+            "failure": evidence_word(payment.failure()),
+            "advice": payment.advice,
             "description": payment.description,
             "payee": payment.payee,
             "payee_name": payment.payee_name,
@@ -196,20 +223,18 @@ impl Event {
             "approved_by": request.approved_by,
             "declined_by": declined_by.collect::<Value>(),
             "threshold": request.threshold,
-            "expires": rfc3339(request.expires_ms),
+            "expires": rfc3339(request.expires_ms).filter(|_| request.expires_ms > 0),
             "ballot_id": request.tries.last().map_or("", String::as_str),
         })
     }
 
     fn slack(&self) -> String {
         let request = &self.request;
-        let mut text = format!(
-            "{} is {} (requested by {})\n{}",
-            request.tx_id,
-            self.kind.words(),
-            request.requested_by,
-            escaped(&self.payment.description),
-        );
+        let mut text = format!("{} is {}", request.tx_id, self.kind.words());
+        if !request.requested_by.is_empty() {
+            text += &format!(" (requested by {})", request.requested_by);
+        }
+        text += &format!("\n{}", escaped(&self.payment.description));
         if !request.memo.is_empty() {
             text += &format!("\nMemo (not verified): {}", escaped(&request.memo));
         }

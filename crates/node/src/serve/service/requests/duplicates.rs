@@ -171,8 +171,8 @@ fn judge(item: &Known, others: &[&Known], now_ms: u64) -> Duplicates {
         );
         let is_likely = same.iter().any(|it| match it.stage {
             Stage::Open(_) => true,
-            Stage::Paid(ms) => now_ms.saturating_sub(ms) < RECENT_MS,
-            Stage::Failed(_) | Stage::Listed { .. } => false,
+            Stage::Paid(ms) | Stage::Failed(ms) => now_ms.saturating_sub(ms) < RECENT_MS,
+            Stage::Listed { .. } => false,
         });
         found
             .warnings
@@ -181,7 +181,7 @@ fn judge(item: &Known, others: &[&Known], now_ms: u64) -> Duplicates {
     }
     let live = others
         .iter()
-        .filter(|it| matches!(it.stage, Stage::Open(_) | Stage::Paid(_)));
+        .filter(|it| !matches!(it.stage, Stage::Listed { .. }));
     let similar: Vec<_> = live.filter(|it| is_similar(item, it)).collect();
     if !similar.is_empty() {
         found.warnings.push(warning("SIMILAR_ID", format!(

@@ -8,15 +8,16 @@ use quorate_invoice::warning::{rank, warning};
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::request::Request;
 use quorate_protocol::wire::{
-    self, BallotState, DueVote, Payment, PolicyRuling, RequestAct, RequestState,
+    self, BallotState, DueVote, FailureEvidence, Payment, PolicyRuling, RequestAct, RequestState,
 };
 use quorate_protocol::words::{duration, request_word};
 use quorate_protocol::{NodeId, Rules, TxId, Value};
 
-use crate::record::replica::history::closed_by;
+use crate::record::replica::history::{closed_by, stands_for};
 use crate::serve::service::{Api, ballot_of, in_time, shutting_down};
 use crate::shared::book::Book;
 use crate::shared::clock::wall_ms;
+use crate::shared::outcome::Tries;
 use crate::shared::status::ApiError;
 use crate::watch::payments::funds::lack;
 
@@ -28,6 +29,8 @@ const LOOKED_UP: usize = 200;
 pub(super) struct Facts {
     pub(super) request: Option<wire::Request>,
     pub(super) ballot: Option<wire::Ballot>,
+    /// The evidence that no try under the id was paid.
+    pub(super) failure: FailureEvidence,
     /// Why this node holds its vote back.
     holding: Option<Holding>,
     /// The approvers of a released request that this node does not reach.
@@ -59,6 +62,7 @@ impl Facts {
             .approvers(request)
             .filter(|it| release.is_some() && !engine.reaches(it));
         Self {
+            failure: FailureEvidence::Unspecified,
             unreachable: unreachable.cloned().collect(),
             funding: release.and_then(|it| engine.funding(&it.ballot)).cloned(),
             ruling: ruling.filter(|_| !state.is_used(tx_id)),
@@ -88,17 +92,46 @@ impl Facts {
             .flat_map(|it| &it.all);
         let request = open.find(|request| request.tries.contains(ballot));
         let facts = request.map(|request| Self::of_request(engine, &tx_id, request));
+        let ballot = ballot_of(engine, ballot, None);
+        let failed = ballot
+            .as_ref()
+            .filter(|it| it.failure() != FailureEvidence::Unspecified);
         Self {
-            ballot: ballot_of(engine, ballot, None),
+            failure: failed
+                .map(|_| Tries::of(engine.state(), &tx_id).failure())
+                .unwrap_or_default(),
+            ballot,
             ..facts.unwrap_or_default()
         }
     }
 
-    pub(super) fn of_closed(request: wire::Request, ballot: Option<wire::Ballot>) -> Self {
+    pub(super) fn of_closed(request: wire::Request) -> Self {
         Self {
             request: Some(request),
-            ballot,
             ..Self::default()
+        }
+    }
+
+    /// Adds the ballot that stands for the request, out of all ballots of its id.
+    pub(super) fn choose_ballot(&mut self, ballots: &[wire::Ballot]) {
+        let Some(request) = &self.request else { return };
+        let own = ballots.iter().filter(|it| stands_for(it, request));
+        // An earlier try can be paid after all, when the chain undoes its failure.
+        self.ballot = own
+            .max_by_key(|it| it.state() == BallotState::Confirmed)
+            .cloned();
+    }
+
+    /// A request is closed only once, but the chain can undo the result that closed it.
+    fn correct_request(&mut self) {
+        if let (Some(request), Some(ballot)) = (&mut self.request, &self.ballot)
+            && let RequestState::Confirmed | RequestState::Failed = request.state()
+        {
+            request.set_state(match ballot.state() {
+                BallotState::Confirmed => RequestState::Confirmed,
+                state if is_final(state) => RequestState::Failed,
+                _ => RequestState::Released,
+            });
         }
     }
 
@@ -188,6 +221,31 @@ impl<'a> Viewer<'a> {
         all
     }
 
+    /// The ended request with this digest, and its ballot as it is now.
+    pub(super) async fn ended(
+        &self,
+        tx_id: &TxId,
+        digest: &[u8],
+    ) -> Result<Option<Facts>, ApiError> {
+        let Some(request) = self
+            .closed(tx_id)
+            .into_iter()
+            .find(|it| it.digest == digest)
+        else {
+            return Ok(None);
+        };
+        let (tx_id, mut facts) = (tx_id.clone(), Facts::of_closed(request));
+        let look = move |engine: &Engine| {
+            let ids = engine.state().ballots_of(&tx_id).into_iter();
+            facts.choose_ballot(&Vec::from_iter(
+                ids.filter_map(|it| ballot_of(engine, &it, None)),
+            ));
+            facts.failure = Tries::of(engine.state(), &tx_id).failure();
+            Some(facts)
+        };
+        self.api.look(look).await
+    }
+
     /// Adds the ended request that a ballot was for, if there is one.
     pub(super) fn add_closed(&self, tx_id: &TxId, facts: &mut Facts) {
         if let (None, Some(ballot)) = (&facts.request, &facts.ballot) {
@@ -196,7 +254,8 @@ impl<'a> Viewer<'a> {
         }
     }
 
-    pub(super) fn payment(&self, tx_id: &TxId, facts: Facts) -> Payment {
+    pub(super) fn payment(&self, tx_id: &TxId, mut facts: Facts) -> Payment {
+        facts.correct_request();
         let mut payment = match facts.value() {
             Some(value) => self.book.describe(&self.rules, tx_id, &value),
             None => Payment {
@@ -207,6 +266,7 @@ impl<'a> Viewer<'a> {
         };
         if let Some(ballot) = &facts.ballot {
             add_ballot(&mut payment, ballot);
+            payment.set_failure(facts.failure);
         }
         if let Some(request) = &facts.request {
             let decides = facts.is_decided()
@@ -318,15 +378,6 @@ RequestState::Released => "it waits for the approvers' nodes".to_owned(),
     }
 }
 
-/// Whether a ballot has decided a request, as one of its tries or by direct votes for its value.
-pub(super) fn stands_for(ballot: &wire::Ballot, request: &wire::Request) -> bool {
-    let was_decided = matches!(
-        request.state(),
-        RequestState::Confirmed | RequestState::Failed
-    );
-    request.tries.contains(&ballot.tx_id) || was_decided && ballot.value == request.value
-}
-
 pub(super) fn answer_of(request: &wire::Request, own: &NodeId) -> RequestAct {
     if request.approved_by.iter().any(|it| it == own.as_str()) {
         RequestAct::Approve
@@ -343,6 +394,8 @@ fn add_ballot(payment: &mut Payment, ballot: &wire::Ballot) {
     payment.approved_by = voters.map(|it| it.node_id.clone()).collect();
     payment.ballot_id.clone_from(&ballot.tx_id);
     payment.ballot_state = ballot.state;
+    payment.undone_ms = ballot.undone_ms;
+    payment.advice.clone_from(&ballot.advice);
     payment.status = state_name(ballot.state()).to_owned();
     payment.opened_ms = ballot.opened_ms;
     match is_final(ballot.state()) {

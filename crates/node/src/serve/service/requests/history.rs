@@ -7,13 +7,14 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
 use quorate_protocol::state::ListCursor;
-use quorate_protocol::wire::{BallotState, GetPaymentResponse, Payment};
+use quorate_protocol::wire::{BallotState, GetPaymentResponse, ListPaymentsResponse, Payment};
 
 use super::AT_ONCE;
-use super::facts::{Facts, Viewer, stands_for};
+use super::facts::{Facts, Viewer};
 use super::list::Filter;
-use crate::record::replica::history::is_untried;
+use crate::record::replica::history::{is_untried, stands_for};
 use crate::serve::service::{Api, ballot_of};
+use crate::shared::outcome::Tries;
 use crate::shared::status::ApiError;
 
 /// How many entries of the history one call searches.
@@ -40,9 +41,10 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
         let open: Vec<_> = open.map(|it| Facts::of_request(engine, &id, it)).collect();
         let ballots = engine.state().ballots_of(&id).into_iter();
         let ballots = ballots.filter_map(|it| ballot_of(engine, &it, waits.as_ref()));
-        (open, ballots.collect::<Vec<_>>())
+        let failure = Tries::of(engine.state(), &id).failure();
+        (open, ballots.collect::<Vec<_>>(), failure)
     };
-    let (mut all, mut ballots) = api.look(look).await?;
+    let (mut all, mut ballots, failure) = api.look(look).await?;
     viewer.catch_up().await?;
     for ballot in &mut ballots {
         api.payments.add_transaction(ballot).await;
@@ -55,20 +57,11 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
             })
         };
         if !all.iter().any(is_same) {
-            all.push(Facts::of_closed(request, None));
+            all.push(Facts::of_closed(request));
         }
     }
     for facts in &mut all {
-        let own = ballots.iter().filter(|it| {
-            facts
-                .request
-                .as_ref()
-                .is_some_and(|request| stands_for(it, request))
-        });
-        // An earlier try can be paid after all, when the chain undoes its failure.
-        facts.ballot = own
-            .max_by_key(|it| it.state() == BallotState::Confirmed)
-            .cloned();
+        facts.choose_ballot(&ballots);
     }
     let is_requested = |it| {
         all.iter()
@@ -84,7 +77,8 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
         return Err(ApiError::UnknownTransaction(tx_id));
     }
     let mut payments = Vec::new();
-    for facts in all {
+    for mut facts in all {
+        facts.failure = failure;
         let mut found = Found::new(&viewer, &tx_id, facts);
         // The payment is shown even if the endpoint is slow or unavailable.
         let _ = tokio::time::timeout(PAGE_TIME, found.add_details(&viewer)).await;
@@ -133,15 +127,16 @@ pub(super) async fn page(
     filter: &Filter,
     mut after: Option<ListCursor>,
     size: usize,
-) -> Result<(Vec<Payment>, Option<ListCursor>), ApiError> {
+) -> Result<(ListPaymentsResponse, Option<ListCursor>), ApiError> {
     let (began, wanted) = (tokio::time::Instant::now(), &filter.0);
     if after.is_none() && wanted.until_ms > 0 {
         let opened_ms = wanted.until_ms.saturating_add(CLOCKS_MS);
         after = TxId::new("-").ok().map(|least| (Reverse(opened_ms), least));
     }
     let asks_endpoints = wanted.chain_details && viewer.api.payments.chain().report().is_some();
-    let (mut payments, mut searched) = (Vec::new(), 0);
-    while payments.len() < size && searched < SEARCHED && began.elapsed() < PAGE_TIME {
+    let (mut page, mut searched) = (ListPaymentsResponse::default(), 0);
+    let count = |page: &ListPaymentsResponse| page.payments.len() + page.undone.len();
+    while count(&page) < size && searched < SEARCHED && began.elapsed() < PAGE_TIME {
         let limit = size.max(200);
         let places = places(viewer, wanted.confirmed_only, after.clone(), limit).await?;
         let is_last = places.len() < limit;
@@ -149,11 +144,16 @@ pub(super) async fn page(
         viewer.catch_up().await?;
         let (mut found, mut is_cut) = (Vec::new(), false);
         for (place, facts) in places.into_iter().zip(ballots) {
-            if payments.len() + found.len() >= size || asks_endpoints && found.len() >= DETAILED {
+            if count(&page) + found.len() >= size || asks_endpoints && found.len() >= DETAILED {
                 is_cut = true;
                 break;
             }
-            found.extend(at(viewer, filter, &place, facts));
+            for it in at(viewer, filter, &place, facts) {
+                if filter.reports_undone(&it.payment) {
+                    page.undone.push(it.payment.clone());
+                }
+                found.extend(filter.has_state(&it.payment).then_some(it));
+            }
             (after, searched) = (Some(place), searched + 1);
         }
         let viewer = &*viewer;
@@ -171,12 +171,13 @@ pub(super) async fn page(
             Ok::<_, ApiError>(found.payment)
         });
         let detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
-        payments.extend(detailed.into_iter().filter(|it| filter.is_in_time(it)));
+        page.payments
+            .extend(detailed.into_iter().filter(|it| filter.is_in_time(it)));
         if is_last && !is_cut {
-            return Ok((payments, None));
+            return Ok((page, None));
         }
     }
-    Ok((payments, after))
+    Ok((page, after))
 }
 
 /// The next positions of ballots and of requests that ended without a ballot.
@@ -186,11 +187,17 @@ async fn places(
     after: Option<ListCursor>,
     limit: usize,
 ) -> Result<Vec<ListCursor>, ApiError> {
-    let (states, from) = (
-        Vec::from_iter(confirmed_only.then_some(BallotState::Confirmed)),
-        after.clone(),
-    );
-    let list = move |engine: &Engine| engine.state().list(&states, from.as_ref(), limit);
+    // An undone payment can be in any of these states.
+    let states: &[_] = match confirmed_only {
+        true => &[
+            BallotState::Submitted,
+            BallotState::Confirmed,
+            BallotState::Failed,
+        ],
+        false => &[],
+    };
+    let from = after.clone();
+    let list = move |engine: &Engine| engine.state().list(states, from.as_ref(), limit);
     let mut places = viewer.api.look(list).await?;
     if !confirmed_only {
         viewer.catch_up().await?;
@@ -206,14 +213,15 @@ async fn places(
     Ok(places)
 }
 
-/// The ballot at a position, unless a later try stands for it.
+/// The ballot at a position, unless a later try stands for it. An undone payment is never hidden.
 fn entry(engine: &Engine, (opened, ballot_id): &ListCursor) -> Option<Facts> {
     let facts = Facts::of_ballot(engine, ballot_id);
     let ballot = facts.ballot.as_ref()?;
-    (ballot.opened_ms == opened.0 && ballot.continued_as.is_empty()).then_some(facts)
+    let is_listed = ballot.continued_as.is_empty() || ballot.undone_ms > 0;
+    (ballot.opened_ms == opened.0 && is_listed).then_some(facts)
 }
 
-/// The matches at one position, apart from an exact check of their block time.
+/// The matches at one position, apart from a check of their state and of their block time.
 fn at(
     viewer: &Viewer<'_>,
     filter: &Filter,
@@ -235,7 +243,7 @@ fn at(
     if !wanted.confirmed_only {
         let closed = viewer.closed(id).into_iter();
         let untried = closed.filter(|it| is_untried(it) && it.opened_ms == opened.0);
-        all.extend(untried.map(|request| Facts::of_closed(request, None)));
+        all.extend(untried.map(Facts::of_closed));
     } else if tx_id.is_rules() {
         return Vec::new();
     }

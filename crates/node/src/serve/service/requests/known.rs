@@ -1,8 +1,9 @@
 //! Collects the payments that a review compares with each other.
 
 use quorate_engine::Engine;
+use quorate_protocol::ballot::is_final;
 use quorate_protocol::payment::{Action, Transfer};
-use quorate_protocol::wire::{BallotState, RequestAct};
+use quorate_protocol::wire::{BallotState, FailureEvidence, RequestAct};
 use quorate_protocol::{Rules, TxId, Value};
 
 use super::facts::Viewer;
@@ -12,6 +13,7 @@ use crate::shared::status::ApiError;
 /// How far a payment has come, and since when. A greater stage is more relevant to a review.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
+    /// It has failed or was aborted, but has no abort proof.
     Failed(u64),
     Paid(u64),
     /// It is requested, voted for or submitted, and can still be paid.
@@ -26,7 +28,7 @@ impl Stage {
     fn of_ballot(state: BallotState, since_ms: u64) -> Self {
         match state {
             BallotState::Confirmed => Self::Paid(since_ms),
-            BallotState::Failed => Self::Failed(since_ms),
+            state if is_final(state) => Self::Failed(since_ms),
             _ => Self::Open(since_ms),
         }
     }
@@ -71,7 +73,11 @@ impl std::fmt::Display for Known {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let id = &self.tx_id;
         match self.stage {
-            Stage::Failed(ms) => write!(f, "{id} (failed on {:.10})", utc(ms)),
+            Stage::Failed(ms) => write!(
+                f,
+                "{id} (failed on {:.10}, with no proof that it is unpaid)",
+                utc(ms)
+            ),
             Stage::Paid(ms) => write!(f, "{id} (paid on {:.10})", utc(ms)),
             Stage::Open(ms) => write!(f, "{id} (open since {:.10})", utc(ms)),
             Stage::Listed { .. } => write!(f, "{id} (in this list)"),
@@ -101,14 +107,15 @@ pub(super) async fn in_memory(
                 )
             }));
         }
-        for ballot in state
-            .ballots()
-            .filter(|it| (it.is_open() || it.is_decided()) && is_wanted(&it.tx_id))
-        {
+        for ballot in state.ballots().filter(|it| {
+            (it.is_open() || it.is_decided() || it.failure() == FailureEvidence::Unproven)
+                && is_wanted(&it.tx_id)
+        }) {
             let is_committed = ballot.state == BallotState::Submitted && ballot.requested.is_none();
             let stage = Stage::of_ballot(ballot.state, ballot.since_ms);
             let values = ballot.counts().into_keys();
-            let values = values.filter(|it| ballot.is_open() || ballot.value.as_ref() == Some(it));
+            let values =
+                values.filter(|it| !ballot.is_decided() || ballot.value.as_ref() == Some(it));
             all.extend(values.map(|it| (ballot.tx_id.user_id(), it.clone(), stage, is_committed)));
         }
         all
@@ -122,17 +129,19 @@ pub(super) async fn in_memory(
         .collect())
 }
 
-/// What was decided under these ids, however long ago.
+/// What was or may have been decided under these ids, however long ago.
 pub(super) async fn decided(viewer: &Viewer<'_>, ids: &[TxId]) -> Result<Vec<Known>, ApiError> {
     let found = viewer.look_up(ids, |engine, tx_id| {
         let ballots = engine.state().ballots_of(tx_id).into_iter();
         let views = ballots.filter_map(|it| engine.state().view_of_any_age(&it));
-        let decided = views.filter(|it| it.submission.is_some()).filter_map(|it| {
-            Some((
-                Stage::of_ballot(it.state(), it.since_ms),
-                Value::try_from(&it.value?).ok()?,
-            ))
-        });
+        let decided = views
+            .filter(|it| it.submission.is_some() || it.failure() == FailureEvidence::Unproven)
+            .filter_map(|it| {
+                Some((
+                    Stage::of_ballot(it.state(), it.since_ms),
+                    Value::try_from(&it.value?).ok()?,
+                ))
+            });
         decided
             .max()
             .map(|(stage, value)| (tx_id.clone(), value, stage))

@@ -36,7 +36,18 @@ impl Filter {
                 .is_some_and(|name| has(name, &wanted.payee)))
             && (is(&payment.asset, &wanted.asset) || is(&payment.token, &wanted.asset))
             && (has(&payment.tx_id, &wanted.text) || has(memo, &wanted.text))
-            && (!wanted.confirmed_only || payment.ballot_state() == BallotState::Confirmed)
+    }
+
+    pub(super) fn has_state(&self, payment: &Payment) -> bool {
+        !self.0.confirmed_only || payment.ballot_state() == BallotState::Confirmed
+    }
+
+    /// The undone block and its time are gone, so every range that may have had it is told.
+    pub(super) fn reports_undone(&self, payment: &Payment) -> bool {
+        self.0.confirmed_only
+            && payment.undone_ms > 0
+            && (payment.ended_ms == 0 || payment.ended_ms >= self.0.from_ms)
+            && (self.0.until_ms == 0 || payment.opened_ms < self.0.until_ms)
     }
 
     pub(super) fn is_in_time(&self, payment: &Payment) -> bool {
@@ -118,15 +129,12 @@ pub(super) async fn list(
     let after = given
         .map(|it| read_token(it).ok_or_else(bad_token))
         .transpose()?;
-    let (mut payments, next) = history::page(&mut viewer, &filter, after, size).await?;
+    let (mut page, next) = history::page(&mut viewer, &filter, after, size).await?;
     if filter.0.sort() != PaymentSort::Unspecified || filter.0.descending {
-        filter.sort(&mut payments, |it| it);
+        filter.sort(&mut page.payments, |it| it);
     }
-    Ok(ListPaymentsResponse {
-        payments,
-        next_page_token: next.as_ref().map(token).unwrap_or_default(),
-        total: 0,
-    })
+    page.next_page_token = next.as_ref().map(token).unwrap_or_default();
+    Ok(page)
 }
 
 fn rows(engine: &Engine, is_inbox: bool) -> Vec<(TxId, Row)> {
@@ -219,8 +227,10 @@ async fn open(
             memo: memo.to_owned(),
             ..wire::Request::default()
         });
-        (filter.matches(viewer, &payment) && filter.is_in_time(&payment))
-            .then(|| (Box::new(payment), (tx_id, row)))
+        (filter.matches(viewer, &payment)
+            && filter.has_state(&payment)
+            && filter.is_in_time(&payment))
+        .then(|| (Box::new(payment), (tx_id, row)))
     };
     let mut rows: Vec<_> = rows.into_iter().filter_map(outline).collect();
     filter.sort(&mut rows, |(payment, _)| payment);
@@ -258,5 +268,6 @@ async fn open(
         payments: payments.collect(),
         next_page_token: next.map(|it| it.to_string()).unwrap_or_default(),
         total: total as u32,
+        undone: Vec::new(),
     })
 }

@@ -199,16 +199,24 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
             payment.warnings.push(warning("COMPETING_REQUEST", message));
         }
         let mut error = error_of(item, standing.refusal.as_ref());
-        if let Some((error, user)) = error.as_mut().zip(standing.user.filter(Facts::is_decided)) {
+        if let Some((error, user)) = error.as_mut().zip(standing.user) {
+            let is_decided = user.is_decided();
             let Payment {
                 status,
                 description,
+                advice,
                 ..
             } = viewer.payment(&item.tx_id, user);
-            error.message += &format!(
-                ". It is {status} for {description}. If this is the same invoice, leave it out, \
+            error.message += &match is_decided {
+                false => format!(
+                    ". It is {status} for {description}. {}",
+                    advice.trim_end_matches('.')
+                ),
+                true => format!(
+                    ". It is {status} for {description}. If this is the same invoice, leave it out, \
                  because a new id would pay it twice"
-            );
+                ),
+            };
         }
         let others = standing.others.into_iter();
         reviews[at] = ItemReview {

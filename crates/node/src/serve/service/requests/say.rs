@@ -13,7 +13,7 @@ use quorate_protocol::request::{
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateRequestsRequest,
-    CreateRequestsResponse, RequestAct, RequestState,
+    CreateRequestsResponse, RequestAct,
 };
 use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
@@ -271,13 +271,10 @@ impl<'a> Call<'a> {
             let AnswerResult {
                 mut error, held, ..
             } = outcome;
-            let closed = || {
-                viewer
-                    .closed(&tx_id)
-                    .into_iter()
-                    .find(|it| it.digest == digest)
+            let facts = match facts {
+                None => viewer.ended(&tx_id, &digest).await?,
+                open => open,
             };
-            let facts = facts.or_else(|| Some(Facts::of_closed(closed()?, None)));
             let Some((facts, request)) = facts.and_then(|it| Some((it.clone(), it.request?)))
             else {
                 let unknown = RequestError::Unknown(tx_id);
@@ -291,9 +288,7 @@ impl<'a> Call<'a> {
             };
             let is_shown = answer_of(&request, own) == shown || !held.is_empty();
             let was_in_time = match act {
-                RequestAct::Approve => {
-                    is_shown && (!request.closed || request.state() == RequestState::Confirmed)
-                }
+                RequestAct::Approve => is_shown && (!request.closed || facts.is_decided()),
                 _ => !request.closed && !facts.is_decided(),
             };
             if error.is_none() && !is_shown && !request.closed {

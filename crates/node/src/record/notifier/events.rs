@@ -1,0 +1,134 @@
+//! Chooses the events of the replicated log that a trustee is told of, and describes them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_engine::Engine;
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::wire::{
+    Ballot, BallotState, BoardEntry, BoardEvent, Payment, Request, RequestChange,
+    board_event::Event,
+};
+use quorate_protocol::{TxId, Value};
+
+use super::Notifier;
+use crate::record::replica::history::{closed_by, stands_for};
+use crate::shared::mailbox::Gone;
+use crate::shared::outcome::{Tries, advice};
+use crate::watch::notify::{Batch, Kind};
+
+/// The ballots that have failed or were reopened, by id. Their `failure` covers all tries.
+type Troubled = BTreeMap<String, Ballot>;
+
+/// The ballot whose result an event reports or takes back.
+fn ballot_in(event: &BoardEvent) -> Option<TxId> {
+    let id = match event.event.as_ref()? {
+        Event::StateChanged(it) if is_final(it.from()) || is_final(it.to()) => &event.tx_id,
+        _ => closed_by(event)?.tries.last().unwrap_or(&event.tx_id),
+    };
+    TxId::new(id).ok().filter(|it| !it.is_rules())
+}
+
+/// When the chain first undid a result of this ballot.
+fn reopened_ms(ballot: &Ballot) -> Option<u64> {
+    let mut moves = ballot.path.windows(2);
+    Some(moves.find(|it| is_final(it[0].state()))?[1].at_ms)
+}
+
+fn troubled(engine: &Engine, tx_id: &TxId) -> Option<(String, Ballot)> {
+    let state = engine.state();
+    let mut ballot = state.view_of_any_age(tx_id)?;
+    if ballot.state() == BallotState::Confirmed {
+        reopened_ms(&ballot)?;
+    }
+    ballot.advice = advice(state, tx_id, &ballot);
+    ballot.set_failure(Tries::of(state, tx_id).failure());
+    Some((tx_id.to_string(), ballot))
+}
+
+impl Notifier {
+    /// Asks the engine, because an event does not say whether its ballot had ended before.
+    pub(super) async fn troubled(&self, entries: &[Arc<BoardEntry>]) -> Result<Troubled, Gone> {
+        let events = entries.iter().flat_map(|it| &it.events);
+        let ids: Vec<_> = events.filter_map(ballot_in).collect();
+        if ids.is_empty() {
+            return Ok(Troubled::new());
+        }
+        let look =
+            move |engine: &Engine, _| ids.iter().filter_map(|it| troubled(engine, it)).collect();
+        self.mailbox.look(look).await
+    }
+
+    pub(super) fn add(&self, entry: &BoardEntry, troubled: &Troubled, batch: &mut Batch) {
+        for (index, event) in entry.events.iter().enumerate() {
+            let ballot = ballot_in(event).and_then(|it| troubled.get(it.as_str()));
+            let Some((kind, request)) = self.news(event, ballot) else {
+                continue;
+            };
+            let describe = || {
+                let mut payment = self.describe(&request).unwrap_or_default();
+                // Advice is about the present, so it does not fit an event that is out of date.
+                if let Some(ballot) = ballot.filter(|it| it.since_ms <= event.time_ms) {
+                    payment.failure = ballot.failure;
+                    payment.advice.clone_from(&ballot.advice);
+                }
+                payment
+            };
+            let place = (format!("{}-{index}", entry.revision), entry.time_ms);
+            batch.add(place, kind, &request, describe);
+        }
+    }
+
+    fn news(&self, event: &BoardEvent, ballot: Option<&Ballot>) -> Option<(Kind, Request)> {
+        match event.event.as_ref()? {
+            Event::RequestChanged(changed) => {
+                let request = changed.request.as_ref()?;
+                let kind = match changed.change() {
+                    RequestChange::Requested => Kind::Created,
+                    RequestChange::Closed => Kind::Closed(request.state()),
+                    RequestChange::Released if self.must_vote(request) => Kind::VoteDue,
+                    _ => return None,
+                };
+                Some((kind, request.clone()))
+            }
+            Event::StateChanged(changed) => {
+                let kind = match changed.from() {
+                    BallotState::Confirmed => Kind::Undone,
+                    BallotState::Failed => Kind::Reopened,
+                    _ if reopened_ms(ballot?)? <= event.time_ms => Kind::Ended(changed.to()),
+                    _ => return None,
+                };
+                Some((kind, self.request_of(ballot?)?))
+            }
+            _ => None,
+        }
+    }
+
+    /// The ended request of a ballot. Without one, only the id, the value and the try are set.
+    fn request_of(&self, ballot: &Ballot) -> Option<Request> {
+        let tx_id = TxId::new(&ballot.tx_id).ok()?.user_id();
+        let unkept = self.feed.unkept(usize::MAX);
+        let recent = unkept.iter().flat_map(|(entry, _)| &entry.events);
+        let kept = self.kept.closed_requests(&tx_id);
+        let mut closed = recent.filter_map(closed_by).chain(&kept);
+        let found = closed.find(|it| it.tx_id == tx_id.as_str() && stands_for(ballot, it));
+        Some(Request {
+            tx_id: tx_id.to_string(),
+            value: ballot.value.clone(),
+            tries: vec![ballot.tx_id.clone()],
+            ..found.cloned().unwrap_or_default()
+        })
+    }
+
+    fn describe(&self, request: &Request) -> Option<Payment> {
+        let tx_id = TxId::new(&request.tx_id).ok()?;
+        let value = Value::try_from(request.value.as_ref()?).ok()?;
+        // A broken address book has its own warning, and must not hold notifications up.
+        let book = self.book.current_or_empty();
+        Some(book.describe(&self.rules.get(), &tx_id, &value))
+    }
+
+    fn must_vote(&self, request: &Request) -> bool {
+        !self.signs_votes && request.approved_by.iter().any(|id| id == self.own.as_str())
+    }
+}

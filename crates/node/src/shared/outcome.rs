@@ -1,0 +1,159 @@
+//! Words what may be claimed about a payment that has failed or was undone, and how to repeat it.
+//! Commands, pages, exports and notifications show these sentences, and add no advice of their own.
+
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::state::LogState;
+use quorate_protocol::wire::{Ballot, BallotState, ChainOutcome, FailureEvidence};
+
+use super::human::utc;
+
+/// Everything under one transaction id that decides whether its payment may be repeated.
+pub(crate) struct Tries {
+    tx_id: TxId,
+    ballots: Vec<Ballot>,
+    is_requested: bool,
+    is_used: bool,
+    shares_markers: bool,
+}
+
+impl Tries {
+    pub(crate) fn of(state: &LogState, tx_id: &TxId) -> Self {
+        let tx_id = tx_id.user_id();
+        let ids = state.ballots_of(&tx_id).into_iter();
+        Self {
+            ballots: ids.filter_map(|it| state.view_of_any_age(&it)).collect(),
+            is_requested: state.requested(&tx_id).is_some(),
+            is_used: state.is_used(&tx_id),
+            shares_markers: state.rules().settlement().shares_markers(),
+            tx_id,
+        }
+    }
+
+    /// The weakest evidence of any try. There is none while a try or a request can still pay.
+    pub(crate) fn failure(&self) -> FailureEvidence {
+        let weakest = self.ballots.iter().map(Ballot::failure).min();
+        weakest.filter(|_| !self.is_requested).unwrap_or_default()
+    }
+
+    fn advice(&self) -> String {
+        let id = &self.tx_id;
+        let mut submissions = self.ballots.iter().flat_map(|it| &it.submission);
+        if submissions.any(|it| it.outcome() == ChainOutcome::Reverted && it.tx_hash.is_empty()) {
+            return "Its payment marker was already used, so another transaction has made this \
+                    payment. Do not repeat it."
+                .to_owned();
+        }
+        let failure = self.failure();
+        let claim = match failure {
+            FailureEvidence::Unspecified => {
+                return format!(
+                    "Another try has paid {id} or can still pay it, so do not use a new id."
+                );
+            }
+            FailureEvidence::Unproven => {
+                "The failure is not proven, so a fork of the replicated log could still pay it."
+            }
+            FailureEvidence::Observed => {
+                "The trustees saw the failure on the chain, but a provider that they share could \
+                 have faked it."
+            }
+            FailureEvidence::Proven => {
+                "Every ballot of this id has an abort proof, and can never be paid."
+            }
+        };
+        let request = match self.is_used {
+            true => format!("run `quorate request --again {id}`"),
+            false => "request it under the same id".to_owned(),
+        };
+        let step = match failure {
+            // Even a proof does not cover the attempts that `--again` has made under other ids.
+            _ if self.shares_markers => format!(
+                "If it is still owed, fix the cause and {request}, or repeat a direct vote with \
+                 `quorate vote --again {id}`. Both keep the payment marker, so they cannot pay twice."
+            ),
+            FailureEvidence::Proven => {
+                format!("If it is still owed, {request}, or vote for it under a new id.")
+            }
+            FailureEvidence::Observed => "Attempts share no payment marker in this cluster, so \
+                 check the failure at an independent endpoint before you repeat the payment. See \
+                 docs/guides/repeat.md."
+                .to_owned(),
+            _ => "Do not repeat it until it has an abort proof. See docs/guides/repeat.md."
+                .to_owned(),
+        };
+        format!("{claim} {step}")
+    }
+}
+
+/// The text of [`Ballot::advice`].
+pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String {
+    if tx_id.is_rules() {
+        return String::new();
+    }
+    let undone = (ballot.undone_ms > 0).then(|| {
+        let since = match ballot.state() {
+            BallotState::Confirmed => format!("It was paid again at {}", utc(ballot.since_ms)),
+            BallotState::Submitted => "The nodes send it again, so do not repeat it".to_owned(),
+            other => format!("It then ended as {}", state_name(other)),
+        };
+        format!(
+            "The chain undid this confirmed payment, as the trustees reported at {}. {since}.",
+            utc(ballot.undone_ms)
+        )
+    });
+    let has_failed = ballot.failure() != FailureEvidence::Unspecified;
+    let failed = has_failed.then(|| Tries::of(state, tx_id).advice());
+    Vec::from_iter(undone.into_iter().chain(failed)).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use FailureEvidence::{Observed, Proven, Unproven, Unspecified};
+
+    use super::*;
+
+    fn tries(evidence: &[FailureEvidence], shares_markers: bool) -> Tries {
+        let ballot = |it: &FailureEvidence| Ballot {
+            failure: (*it).into(),
+            ..Ballot::default()
+        };
+        Tries {
+            tx_id: TxId::new("inv").unwrap(),
+            ballots: evidence.iter().map(ballot).collect(),
+            is_requested: false,
+            is_used: evidence.last() == Some(&Observed),
+            shares_markers,
+        }
+    }
+
+    #[test]
+    fn the_weakest_try_decides_what_is_claimed_and_advised() {
+        let phrases = ["never be paid", "under a new id", "--again", "independent"];
+        for (evidence, shares_markers, expected) in [
+            ([Proven, Proven], false, "never be paid, under a new id"),
+            ([Proven, Proven], true, "never be paid, --again"),
+            ([Observed, Proven], true, "--again"),
+            ([Unproven, Proven], true, "--again"),
+            ([Proven, Observed], false, "independent"),
+            ([Proven, Unproven], false, ""),
+            ([Proven, Unspecified], true, ""),
+        ] {
+            let mut tries = tries(&evidence, shares_markers);
+            let said = |text: String| {
+                Vec::from_iter(phrases.into_iter().filter(|it| text.contains(it))).join(", ")
+            };
+            assert_eq!(said(tries.advice()), expected, "{evidence:?}");
+            tries.is_requested = true;
+            assert_eq!(said(tries.advice()), "", "{evidence:?}");
+        }
+    }
+
+    #[test]
+    fn a_payment_whose_marker_was_used_is_not_repeated() {
+        let mut tries = tries(&[Observed], true);
+        let submission = tries.ballots[0].submission.get_or_insert_default();
+        submission.set_outcome(ChainOutcome::Reverted);
+        assert!(tries.advice().ends_with("Do not repeat it."));
+    }
+}
