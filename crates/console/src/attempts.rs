@@ -91,20 +91,15 @@ impl Failed {
         Ok((id, None))
     }
 
-    /// Whether another attempt has been paid, and a sentence on what has happened or what to do.
-    pub async fn sequel(&self, client: &Client, tx_id: &TxId) -> Outcome<(bool, String)> {
-        Ok(match self.next(client).await? {
-            (next, Some(status)) => (
+    /// If another attempt is open or decided, whether it is paid, and a sentence that names it.
+    pub async fn sequel(&self, client: &Client) -> Outcome<Option<(bool, String)>> {
+        let (next, status) = self.next(client).await?;
+        Ok(status.map(|status| {
+            (
                 status == "CONFIRMED",
                 format!("see `quorate status {next}`, which is the same payment and is {status}"),
-            ),
-            (_, None) => (
-                false,
-                format!(
-                    "if it is still owed, fix the cause and run `quorate request --again {tx_id}`"
-                ),
-            ),
-        })
+            )
+        }))
     }
 }
 
@@ -113,8 +108,9 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
     let Some(rules) = with_markers(client).await? else {
         let message = "--again needs a cluster that votes on Ethereum calls. In this cluster two \
                        attempts cannot share a payment marker, so both could be paid";
-        return Err(Failure::named("NO_SHARED_MARKER", message)
-            .hint("make the checks under QuorateSubmissionFailed in docs/alerts.md before you use a new id"));
+        return Err(Failure::named("NO_SHARED_MARKER", message).hint(format!(
+            "`quorate status {tx_id}` says whether and how the payment may be repeated"
+        )));
     };
     let found = Failed::find(client, &rules, tx_id).await;
     let found = found.map_err(|failure| match failure.exit() {

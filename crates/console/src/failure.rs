@@ -309,9 +309,8 @@ fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
         }
         (Code::FailedPrecondition, Some("BALLOT_CLOSED")) => {
             "check the ballot with `quorate status`. If it is SUBMITTED or CONFIRMED, the \
-             payment has been made or may still be made, so never vote for it again. If it was \
-             aborted, you may try again under a new tx_id once `quorate certificate` finds its \
-             abort proof"
+             payment has been made or may still be made, so never vote for it again. Otherwise \
+             that command says how the payment may be repeated"
         }
         (_, Some("TOO_FEW_TRUSTEES")) => {
             "see who is banned with `quorate reputation`. After a ban has been lifted, repeat \

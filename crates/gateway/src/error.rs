@@ -43,7 +43,7 @@ impl Problem {
     pub(crate) fn advice(&self) -> &'static str {
         match (&*self.reason, self.status.as_u16()) {
             ("SECOND_CHOICE", _) => {
-                "a vote cannot be changed; try a new tx_id only when this one has its abort proof"
+                "a vote cannot be changed. If the ballot fails or is aborted, its `advice` says how to repeat the payment"
             }
             ("BANNED", _) => "the operators of t trustees can lift the ban",
             ("NOT_A_MEMBER", _) => "/v1/rules says who the trustees are",

@@ -1,6 +1,6 @@
 //! Writes payments as CSV, one line at a time.
 
-use quorate_protocol::wire::Payment;
+use quorate_protocol::wire::{ListPaymentsResponse, Payment};
 
 /// The headings of the export.
 pub const EXPORT_COLUMNS: [&str; 12] = [
@@ -22,6 +22,19 @@ pub const EXPORT_COLUMNS: [&str; 12] = [
 /// read the file as UTF-8.
 pub fn export_header() -> Vec<u8> {
     format!("\u{feff}{}\r\n", EXPORT_COLUMNS.join(",")).into()
+}
+
+/// The payments of a page, and then a note for each payment that the chain has undone. A note has
+/// neither an amount nor a valid id, so that no sum and no lookup takes it for a payment.
+pub fn export_entries(page: ListPaymentsResponse) -> impl Iterator<Item = Payment> {
+    let notes = page.undone.into_iter().map(|it| Payment {
+        tx_id: format!("UNDONE {}", it.tx_id),
+        description: format!("{}. {}", it.description, it.advice),
+        amount: String::new(),
+        block_number: 0,
+        ..it
+    });
+    page.payments.into_iter().chain(notes)
 }
 
 /// The line of one payment. No cell of it can become a spreadsheet formula.

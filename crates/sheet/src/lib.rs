@@ -21,7 +21,7 @@ mod unread;
 mod workbook;
 
 pub use contacts::{Contact, read_contacts};
-pub use export::{EXPORT_COLUMNS, export_cells, export_header, export_row};
+pub use export::{EXPORT_COLUMNS, export_cells, export_entries, export_header, export_row};
 pub use file::{Sheet, read};
 pub use grid::{MAX_FILE_LEN, MAX_ROWS, MAX_UNPACKED_LEN};
 pub use header::{COLUMNS, Options};

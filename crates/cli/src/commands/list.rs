@@ -105,6 +105,8 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
     }
     for ballot in &page.ballots {
         let (state, tone) = state_word(ballot.state());
+        let labels = quorate_invoice::outcome::labels(ballot.failure(), ballot.undone_ms);
+        let state = labels.fold(state.to_owned(), |all, it| format!("{all}\n({it})"));
         table.add_row([
             out.cell(Tone::Plain, &ballot.tx_id),
             out.cell(tone, state),

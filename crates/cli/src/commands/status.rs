@@ -15,7 +15,7 @@ use crate::args::TxArg;
 use crate::attempts::{Failed, with_markers};
 use crate::client::Client;
 use crate::failure::Outcome;
-use crate::output::{Out, message_json, print_ballot};
+use crate::output::{Out, message_json, print_advice, print_ballot};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -26,7 +26,10 @@ Examples:
   quorate status tx_001 --save-certificate tx_001.proof
 
 If a request needed several tries, the ballot that is shown is the latest one. While a request has
-no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it stands.";
+no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it stands.
+
+After a failure or an abort, `failure` is PROVEN, OBSERVED or UNPROVEN, and `advice` says how the
+payment may be repeated. `undone_ms` is set if the chain has undone the confirmed payment.";
 
 /// Show a transaction: who approved and voted, what it is waiting for, and its outcome
 #[derive(Debug, Args)]
@@ -56,11 +59,17 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
         }
         for payment in &known.payments {
             print_request(out, payment, &known.ballots);
+            if payment.undone_ms > 0
+                && ballot
+                    .as_ref()
+                    .is_none_or(|it| it.tx_id != payment.ballot_id)
+            {
+                print_advice(out, &payment.advice);
+            }
         }
         if let Some(ballot) = &ballot {
             print_ballot(out, ballot);
             if ballot.state() == BallotState::Failed
-                && !known.payments.is_empty()
                 && let Err(failure) = print_sequel(&client, &tx_id, out).await
             {
                 out.note(format!(
@@ -102,8 +111,9 @@ async fn print_sequel(client: &Client, tx_id: &str, out: Out) -> Outcome {
     if let Some(rules) = with_markers(client).await?
         && let Ok(tx_id) = TxId::new(tx_id)
         && let Some(failed) = Failed::find(client, &rules, &tx_id).await?
+        && let Some((_, sequel)) = failed.sequel(client).await?
     {
-        out.line(failed.sequel(client, &tx_id.user_id()).await?.1);
+        out.line(sequel);
     }
     Ok(())
 }

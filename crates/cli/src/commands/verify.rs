@@ -212,8 +212,9 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
                 })
                 .collect();
             let sentence = format!(
-                "{tx_id} is aborted for good: {} members will never sign a decision for it, so \
-                 it is safe to try again under a new tx_id",
+                "{tx_id} is aborted for good: {} members will never sign a decision for it. The \
+                 proof does not cover other tries, so run `quorate status {tx_id}` before you \
+                 repeat the payment",
                 said.len()
             );
             (

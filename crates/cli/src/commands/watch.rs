@@ -10,7 +10,9 @@ use tokio_stream::StreamExt;
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, event_line, is_closed, message_json, message_json_as, message_line};
+use crate::output::{
+    Out, event_line, is_closed, message_json, message_json_as, message_line, print_advice,
+};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -79,7 +81,16 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
         let Some(event) = answer.event else { continue };
         out.line(event_line(out, encoding, &event));
         out.json(&message_json_as(encoding, "BoardEvent", &event));
-        if is_closed() || (args.until_final && is_end(&event)) {
+        if is_closed() {
+            return Ok(());
+        }
+        if args.until_final && is_end(&event) {
+            // The event may be an old one, whose result the chain has undone since.
+            if !out.is_json()
+                && let Ok(ballot) = client.status(&event.tx_id).await
+            {
+                print_advice(out, &ballot.advice);
+            }
             return Ok(());
         }
     }

@@ -1,4 +1,4 @@
-//! The check of `quorate doctor` that names recent payments which have failed and are still unpaid.
+//! The check of `quorate doctor` that names recent payments which have failed and were not repeated.
 
 use std::collections::BTreeSet;
 
@@ -46,16 +46,22 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
         let Some(tx_id) = tx_id.map(|it| it.user_id()) else {
             continue;
         };
-        let advice = if rules.is_none() {
-            "follow QuorateSubmissionFailed in docs/alerts.md, unless somebody has repeated it already".to_owned()
+        let sequel = if rules.is_none() && ballot.continued_as.is_empty() {
+            None
         } else if let Some(rules) = &rules
             && let Some(failed) = Failed::find(&client, rules, &tx_id).await?
             && named.insert(failed.first.clone())
-            && let (false, advice) = failed.sequel(&client, &tx_id).await?
         {
-            advice
+            failed.sequel(&client).await?
         } else {
             continue;
+        };
+        let advice = match sequel {
+            Some((true, _)) => continue,
+            Some((false, sequel)) => sequel,
+            // An older node gives no advice.
+            None if ballot.advice.is_empty() => "follow docs/guides/repeat.md".to_owned(),
+            None => ballot.advice,
         };
         let found = format!("FAILED at {}: {}", clock(ballot.since_ms), ballot.reason);
         findings.warn("payments", (tx_id, found), &advice);

@@ -17,9 +17,14 @@ pub(crate) struct Ui {
 
 impl Ui {
     pub(crate) fn start(home: &Home) -> Self {
+        Self::start_with(home, &[])
+    }
+
+    pub(crate) fn start_with(home: &Home, flags: &[&str]) -> Self {
         let mut command = home.command();
         command
             .args(["ui", "--port", "0", "--no-open", "--json"])
+            .args(flags)
             .stdout(Stdio::piped());
         let mut process = Running(command.spawn().expect("the binary runs"));
         let mut line = String::new();

@@ -11,6 +11,7 @@ use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, ETHER, run, start_anvil};
+use crate::common::ui::Ui;
 use crate::common::{Home, Run, change_rules, paid_once, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
@@ -43,6 +44,13 @@ fn pay(home: &Home, tx_id: &str, nodes: &str) {
     ]);
 }
 
+fn request(home: &Home, more: &[&str]) -> Run {
+    let words = [
+        "request", "--pay", PAYEE, "--amount", "1 ETH", "--node", "dave",
+    ];
+    home.run(&[&words, more].concat())
+}
+
 fn until_state(home: &Home, tx_id: &str, state: &str) {
     until_status(home, "dave", tx_id, |it| it["state"] == state);
 }
@@ -72,7 +80,18 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     let block = anvil.height("latest");
     anvil.mine(3);
     let nodes = cluster.start();
-    pay(&home, "first", "alice,bob,carol");
+    until("the request", || {
+        (request(&home, &["first", "--yes"]).code == 0).then_some(())
+    });
+    for node in ["alice", "bob", "carol"] {
+        until("the approval", || {
+            (home
+                .run(&["approve", "first", "--yes", "--node", node])
+                .code
+                == 0)
+                .then_some(())
+        });
+    }
     until_state(&home, "first", "CONFIRMED");
     change_rules(&home, &SHRINK, "dave,erin,alice");
 
@@ -113,6 +132,7 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     until("the second payment", || (paid() == 1).then_some(()));
     assert_eq!(sign(&home, "dave")["status"], "not_needed");
     until_state(&home, "second", "CONFIRMED");
+    shows_what_was_undone(&home);
     // This handover succeeds only if the owners are in the order that the rules expect.
     change_rules(
         &home,
@@ -120,6 +140,66 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
         "dave,erin",
     );
     assert_eq!(paid(), 1);
+}
+
+/// The chain has undone both payments. Since then `first` has failed, and `second` was paid again.
+fn shows_what_was_undone(home: &Home) {
+    until_status(home, "dave", "second", |it| {
+        it["undone_ms"] != 0 && it["state"] == "CONFIRMED"
+    });
+    let status = run(home, "status first --node dave");
+    let payment = &status["requests"][0];
+    assert_eq!(
+        [&payment["status"], &payment["request"]["state"]],
+        ["FAILED"; 2]
+    );
+    assert_eq!([&status["failure"], &payment["failure"]], ["OBSERVED"; 2]);
+    let export = run(home, "export --node dave");
+    let ids = |list: &str| {
+        Vec::from_iter(
+            export[list]
+                .as_array()
+                .expect("a list")
+                .iter()
+                .map(|it| &it["tx_id"]),
+        )
+    };
+    assert_eq!(ids("payments"), ["second"]);
+    assert_eq!(ids("undone"), ["second", "first"]);
+    assert_eq!(
+        run(home, "export --from 2999-01-01 --node dave")["undone"],
+        Value::Null
+    );
+    assert_eq!(run(home, "export -o paid.xlsx --node dave")["exported"], 1);
+
+    let said = |words: &[&str]| home.run(&[words, &["--node", "dave"]].concat()).stdout;
+    let ui = Ui::start_with(home, &["--node", "dave"]);
+    let page = |path| std::io::read_to_string(ui.get(path, &ui.bearer()).0).expect("a page");
+    let note = format!("\nUNDONE first,{PAYEE},,ETH,,,");
+    for (text, expected) in [
+        (said(&["status", "first"]), "vote --again first"),
+        (said(&["status", "second"]), "It was paid again"),
+        (
+            said(&["watch", "first", "--until-final"]),
+            "It then ended as FAILED",
+        ),
+        (said(&["list"]), "(was undone)"),
+        (said(&["export"]), &note),
+        (page("/v1/export"), &note),
+        (page("/payment?tx_id=first"), "It then ended as FAILED"),
+        (page("/ballot?tx_id=second"), "It was paid again"),
+        (page("/history"), "was undone"),
+        (
+            request(home, &["FIRST"]).stdout,
+            "no proof that it is unpaid) has the same id",
+        ),
+    ] {
+        println!("{text}");
+        assert!(
+            text.contains(expected) && !text.contains("never be paid"),
+            "{expected}"
+        );
+    }
 }
 
 fn refuses_edited_files(home: &Home) {

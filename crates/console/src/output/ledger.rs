@@ -1,8 +1,11 @@
 //! Prints one transaction's ballot in human-readable form: its state, tally, submission and each
 //! trustee's vote.
 
+use quorate_invoice::outcome::evidence_word;
 use quorate_protocol::words::violation_word;
-use quorate_wire::v1::{Ballot, BallotState, DissentPolicy, Submission, Violation};
+use quorate_wire::v1::{
+    Ballot, BallotState, DissentPolicy, FailureEvidence, Submission, Violation,
+};
 
 use super::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
@@ -30,6 +33,7 @@ pub fn print_ballot(out: Out, ballot: &Ballot) {
     if !ballot.reason.is_empty() {
         out.line(format!("  {}", ballot.reason));
     }
+    print_advice(out, &ballot.advice);
     for (name, text) in facts(out, ballot, now) {
         out.line(format!(
             "{} {text}",
@@ -53,6 +57,13 @@ pub fn print_ballot(out: Out, ballot: &Ballot) {
         ]);
     }
     out.line(table);
+}
+
+/// Prints what the node says about a failed or undone payment, if it says anything.
+pub fn print_advice(out: Out, advice: &str) {
+    if !advice.is_empty() {
+        out.line(format!("  {}", out.paint(Tone::Warn, advice)));
+    }
 }
 
 /// The states that a ballot went through, in one line.
@@ -85,6 +96,9 @@ fn facts(out: Out, ballot: &Ballot, now: u64) -> Vec<(&'static str, String)> {
         ));
     }
     facts.push(("path", path_text(ballot)));
+    if ballot.failure() != FailureEvidence::Unspecified {
+        facts.push(("failure", evidence_word(ballot.failure()).to_owned()));
+    }
     let tally: Vec<_> = ballot
         .tally
         .iter()

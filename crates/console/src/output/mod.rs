@@ -17,7 +17,7 @@ use serde_json::Value;
 
 pub use events::{event_line, event_text, message_line};
 pub use json::{message_json, message_json_as};
-pub use ledger::{path_text, print_ballot};
+pub use ledger::{path_text, print_advice, print_ballot};
 pub use pbft::pbft_text;
 pub use words::{
     ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,

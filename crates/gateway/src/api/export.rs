@@ -36,7 +36,7 @@ pub(super) async fn serve(
             .all(|(name, _)| !names.contains(&name.as_str()))
     };
     let details_by_default = lacks(["chain_details", "chainDetails"]);
-    // The file has no column for the status, so by default every row in it is a paid one.
+    // The file has no column for the status, so by default every amount in it was paid.
     let confirmed_by_default = lacks(["confirmed_only", "confirmedOnly"]);
     let request = read(&describe(METHOD)?.input(), query, &[])?;
     let mut request: ListPaymentsRequest = request.transcode_to().map_err(Problem::internal)?;
@@ -86,8 +86,8 @@ async fn page(
             answer => break answer?,
         }
     };
-    let rows = list.payments.iter().flat_map(quorate_sheet::export_row);
-    request.page_token = list.next_page_token;
+    request.page_token.clone_from(&list.next_page_token);
+    let rows = quorate_sheet::export_entries(list).flat_map(|it| quorate_sheet::export_row(&it));
     let next = Some(request).filter(|it| !it.page_token.is_empty());
     Ok((rows.collect(), next))
 }

@@ -8,8 +8,8 @@ use quorate_protocol::ballot::{is_aborted, state_name};
 use quorate_protocol::statement::{VoteBody, parse};
 use quorate_protocol::wire::misbehaviour::Kind;
 use quorate_protocol::wire::{
-    Ballot, BallotState, Evidence, GetCertificateRequest, GetCertificateResponse, PayloadEncoding,
-    Standing, TrusteeStanding,
+    Ballot, BallotState, Evidence, FailureEvidence, GetCertificateRequest, GetCertificateResponse,
+    PayloadEncoding, Standing, TrusteeStanding,
 };
 use quorate_protocol::words::violation_word;
 use quorate_protocol::{ClusterId, TxId};
@@ -17,7 +17,9 @@ use quorate_telemetry::TraceId;
 use serde::Deserialize;
 
 use super::act::vote_url;
-use super::words::{badge, ballot_url, choice, copy, copyable, moment, payment_url, state, table};
+use super::words::{
+    advice, badge, ballot_url, choice, copy, copyable, moment, outcome, payment_url, state, table,
+};
 use super::{Page, View, rules};
 use crate::access::Site;
 
@@ -47,8 +49,11 @@ pub(super) async fn page(
             }
             false => GetCertificateResponse::default(),
         };
-    let has_proof =
-        is_certified || proofs.proof.is_some() || ballot.state() == BallotState::Confirmed;
+    let is_void = is_aborted(ballot.state()) || ballot.failure() == FailureEvidence::Proven;
+    let has_proof = is_certified
+        || ballot.failure() == FailureEvidence::Proven
+        || proofs.proof.is_some()
+        || ballot.state() == BallotState::Confirmed;
     let names = ClusterId::try_from(&*view.rules.cluster_id)
         .ok()
         .zip(TxId::new(&tx_id).ok());
@@ -59,7 +64,8 @@ pub(super) async fn page(
     let file = format!("./v1/ballot/proof?tx_id={tx_id}");
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
-            p #state { (state(ballot.state())) " " (ballot.reason) }
+            p #state { (state(ballot.state())) (outcome(ballot.failure(), ballot.undone_ms)) " " (ballot.reason) }
+            (advice(&ballot.advice))
             @if !ballot.continued_as.is_empty() {
                 p .notice.warn {
                     "The request continued in the ballot " a href=(ballot_url(&ballot.continued_as)) { (ballot.continued_as) }
@@ -71,7 +77,7 @@ pub(super) async fn page(
                 (actions(&view, &ballot))
                 @if has_proof {
                     a .button href=(file) download {
-                        @if is_aborted(ballot.state()) { "Download the abort proof" } @else { "Download the certificate" }
+                        @if is_void { "Download the abort proof" } @else { "Download the certificate" }
                     }
                 }
             }

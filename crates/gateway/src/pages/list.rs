@@ -6,7 +6,7 @@ use quorate_protocol::ballot::{STATES, is_final, state_name};
 use quorate_protocol::wire::{Ballot, ListRequest, ListResponse};
 use serde::Deserialize;
 
-use super::words::{ballot_url, choice, moment, state, table};
+use super::words::{ballot_url, choice, moment, outcome, state, table};
 use super::{Page, View};
 use crate::error::Problem;
 
@@ -96,7 +96,7 @@ fn row(ballot: &Ballot) -> (&'static str, [Markup; 6]) {
     );
     let cells = [
         html! { a href=(ballot_url(&ballot.tx_id)) { (ballot.tx_id) } },
-        state(ballot.state()),
+        html! { (state(ballot.state())) (outcome(ballot.failure(), ballot.undone_ms)) },
         html! { @if rules.threshold > 0 { span .whole { (leading.count) " / " (rules.threshold) } } },
         html! { (format!("{value:.40}")) @if value.chars().count() > 40 { "…" } },
         html! { span title=(ballot.reason) { (ballot.reason) } },

@@ -41,9 +41,10 @@ async function refresh() {
 }
 
 toggle.parentElement.hidden = false;
-// A page whose payment is final stops, because each refresh would ask the chain again.
-while (!document.querySelector("[data-final]")) {
-  await new Promise((resolve) => setTimeout(resolve, 1000));
+for (;;) {
+  // Each refresh of a confirmed payment asks the chain again, and the chain seldom undoes one.
+  const pause = document.querySelector("[data-final]") ? 60000 : 1000;
+  await new Promise((resolve) => setTimeout(resolve, pause));
   if (document.hidden || !toggle.checked) continue;
   const since = seen.toISOString().slice(11, 19);
   const text = await refresh().then(
@@ -52,4 +53,3 @@ while (!document.querySelector("[data-final]")) {
   );
   if (stale.textContent !== text) stale.textContent = text;
 }
-toggle.parentElement.hidden = true;

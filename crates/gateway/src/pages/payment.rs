@@ -10,7 +10,8 @@ use quorate_review::{exact, is_open, warnings_of};
 use super::ballot::Which;
 use super::review::pick;
 use super::words::{
-    amount, badge, ballot_url, copyable, count, memo, moment, payee, state, status, table, warnings,
+    advice, amount, badge, ballot_url, copyable, count, memo, moment, outcome, payee, state,
+    status, table, warnings,
 };
 use super::{Page, View, policy, rules};
 use crate::error::Problem;
@@ -45,7 +46,7 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
                 h2 { "Tries" }
                 (table(["Ballot", "State", "Reason", "Opened"], ballots.iter().map(|it| ("", [
                     html! { a href=(ballot_url(&it.tx_id)) { (it.tx_id) } },
-                    state(it.state()),
+                    html! { (state(it.state())) (outcome(it.failure(), it.undone_ms)) },
                     html! { (it.reason) },
                     moment(it.opened_ms),
                 ]))))
@@ -87,10 +88,11 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
         .filter(|url| url.starts_with("http"));
     html! {
         p .standing {
-            (status(&payment.status)) " " (payment.waits_for)
+            (status(&payment.status)) (outcome(payment.failure(), payment.undone_ms)) " " (payment.waits_for)
             @if own == RequestAct::Approve { " " (badge("good", "you approved")) }
             @if own == RequestAct::Decline { " " (badge("warn", "you declined")) }
         }
+        (advice(&payment.advice))
         @if let Some(due) = &payment.due_vote {
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
         }

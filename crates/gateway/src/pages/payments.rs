@@ -10,7 +10,9 @@ use quorate_review::is_open;
 use serde::{Deserialize, Serialize};
 
 use super::review::pick;
-use super::words::{amount, badge, ballot_url, copy, memo, moment, payment_url, short, status};
+use super::words::{
+    amount, badge, ballot_url, copy, memo, moment, outcome, payment_url, short, status,
+};
 use super::{Page, View, field, list, rules};
 use crate::api::Pairs;
 use crate::error::Problem;
@@ -310,7 +312,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                 @else if is_direct { (badge("open", "direct vote")) }
                 @else if payment.status == "OPEN" && payment.own_answer() == RequestAct::Approve { (badge("good", "you approved")) }
                 @else if payment.status == "OPEN" && payment.own_answer() == RequestAct::Decline { (badge("warn", "you declined")) }
-                @else if scope != PaymentScope::Inbox { (status(&payment.status)) }
+                @else if scope != PaymentScope::Inbox { (status(&payment.status)) (outcome(payment.failure(), payment.undone_ms)) }
                 @if let Some(ruling) = payment.policy.as_ref().filter(|it| it.enforced && it.result == "hold" && scope == PaymentScope::Inbox) {
                     span .badge title=(ruling.message) { "held" }
                 }

@@ -99,6 +99,21 @@ pub(super) fn status(word: &str) -> Markup {
     badge(tone, word)
 }
 
+/// The badges that follow the state of a failed or undone payment.
+pub(super) fn outcome(failure: wire::FailureEvidence, undone_ms: u64) -> Markup {
+    html! { @for label in quorate_invoice::outcome::labels(failure, undone_ms) { " " (badge("warn", &label)) } }
+}
+
+/// The node's advice, in which backticks enclose commands.
+pub(super) fn advice(text: &str) -> Markup {
+    let parts = text.split('`').zip([false, true].into_iter().cycle());
+    html! {
+        @if !text.is_empty() {
+            p .notice.warn { @for (part, is_code) in parts { @if is_code { code { (part) } } @else { (part) } } }
+        }
+    }
+}
+
 /// A number with its noun, such as `2 requests`.
 pub(super) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })

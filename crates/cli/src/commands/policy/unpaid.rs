@@ -213,12 +213,12 @@ fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'st
                 open.status, open.tx_id
             ),
         )
-    } else if has("FAILED") {
+    } else if let Some(failed) = own.iter().rfind(|it| it.status == "FAILED") {
         (
             "FAILED",
             format!(
-                "Its payment has failed. Remove the cause that `quorate status {id}` gives, and run \
-             `quorate request --again {id}`."
+                "Its payment has failed, and `quorate status {}` gives the cause. {}",
+                failed.tx_id, failed.advice
             ),
         )
     } else {

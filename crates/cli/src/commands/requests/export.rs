@@ -9,10 +9,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate_wire::v1::{ListPaymentsRequest, Payment, PaymentScope};
+use quorate_wire::v1::{ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope};
 use serde_json::json;
 
-use super::count;
+use super::{count, payments_json};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Out, message_json};
@@ -26,7 +26,10 @@ Examples:
 
 The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC, and are compared
 with the time of the block. A CSV cell that a spreadsheet would run as a formula gets an apostrophe
-in front. The file is written only if the whole export succeeds.";
+in front. The file is written only if the whole export succeeds.
+
+A payment that the chain has undone gets a warning, and a row `UNDONE ID` without an amount. In JSON
+it is listed under `undone`. It counts as a payment only if it was paid again.";
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -122,7 +125,8 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
             output::write_file(bytes);
             Ok(())
         };
-        return export(&client, request, is_json, print).await.map(drop);
+        export(&client, request, is_json, print).await?.warn(out);
+        return Ok(());
     };
 
     let cannot = |e| Failure::failed(format!("cannot write {}: {e}", path.display()));
@@ -156,9 +160,10 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     };
     file.as_file().sync_all().map_err(cannot)?;
     file.persist(path).map_err(|e| cannot(e.error))?;
-    let (number, path) = (count(exported, "payment"), path.display());
+    exported.warn(out);
+    let (number, path) = (count(exported.paid, "payment"), path.display());
     out.line(format!("{number} exported to {path}"));
-    out.json_pretty(&json!({ "file": path.to_string(), "exported": exported }));
+    out.json_pretty(&json!({ "file": path.to_string(), "exported": exported.paid, "undone": payments_json(&exported.undone) }));
     Ok(())
 }
 
@@ -185,45 +190,69 @@ async fn warn_of_unknown_names(client: &Client, filter: &ListPaymentsRequest, ou
     Ok(())
 }
 
-/// Writes all pages as text, and returns the number of payments.
+/// What an export has found.
+#[derive(Default)]
+struct Exported {
+    paid: usize,
+    undone: Vec<Payment>,
+}
+
+impl Exported {
+    fn warn(&self, out: Out) {
+        for it in &self.undone {
+            out.note(format!("warning: {}: {}", it.tx_id, it.advice));
+        }
+    }
+}
+
+/// Writes all pages as text.
 async fn export(
     client: &Client,
     request: ListPaymentsRequest,
     is_json: bool,
     mut write: impl FnMut(&[u8]) -> Outcome,
-) -> Outcome<usize> {
+) -> Outcome<Exported> {
     let mut bytes = match is_json {
         true => b"{\"payments\":[".to_vec(),
         false => quorate_sheet::export_header(),
     };
-    let mut exported = 0;
-    each_page(client, request, |page| {
-        for payment in page {
-            let comma = if exported == 0 { "" } else { "," };
-            bytes.extend(match is_json {
-                true => format!("{comma}\n{}", message_json("Payment", payment)).into_bytes(),
-                false => quorate_sheet::export_row(payment),
-            });
-            exported += 1;
+    let mut comma = "";
+    let exported = each_page(client, request, |page| {
+        if is_json {
+            for payment in &page.payments {
+                bytes.extend(format!("{comma}\n{}", message_json("Payment", payment)).bytes());
+                comma = ",";
+            }
+        } else {
+            let entries = quorate_sheet::export_entries(page);
+            bytes.extend(entries.flat_map(|it| quorate_sheet::export_row(&it)));
         }
         write(&std::mem::take(&mut bytes))
     })
     .await?;
-    write(if is_json { b"\n]}\n" } else { b"" })?;
+    let end = match &exported.undone[..] {
+        _ if !is_json => String::new(),
+        [] => "\n]}\n".to_owned(),
+        undone => format!("\n],\"undone\":{}}}\n", payments_json(undone)),
+    };
+    write(end.as_bytes())?;
     Ok(exported)
 }
 
 async fn each_page(
     client: &Client,
     mut request: ListPaymentsRequest,
-    mut take: impl FnMut(&[Payment]) -> Outcome,
-) -> Outcome {
+    mut take: impl FnMut(ListPaymentsResponse) -> Outcome,
+) -> Outcome<Exported> {
+    let mut exported = Exported::default();
     loop {
         let page = client.list_payments(request.clone()).await?;
-        take(&page.payments)?;
-        request.page_token = page.next_page_token;
+        request.page_token.clone_from(&page.next_page_token);
+        exported.paid += page.payments.len();
+        exported.undone.extend_from_slice(&page.undone);
+        take(page)?;
         if request.page_token.is_empty() || output::is_closed() {
-            return Ok(());
+            return Ok(exported);
         }
     }
 }

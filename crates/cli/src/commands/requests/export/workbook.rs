@@ -3,24 +3,24 @@
 use std::fs::File;
 use std::path::Path;
 
-use quorate_sheet::{EXPORT_COLUMNS, export_cells};
+use quorate_sheet::{EXPORT_COLUMNS, export_cells, export_entries};
 use quorate_wire::v1::{ListPaymentsRequest, Payment};
 use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
 
-use super::each_page;
+use super::{Exported, each_page};
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 
 /// The width of each column, in characters.
 const WIDTHS: [u8; 12] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80];
 
-/// Writes all pages, and returns the number of payments.
+/// Writes all pages.
 pub(super) async fn export(
     client: &Client,
     request: ListPaymentsRequest,
     directory: &Path,
     file: &mut File,
-) -> Outcome<usize> {
+) -> Outcome<Exported> {
     let cannot = |error| match error {
         XlsxError::RowColumnLimitError => {
             Failure::failed("a worksheet has room for only 1,048,575 payments")
@@ -30,13 +30,16 @@ pub(super) async fn export(
     };
     let (mut book, mut row) = (Workbook::new(), 0);
     let sheet = begin(&mut book, directory).map_err(cannot)?;
-    let mut write = |payment: &Payment| {
+    let mut write = |payment: Payment| {
         row += 1;
-        write_row(sheet, row, payment).map_err(cannot)
+        write_row(sheet, row, &payment).map_err(cannot)
     };
-    each_page(client, request, |page| page.iter().try_for_each(&mut write)).await?;
+    let exported = each_page(client, request, |page| {
+        export_entries(page).try_for_each(&mut write)
+    })
+    .await?;
     book.save_to_writer(file).map_err(cannot)?;
-    Ok(row as usize)
+    Ok(exported)
 }
 
 fn begin<'a>(book: &'a mut Workbook, directory: &Path) -> Result<&'a mut Worksheet, XlsxError> {
