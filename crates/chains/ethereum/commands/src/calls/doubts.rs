@@ -5,7 +5,7 @@ use std::io::{IsTerminal as _, stdin};
 
 use quorate_chain_ethereum::{Endpoints, simulate_call};
 use quorate_ethereum_rules::{Call, Safe};
-use quorate_protocol::ballot::is_aborted;
+use quorate_protocol::wire::FailureEvidence;
 use quorate_protocol::{TxId, Value};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{Ballot, Choice, DissentPolicy, ListRequest, choice};
@@ -155,8 +155,8 @@ pub(super) fn same_call(
         theirs != mark
             && (other.to, other.amount, &other.data) == (call.to, call.amount, &call.data)
     };
-    // A FAILED ballot still counts, because somebody may have kept its approval and may send it.
-    let is_other = ballot.tx_id != tx_id.as_str() && !is_aborted(ballot.state());
+    // Without an abort proof, somebody may hold a failed ballot's approval and may send it.
+    let is_other = ballot.tx_id != tx_id.as_str() && ballot.failure() != FailureEvidence::Proven;
     (is_other && calls(ballot).any(is_same))
         .then(|| (ballot.tx_id.clone(), state_word(ballot.state()).0))
 }

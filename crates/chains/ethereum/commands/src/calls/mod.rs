@@ -250,9 +250,8 @@ fn leading(ballot: &Ballot) -> Outcome<Value> {
                 ballot.tx_id
             ))
             .hint(
-                "check the ballot with `quorate status`. Once `quorate certificate` finds its \
-                 abort proof, you can vote for the intended call under a new tx_id. Do not do \
-                 that earlier, because both could be paid",
+                "request the intended payment under the same id with `quorate request`, which \
+                 cannot pay twice. Before you use a new tx_id, follow docs/guides/repeat.md",
             )
         })
 }
