@@ -2,13 +2,14 @@
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
 
+use super::away;
 use super::write::{begin, lock};
-use super::{away, query};
 use crate::archive::{
     Archived, Horizon, SUBMISSION_COLUMNS, VOTE_COLUMNS, old_submissions, old_votes, oldest,
 };
 use crate::error::AuditError;
 use crate::sql::Utc;
+use crate::sql::read::Row;
 
 pub(super) async fn archivable(client: &Client, horizon: Horizon) -> Result<Archived, AuditError> {
     let count = async |old: &str, before: u64| {
@@ -83,7 +84,9 @@ impl Old {
         let sql = oldest(&self.old, self.time, "$2");
         let rows = all.query(&sql, &[&self.before, &i64::from(limit)]).await;
         let rows = rows.map_err(away)?;
-        rows.iter().map(|row| query::get(row, "tx_id")).collect()
+        rows.iter()
+            .map(|row| Row::Postgres(row).get("tx_id"))
+            .collect()
     }
 
     /// Moves the rows and returns their number. Only rows that the archive accepted are deleted.
