@@ -194,6 +194,71 @@ func (x *RulesChain) GetLinks() []*RulesLink {
 	return nil
 }
 
+// The segment of the replicated log that began an epoch. A node that starts with it refuses
+// every other branch of the log. Nobody signs it, so compare it with other trustees.
+type HandoverSegment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The epoch that began.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The number of the segment.
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The digest of the segment (32 bytes).
+	Digest        []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandoverSegment) Reset() {
+	*x = HandoverSegment{}
+	mi := &file_quorate_v1_proof_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandoverSegment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandoverSegment) ProtoMessage() {}
+
+func (x *HandoverSegment) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_proof_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandoverSegment.ProtoReflect.Descriptor instead.
+func (*HandoverSegment) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *HandoverSegment) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *HandoverSegment) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *HandoverSegment) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
 // A decision certificate. It proves that a transaction was decided for one value and one
 // reservation.
 type Certificate struct {
@@ -208,7 +273,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[3]
+	mi := &file_quorate_v1_proof_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -220,7 +285,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[3]
+	mi := &file_quorate_v1_proof_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -233,7 +298,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Certificate) GetRules() *RulesChain {
@@ -264,7 +329,7 @@ type AbortProof struct {
 
 func (x *AbortProof) Reset() {
 	*x = AbortProof{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[4]
+	mi := &file_quorate_v1_proof_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -276,7 +341,7 @@ func (x *AbortProof) String() string {
 func (*AbortProof) ProtoMessage() {}
 
 func (x *AbortProof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[4]
+	mi := &file_quorate_v1_proof_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -289,7 +354,7 @@ func (x *AbortProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortProof.ProtoReflect.Descriptor instead.
 func (*AbortProof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AbortProof) GetRules() *RulesChain {
@@ -321,7 +386,7 @@ type DoubleVote struct {
 
 func (x *DoubleVote) Reset() {
 	*x = DoubleVote{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[5]
+	mi := &file_quorate_v1_proof_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +398,7 @@ func (x *DoubleVote) String() string {
 func (*DoubleVote) ProtoMessage() {}
 
 func (x *DoubleVote) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[5]
+	mi := &file_quorate_v1_proof_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +411,7 @@ func (x *DoubleVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoubleVote.ProtoReflect.Descriptor instead.
 func (*DoubleVote) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DoubleVote) GetFirst() *SignedStatement {
@@ -376,7 +441,7 @@ type MinorityVote struct {
 
 func (x *MinorityVote) Reset() {
 	*x = MinorityVote{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[6]
+	mi := &file_quorate_v1_proof_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -388,7 +453,7 @@ func (x *MinorityVote) String() string {
 func (*MinorityVote) ProtoMessage() {}
 
 func (x *MinorityVote) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[6]
+	mi := &file_quorate_v1_proof_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -401,7 +466,7 @@ func (x *MinorityVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinorityVote.ProtoReflect.Descriptor instead.
 func (*MinorityVote) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MinorityVote) GetDissent() *SignedStatement {
@@ -434,7 +499,7 @@ type Misbehaviour struct {
 
 func (x *Misbehaviour) Reset() {
 	*x = Misbehaviour{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[7]
+	mi := &file_quorate_v1_proof_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -446,7 +511,7 @@ func (x *Misbehaviour) String() string {
 func (*Misbehaviour) ProtoMessage() {}
 
 func (x *Misbehaviour) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[7]
+	mi := &file_quorate_v1_proof_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -459,7 +524,7 @@ func (x *Misbehaviour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Misbehaviour.ProtoReflect.Descriptor instead.
 func (*Misbehaviour) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Misbehaviour) GetKind() isMisbehaviour_Kind {
@@ -518,7 +583,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[8]
+	mi := &file_quorate_v1_proof_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +595,7 @@ func (x *Evidence) String() string {
 func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[8]
+	mi := &file_quorate_v1_proof_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +608,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Evidence) GetRules() *RulesChain {
@@ -574,7 +639,7 @@ type AccusationProof struct {
 
 func (x *AccusationProof) Reset() {
 	*x = AccusationProof{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[9]
+	mi := &file_quorate_v1_proof_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +651,7 @@ func (x *AccusationProof) String() string {
 func (*AccusationProof) ProtoMessage() {}
 
 func (x *AccusationProof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[9]
+	mi := &file_quorate_v1_proof_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +664,7 @@ func (x *AccusationProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccusationProof.ProtoReflect.Descriptor instead.
 func (*AccusationProof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AccusationProof) GetRules() *RulesChain {
@@ -634,7 +699,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_quorate_v1_proof_proto_msgTypes[10]
+	mi := &file_quorate_v1_proof_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +711,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_proof_proto_msgTypes[10]
+	mi := &file_quorate_v1_proof_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +724,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_proof_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Proof) GetKind() isProof_Kind {
@@ -752,7 +817,11 @@ const file_quorate_v1_proof_proto_rawDesc = "" +
 	"\fobservations\x18\x03 \x03(\v2\x1b.quorate.v1.SignedStatementR\fobservations\"9\n" +
 	"\n" +
 	"RulesChain\x12+\n" +
-	"\x05links\x18\x01 \x03(\v2\x15.quorate.v1.RulesLinkR\x05links\"l\n" +
+	"\x05links\x18\x01 \x03(\v2\x15.quorate.v1.RulesLinkR\x05links\"W\n" +
+	"\x0fHandoverSegment\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"l\n" +
 	"\vCertificate\x12,\n" +
 	"\x05rules\x18\x01 \x01(\v2\x16.quorate.v1.RulesChainR\x05rules\x12/\n" +
 	"\x05proof\x18\x02 \x01(\v2\x19.quorate.v1.DecisionProofR\x05proof\"o\n" +
@@ -803,45 +872,46 @@ func file_quorate_v1_proof_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_proof_proto_rawDescData
 }
 
-var file_quorate_v1_proof_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_quorate_v1_proof_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_quorate_v1_proof_proto_goTypes = []any{
 	(*DecisionProof)(nil),   // 0: quorate.v1.DecisionProof
 	(*RulesLink)(nil),       // 1: quorate.v1.RulesLink
 	(*RulesChain)(nil),      // 2: quorate.v1.RulesChain
-	(*Certificate)(nil),     // 3: quorate.v1.Certificate
-	(*AbortProof)(nil),      // 4: quorate.v1.AbortProof
-	(*DoubleVote)(nil),      // 5: quorate.v1.DoubleVote
-	(*MinorityVote)(nil),    // 6: quorate.v1.MinorityVote
-	(*Misbehaviour)(nil),    // 7: quorate.v1.Misbehaviour
-	(*Evidence)(nil),        // 8: quorate.v1.Evidence
-	(*AccusationProof)(nil), // 9: quorate.v1.AccusationProof
-	(*Proof)(nil),           // 10: quorate.v1.Proof
-	(*SignedStatement)(nil), // 11: quorate.v1.SignedStatement
+	(*HandoverSegment)(nil), // 3: quorate.v1.HandoverSegment
+	(*Certificate)(nil),     // 4: quorate.v1.Certificate
+	(*AbortProof)(nil),      // 5: quorate.v1.AbortProof
+	(*DoubleVote)(nil),      // 6: quorate.v1.DoubleVote
+	(*MinorityVote)(nil),    // 7: quorate.v1.MinorityVote
+	(*Misbehaviour)(nil),    // 8: quorate.v1.Misbehaviour
+	(*Evidence)(nil),        // 9: quorate.v1.Evidence
+	(*AccusationProof)(nil), // 10: quorate.v1.AccusationProof
+	(*Proof)(nil),           // 11: quorate.v1.Proof
+	(*SignedStatement)(nil), // 12: quorate.v1.SignedStatement
 }
 var file_quorate_v1_proof_proto_depIdxs = []int32{
-	11, // 0: quorate.v1.DecisionProof.votes:type_name -> quorate.v1.SignedStatement
-	11, // 1: quorate.v1.DecisionProof.decisions:type_name -> quorate.v1.SignedStatement
+	12, // 0: quorate.v1.DecisionProof.votes:type_name -> quorate.v1.SignedStatement
+	12, // 1: quorate.v1.DecisionProof.decisions:type_name -> quorate.v1.SignedStatement
 	0,  // 2: quorate.v1.RulesLink.justification:type_name -> quorate.v1.DecisionProof
-	11, // 3: quorate.v1.RulesLink.observations:type_name -> quorate.v1.SignedStatement
+	12, // 3: quorate.v1.RulesLink.observations:type_name -> quorate.v1.SignedStatement
 	1,  // 4: quorate.v1.RulesChain.links:type_name -> quorate.v1.RulesLink
 	2,  // 5: quorate.v1.Certificate.rules:type_name -> quorate.v1.RulesChain
 	0,  // 6: quorate.v1.Certificate.proof:type_name -> quorate.v1.DecisionProof
 	2,  // 7: quorate.v1.AbortProof.rules:type_name -> quorate.v1.RulesChain
-	11, // 8: quorate.v1.AbortProof.aborts:type_name -> quorate.v1.SignedStatement
-	11, // 9: quorate.v1.DoubleVote.first:type_name -> quorate.v1.SignedStatement
-	11, // 10: quorate.v1.DoubleVote.second:type_name -> quorate.v1.SignedStatement
-	11, // 11: quorate.v1.MinorityVote.dissent:type_name -> quorate.v1.SignedStatement
-	11, // 12: quorate.v1.MinorityVote.majority:type_name -> quorate.v1.SignedStatement
-	5,  // 13: quorate.v1.Misbehaviour.double_vote:type_name -> quorate.v1.DoubleVote
-	6,  // 14: quorate.v1.Misbehaviour.minority_vote:type_name -> quorate.v1.MinorityVote
+	12, // 8: quorate.v1.AbortProof.aborts:type_name -> quorate.v1.SignedStatement
+	12, // 9: quorate.v1.DoubleVote.first:type_name -> quorate.v1.SignedStatement
+	12, // 10: quorate.v1.DoubleVote.second:type_name -> quorate.v1.SignedStatement
+	12, // 11: quorate.v1.MinorityVote.dissent:type_name -> quorate.v1.SignedStatement
+	12, // 12: quorate.v1.MinorityVote.majority:type_name -> quorate.v1.SignedStatement
+	6,  // 13: quorate.v1.Misbehaviour.double_vote:type_name -> quorate.v1.DoubleVote
+	7,  // 14: quorate.v1.Misbehaviour.minority_vote:type_name -> quorate.v1.MinorityVote
 	2,  // 15: quorate.v1.Evidence.rules:type_name -> quorate.v1.RulesChain
-	7,  // 16: quorate.v1.Evidence.misbehaviour:type_name -> quorate.v1.Misbehaviour
+	8,  // 16: quorate.v1.Evidence.misbehaviour:type_name -> quorate.v1.Misbehaviour
 	2,  // 17: quorate.v1.AccusationProof.rules:type_name -> quorate.v1.RulesChain
-	11, // 18: quorate.v1.AccusationProof.accusations:type_name -> quorate.v1.SignedStatement
-	3,  // 19: quorate.v1.Proof.certificate:type_name -> quorate.v1.Certificate
-	4,  // 20: quorate.v1.Proof.abort:type_name -> quorate.v1.AbortProof
-	8,  // 21: quorate.v1.Proof.evidence:type_name -> quorate.v1.Evidence
-	9,  // 22: quorate.v1.Proof.accusation:type_name -> quorate.v1.AccusationProof
+	12, // 18: quorate.v1.AccusationProof.accusations:type_name -> quorate.v1.SignedStatement
+	4,  // 19: quorate.v1.Proof.certificate:type_name -> quorate.v1.Certificate
+	5,  // 20: quorate.v1.Proof.abort:type_name -> quorate.v1.AbortProof
+	9,  // 21: quorate.v1.Proof.evidence:type_name -> quorate.v1.Evidence
+	10, // 22: quorate.v1.Proof.accusation:type_name -> quorate.v1.AccusationProof
 	23, // [23:23] is the sub-list for method output_type
 	23, // [23:23] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
@@ -855,11 +925,11 @@ func file_quorate_v1_proof_proto_init() {
 		return
 	}
 	file_quorate_v1_statement_proto_init()
-	file_quorate_v1_proof_proto_msgTypes[7].OneofWrappers = []any{
+	file_quorate_v1_proof_proto_msgTypes[8].OneofWrappers = []any{
 		(*Misbehaviour_DoubleVote)(nil),
 		(*Misbehaviour_MinorityVote)(nil),
 	}
-	file_quorate_v1_proof_proto_msgTypes[10].OneofWrappers = []any{
+	file_quorate_v1_proof_proto_msgTypes[11].OneofWrappers = []any{
 		(*Proof_Certificate)(nil),
 		(*Proof_Abort)(nil),
 		(*Proof_Evidence)(nil),
@@ -871,7 +941,7 @@ func file_quorate_v1_proof_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_proof_proto_rawDesc), len(file_quorate_v1_proof_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -94,7 +94,8 @@ const (
 	RequestState_REQUEST_STATE_UNSPECIFIED RequestState = 0
 	// The request waits for approvals, or for its next try.
 	RequestState_REQUEST_STATE_OPEN RequestState = 1
-	// The request has t approvals, and a ballot is deciding or paying it.
+	// The request has t approvals, and a ballot is deciding or paying it. A closed request
+	// returns to this state if the chain undoes the result of its ballot.
 	RequestState_REQUEST_STATE_RELEASED RequestState = 2
 	// So many trustees have declined that the others cannot reach the threshold. They can
 	// change their answers until the request expires.
@@ -103,7 +104,7 @@ const (
 	RequestState_REQUEST_STATE_CONFIRMED RequestState = 4
 	// The ballot for the request is FAILED, and is not tried again.
 	RequestState_REQUEST_STATE_FAILED RequestState = 5
-	// The request has expired, and nothing was paid.
+	// The request has expired. If it had tries, Payment.failure says what is known about them.
 	RequestState_REQUEST_STATE_EXPIRED RequestState = 6
 	// The tx_id was used for another value.
 	RequestState_REQUEST_STATE_SUPERSEDED RequestState = 7

@@ -381,7 +381,15 @@ type Payment struct {
 	// value is decided.
 	Policy *PolicyRuling `protobuf:"bytes,24,opt,name=policy,proto3" json:"policy,omitempty"`
 	// How it differs from the cluster's usual payments. Only a review has these anomaly signals.
-	Signals       []*Warning `protobuf:"bytes,25,rep,name=signals,proto3" json:"signals,omitempty"`
+	Signals []*Warning `protobuf:"bytes,25,rep,name=signals,proto3" json:"signals,omitempty"`
+	// If every ballot of this tx_id has failed or was aborted and no request for it is open, the
+	// weakest evidence of those ballots. It does not cover attempts under other ids.
+	Failure FailureEvidence `protobuf:"varint,26,opt,name=failure,proto3,enum=quorate.v1.FailureEvidence" json:"failure,omitempty"`
+	// When t members last reported that the chain had undone this confirmed payment, in
+	// milliseconds since the Unix epoch, or 0. The status says where it stands now.
+	UndoneMs uint64 `protobuf:"varint,27,opt,name=undone_ms,json=undoneMs,proto3" json:"undone_ms,omitempty"`
+	// The advice of its ballot.
+	Advice        string `protobuf:"bytes,28,opt,name=advice,proto3" json:"advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,6 +597,27 @@ func (x *Payment) GetSignals() []*Warning {
 		return x.Signals
 	}
 	return nil
+}
+
+func (x *Payment) GetFailure() FailureEvidence {
+	if x != nil {
+		return x.Failure
+	}
+	return FailureEvidence_FAILURE_EVIDENCE_UNSPECIFIED
+}
+
+func (x *Payment) GetUndoneMs() uint64 {
+	if x != nil {
+		return x.UndoneMs
+	}
+	return 0
+}
+
+func (x *Payment) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
 }
 
 // What a trustee's policy does with a value.
@@ -1796,7 +1825,11 @@ type ListPaymentsResponse struct {
 	// The token that requests the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// The number of matches on all pages. It is 0 for the history.
-	Total         uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	Total uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	// With confirmed_only, the payments of the history that the chain has undone, if the range of
+	// time overlaps with the life of their ballots. One that was paid again within the range is
+	// also in payments.
+	Undone        []*Payment `protobuf:"bytes,4,rep,name=undone,proto3" json:"undone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1850,6 +1883,13 @@ func (x *ListPaymentsResponse) GetTotal() uint32 {
 		return x.Total
 	}
 	return 0
+}
+
+func (x *ListPaymentsResponse) GetUndone() []*Payment {
+	if x != nil {
+		return x.Undone
+	}
+	return nil
 }
 
 // Selects a transaction id.
@@ -2234,7 +2274,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\fPaymentOrder\x12\x14\n" +
 	"\x05payee\x18\x01 \x01(\tR\x05payee\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
-	"\x05asset\x18\x03 \x01(\tR\x05asset\"\xfc\x06\n" +
+	"\x05asset\x18\x03 \x01(\tR\x05asset\"\xe8\a\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -2264,7 +2304,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\rblock_time_ms\x18\x16 \x01(\x04R\vblockTimeMs\x12/\n" +
 	"\bwarnings\x18\x17 \x03(\v2\x13.quorate.v1.WarningR\bwarnings\x120\n" +
 	"\x06policy\x18\x18 \x01(\v2\x18.quorate.v1.PolicyRulingR\x06policy\x12-\n" +
-	"\asignals\x18\x19 \x03(\v2\x13.quorate.v1.WarningR\asignals\"p\n" +
+	"\asignals\x18\x19 \x03(\v2\x13.quorate.v1.WarningR\asignals\x125\n" +
+	"\afailure\x18\x1a \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\x12\x1b\n" +
+	"\tundone_ms\x18\x1b \x01(\x04R\bundoneMs\x12\x16\n" +
+	"\x06advice\x18\x1c \x01(\tR\x06advice\"p\n" +
 	"\fPolicyRuling\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\tR\x06result\x12\x12\n" +
 	"\x04rule\x18\x02 \x01(\tR\x04rule\x12\x18\n" +
@@ -2347,11 +2390,12 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"descending\x12\x1b\n" +
 	"\tpage_size\x18\v \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\f \x01(\tR\tpageToken\"\x85\x01\n" +
+	"page_token\x18\f \x01(\tR\tpageToken\"\xb2\x01\n" +
 	"\x14ListPaymentsResponse\x12/\n" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\rR\x05total\"(\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\x12+\n" +
+	"\x06undone\x18\x04 \x03(\v2\x13.quorate.v1.PaymentR\x06undone\"(\n" +
 	"\x11GetPaymentRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"s\n" +
 	"\x12GetPaymentResponse\x12/\n" +
@@ -2447,7 +2491,8 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*Request)(nil),                       // 31: quorate.v1.Request
 	(BallotState)(0),                      // 32: quorate.v1.BallotState
 	(RequestAct)(0),                       // 33: quorate.v1.RequestAct
-	(*Ballot)(nil),                        // 34: quorate.v1.Ballot
+	(FailureEvidence)(0),                  // 34: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 35: quorate.v1.Ballot
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	30, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
@@ -2460,51 +2505,53 @@ var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	7,  // 7: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
 	5,  // 8: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
 	7,  // 9: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	30, // 10: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	10, // 11: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	2,  // 12: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	9,  // 13: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	13, // 14: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	9,  // 15: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	7,  // 16: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	4,  // 17: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	8,  // 18: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	4,  // 19: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	2,  // 20: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	4,  // 21: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	33, // 22: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	16, // 23: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	21, // 24: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	16, // 25: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	21, // 26: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	4,  // 27: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	8,  // 28: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	0,  // 29: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	1,  // 30: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	4,  // 31: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	4,  // 32: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	34, // 33: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	28, // 34: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	29, // 35: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	11, // 36: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	14, // 37: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	17, // 38: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	19, // 39: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	22, // 40: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	24, // 41: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	26, // 42: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	12, // 43: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	15, // 44: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	18, // 45: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	20, // 46: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	23, // 47: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	25, // 48: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	27, // 49: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	43, // [43:50] is the sub-list for method output_type
-	36, // [36:43] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	34, // 10: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	30, // 11: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	10, // 12: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	2,  // 13: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	9,  // 14: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	13, // 15: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	9,  // 16: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	7,  // 17: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	4,  // 18: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	8,  // 19: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	4,  // 20: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	2,  // 21: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	4,  // 22: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	33, // 23: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	16, // 24: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	21, // 25: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	16, // 26: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	21, // 27: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	4,  // 28: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	8,  // 29: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	0,  // 30: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	1,  // 31: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	4,  // 32: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	4,  // 33: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,  // 34: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	35, // 35: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	28, // 36: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	29, // 37: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	11, // 38: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	14, // 39: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	17, // 40: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	19, // 41: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	22, // 42: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	24, // 43: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	26, // 44: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	12, // 45: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	15, // 46: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	18, // 47: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	20, // 48: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	23, // 49: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	25, // 50: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	27, // 51: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }

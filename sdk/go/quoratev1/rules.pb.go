@@ -845,7 +845,11 @@ type RulesDocument struct {
 	// How far two clocks may differ, from 100 to 300,000 milliseconds.
 	ClockSkewMs uint64 `protobuf:"varint,10,opt,name=clock_skew_ms,json=clockSkewMs,proto3" json:"clock_skew_ms,omitempty"`
 	// The chain that decided values are submitted to.
-	Chain         *ChainTarget `protobuf:"bytes,11,opt,name=chain,proto3" json:"chain,omitempty"`
+	Chain *ChainTarget `protobuf:"bytes,11,opt,name=chain,proto3" json:"chain,omitempty"`
+	// The protocol version that is in force from the first segment on. It is at least 9. If it
+	// is absent, the cluster starts with version 3 and upgrades when all members have started.
+	// Verifiers from before protocol 9 refuse a document that has this field.
+	FirstProtocol uint32 `protobuf:"varint,12,opt,name=first_protocol,json=firstProtocol,proto3" json:"first_protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -957,6 +961,13 @@ func (x *RulesDocument) GetChain() *ChainTarget {
 	return nil
 }
 
+func (x *RulesDocument) GetFirstProtocol() uint32 {
+	if x != nil {
+		return x.FirstProtocol
+	}
+	return 0
+}
+
 var File_quorate_v1_rules_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_rules_proto_rawDesc = "" +
@@ -1002,7 +1013,7 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\vLedgerAsset\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
 	"\bdecimals\x18\x02 \x01(\rR\bdecimals\x12\x18\n" +
-	"\abalance\x18\x03 \x01(\tR\abalance\"\xd1\x03\n" +
+	"\abalance\x18\x03 \x01(\tR\abalance\"\xf8\x03\n" +
 	"\rRulesDocument\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
@@ -1015,7 +1026,8 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\x10settle_window_ms\x18\t \x01(\x04R\x0esettleWindowMs\x12\"\n" +
 	"\rclock_skew_ms\x18\n" +
 	" \x01(\x04R\vclockSkewMs\x12-\n" +
-	"\x05chain\x18\v \x01(\v2\x17.quorate.v1.ChainTargetR\x05chain*y\n" +
+	"\x05chain\x18\v \x01(\v2\x17.quorate.v1.ChainTargetR\x05chain\x12%\n" +
+	"\x0efirst_protocol\x18\f \x01(\rR\rfirstProtocol*y\n" +
 	"\x0fSignatureScheme\x12 \n" +
 	"\x1cSIGNATURE_SCHEME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18SIGNATURE_SCHEME_ED25519\x10\x01\x12&\n" +

@@ -88,6 +88,67 @@ func (WaitFor) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{0}
 }
 
+// The evidence that a FAILED or aborted ballot was not paid.
+type FailureEvidence int32
+
+const (
+	// The ballot has neither failed nor been aborted, or the node is too old to say.
+	FailureEvidence_FAILURE_EVIDENCE_UNSPECIFIED FailureEvidence = 0
+	// Only this node's branch of the replicated log shows the failure. During a fork, another
+	// branch can still pay the ballot. Do not repeat the payment under a new id.
+	FailureEvidence_FAILURE_EVIDENCE_UNPROVEN FailureEvidence = 1
+	// t members have signed that they saw the failure on the chain, so no other branch can pay the
+	// ballot. A provider that they share could have faked what they saw, so a retry is safe only
+	// with the same payment marker.
+	FailureEvidence_FAILURE_EVIDENCE_OBSERVED FailureEvidence = 2
+	// t members have signed an abort proof, so this ballot can never be paid. Other tries of the
+	// same payment have their own evidence.
+	FailureEvidence_FAILURE_EVIDENCE_PROVEN FailureEvidence = 3
+)
+
+// Enum value maps for FailureEvidence.
+var (
+	FailureEvidence_name = map[int32]string{
+		0: "FAILURE_EVIDENCE_UNSPECIFIED",
+		1: "FAILURE_EVIDENCE_UNPROVEN",
+		2: "FAILURE_EVIDENCE_OBSERVED",
+		3: "FAILURE_EVIDENCE_PROVEN",
+	}
+	FailureEvidence_value = map[string]int32{
+		"FAILURE_EVIDENCE_UNSPECIFIED": 0,
+		"FAILURE_EVIDENCE_UNPROVEN":    1,
+		"FAILURE_EVIDENCE_OBSERVED":    2,
+		"FAILURE_EVIDENCE_PROVEN":      3,
+	}
+)
+
+func (x FailureEvidence) Enum() *FailureEvidence {
+	p := new(FailureEvidence)
+	*p = x
+	return p
+}
+
+func (x FailureEvidence) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FailureEvidence) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_vote_service_proto_enumTypes[1].Descriptor()
+}
+
+func (FailureEvidence) Type() protoreflect.EnumType {
+	return &file_quorate_v1_vote_service_proto_enumTypes[1]
+}
+
+func (x FailureEvidence) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FailureEvidence.Descriptor instead.
+func (FailureEvidence) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{1}
+}
+
 // What one trustee has done in a ballot.
 type Standing int32
 
@@ -153,11 +214,11 @@ func (x Standing) String() string {
 }
 
 func (Standing) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_vote_service_proto_enumTypes[1].Descriptor()
+	return file_quorate_v1_vote_service_proto_enumTypes[2].Descriptor()
 }
 
 func (Standing) Type() protoreflect.EnumType {
-	return &file_quorate_v1_vote_service_proto_enumTypes[1]
+	return &file_quorate_v1_vote_service_proto_enumTypes[2]
 }
 
 func (x Standing) Number() protoreflect.EnumNumber {
@@ -166,7 +227,7 @@ func (x Standing) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Standing.Descriptor instead.
 func (Standing) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_vote_service_proto_rawDescGZIP(), []int{2}
 }
 
 // A vote of this node's own trustee.
@@ -701,7 +762,7 @@ func (x *StatusResponse) GetBallot() *Ballot {
 }
 
 // The votes on one transaction, and everything else that is known about it. A day after a
-// ballot has ended, it no longer changes.
+// ballot has ended, it changes only if the chain undoes its result.
 type Ballot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction id.
@@ -746,7 +807,17 @@ type Ballot struct {
 	Path []*StatePassed `protobuf:"bytes,18,rep,name=path,proto3" json:"path,omitempty"`
 	// If this ballot has ended without a payment and a later ballot has taken its place for a
 	// request, the id of the latest such ballot. Look at that ballot before you pay again.
-	ContinuedAs   string `protobuf:"bytes,19,opt,name=continued_as,json=continuedAs,proto3" json:"continued_as,omitempty"`
+	ContinuedAs string `protobuf:"bytes,19,opt,name=continued_as,json=continuedAs,proto3" json:"continued_as,omitempty"`
+	// What is known about a ballot that has ended without a payment. Check this field before you
+	// repeat the payment.
+	Failure FailureEvidence `protobuf:"varint,20,opt,name=failure,proto3,enum=quorate.v1.FailureEvidence" json:"failure,omitempty"`
+	// When t members last reported that the chain had undone this ballot's confirmed payment, in
+	// milliseconds since the Unix epoch. It is 0 if that has never happened. The state says
+	// whether the payment has been made again.
+	UndoneMs uint64 `protobuf:"varint,21,opt,name=undone_ms,json=undoneMs,proto3" json:"undone_ms,omitempty"`
+	// If the ballot has failed, was aborted or was undone, human-readable sentences that say what
+	// is known and how the payment may be repeated. They take all tries of the id into account.
+	Advice        string `protobuf:"bytes,22,opt,name=advice,proto3" json:"advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -910,6 +981,27 @@ func (x *Ballot) GetPath() []*StatePassed {
 func (x *Ballot) GetContinuedAs() string {
 	if x != nil {
 		return x.ContinuedAs
+	}
+	return ""
+}
+
+func (x *Ballot) GetFailure() FailureEvidence {
+	if x != nil {
+		return x.Failure
+	}
+	return FailureEvidence_FAILURE_EVIDENCE_UNSPECIFIED
+}
+
+func (x *Ballot) GetUndoneMs() uint64 {
+	if x != nil {
+		return x.UndoneMs
+	}
+	return 0
+}
+
+func (x *Ballot) GetAdvice() string {
+	if x != nil {
+		return x.Advice
 	}
 	return ""
 }
@@ -2122,7 +2214,12 @@ type GetRulesResponse struct {
 	ServerTimeMs uint64 `protobuf:"varint,7,opt,name=server_time_ms,json=serverTimeMs,proto3" json:"server_time_ms,omitempty"`
 	// The proposals for the next epoch. The list has the latest proposal of each member,
 	// sorted by node_id.
-	Proposals     []*RulesProposal `protobuf:"bytes,8,rep,name=proposals,proto3" json:"proposals,omitempty"`
+	Proposals []*RulesProposal `protobuf:"bytes,8,rep,name=proposals,proto3" json:"proposals,omitempty"`
+	// The segments that began the epochs on this node's branch of the replicated log. An epoch is
+	// missing if the node has not read that far yet.
+	Handovers []*HandoverSegment `protobuf:"bytes,9,rep,name=handovers,proto3" json:"handovers,omitempty"`
+	// The protocol version in force. It is 0 if the node is too old to say.
+	Protocol      uint32 `protobuf:"varint,10,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2211,6 +2308,20 @@ func (x *GetRulesResponse) GetProposals() []*RulesProposal {
 		return x.Proposals
 	}
 	return nil
+}
+
+func (x *GetRulesResponse) GetHandovers() []*HandoverSegment {
+	if x != nil {
+		return x.Handovers
+	}
+	return nil
+}
+
+func (x *GetRulesResponse) GetProtocol() uint32 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
 }
 
 // A proposal for the rules of the next epoch.
@@ -2334,7 +2445,7 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"<\n" +
 	"\x0eStatusResponse\x12*\n" +
-	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\"\xea\x05\n" +
+	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\"\xd6\x06\n" +
 	"\x06Ballot\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x19\n" +
@@ -2360,7 +2471,10 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x06reason\x18\x10 \x01(\tR\x06reason\x12\x1a\n" +
 	"\brevision\x18\x11 \x01(\x04R\brevision\x12+\n" +
 	"\x04path\x18\x12 \x03(\v2\x17.quorate.v1.StatePassedR\x04path\x12!\n" +
-	"\fcontinued_as\x18\x13 \x01(\tR\vcontinuedAs\"c\n" +
+	"\fcontinued_as\x18\x13 \x01(\tR\vcontinuedAs\x125\n" +
+	"\afailure\x18\x14 \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\x12\x1b\n" +
+	"\tundone_ms\x18\x15 \x01(\x04R\bundoneMs\x12\x16\n" +
+	"\x06advice\x18\x16 \x01(\tR\x06advice\"c\n" +
 	"\vStatePassed\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x10\n" +
@@ -2440,7 +2554,7 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x16GetCertificateResponse\x12'\n" +
 	"\x05proof\x18\x01 \x01(\v2\x11.quorate.v1.ProofR\x05proof\x120\n" +
 	"\bevidence\x18\x02 \x03(\v2\x14.quorate.v1.EvidenceR\bevidence\"\x11\n" +
-	"\x0fGetRulesRequest\"\xc7\x02\n" +
+	"\x0fGetRulesRequest\"\x9e\x03\n" +
 	"\x10GetRulesResponse\x12,\n" +
 	"\x05rules\x18\x01 \x01(\v2\x16.quorate.v1.RulesChainR\x05rules\x12\x1d\n" +
 	"\n" +
@@ -2450,7 +2564,10 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\apeer_id\x18\x06 \x01(\fR\x06peerId\x12$\n" +
 	"\x0eserver_time_ms\x18\a \x01(\x04R\fserverTimeMs\x127\n" +
-	"\tproposals\x18\b \x03(\v2\x19.quorate.v1.RulesProposalR\tproposals\"\xa0\x01\n" +
+	"\tproposals\x18\b \x03(\v2\x19.quorate.v1.RulesProposalR\tproposals\x129\n" +
+	"\thandovers\x18\t \x03(\v2\x1b.quorate.v1.HandoverSegmentR\thandovers\x12\x1a\n" +
+	"\bprotocol\x18\n" +
+	" \x01(\rR\bprotocol\"\xa0\x01\n" +
 	"\rRulesProposal\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
@@ -2461,7 +2578,12 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x14WAIT_FOR_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11WAIT_FOR_RECORDED\x10\x01\x12\x14\n" +
 	"\x10WAIT_FOR_DECIDED\x10\x02\x12\x16\n" +
-	"\x12WAIT_FOR_CONFIRMED\x10\x03*\xea\x01\n" +
+	"\x12WAIT_FOR_CONFIRMED\x10\x03*\x8e\x01\n" +
+	"\x0fFailureEvidence\x12 \n" +
+	"\x1cFAILURE_EVIDENCE_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19FAILURE_EVIDENCE_UNPROVEN\x10\x01\x12\x1d\n" +
+	"\x19FAILURE_EVIDENCE_OBSERVED\x10\x02\x12\x1b\n" +
+	"\x17FAILURE_EVIDENCE_PROVEN\x10\x03*\xea\x01\n" +
 	"\bStanding\x12\x18\n" +
 	"\x14STANDING_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSTANDING_VOTED\x10\x01\x12\x13\n" +
@@ -2498,113 +2620,117 @@ func file_quorate_v1_vote_service_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_vote_service_proto_rawDescData
 }
 
-var file_quorate_v1_vote_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_quorate_v1_vote_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_quorate_v1_vote_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_quorate_v1_vote_service_proto_goTypes = []any{
 	(WaitFor)(0),                   // 0: quorate.v1.WaitFor
-	(Standing)(0),                  // 1: quorate.v1.Standing
-	(*SubmitRequest)(nil),          // 2: quorate.v1.SubmitRequest
-	(*SubmitResponse)(nil),         // 3: quorate.v1.SubmitResponse
-	(*SubmitStreamRequest)(nil),    // 4: quorate.v1.SubmitStreamRequest
-	(*SubmitStreamResponse)(nil),   // 5: quorate.v1.SubmitStreamResponse
-	(*SubmitError)(nil),            // 6: quorate.v1.SubmitError
-	(*StatusRequest)(nil),          // 7: quorate.v1.StatusRequest
-	(*StatusResponse)(nil),         // 8: quorate.v1.StatusResponse
-	(*Ballot)(nil),                 // 9: quorate.v1.Ballot
-	(*StatePassed)(nil),            // 10: quorate.v1.StatePassed
-	(*RulesSummary)(nil),           // 11: quorate.v1.RulesSummary
-	(*Tally)(nil),                  // 12: quorate.v1.Tally
-	(*TrusteeStanding)(nil),        // 13: quorate.v1.TrusteeStanding
-	(*Submission)(nil),             // 14: quorate.v1.Submission
-	(*SimulateRequest)(nil),        // 15: quorate.v1.SimulateRequest
-	(*Execution)(nil),              // 16: quorate.v1.Execution
-	(*SimulateResponse)(nil),       // 17: quorate.v1.SimulateResponse
-	(*Violation)(nil),              // 18: quorate.v1.Violation
-	(*WatchRequest)(nil),           // 19: quorate.v1.WatchRequest
-	(*WatchResponse)(nil),          // 20: quorate.v1.WatchResponse
-	(*MessageReceived)(nil),        // 21: quorate.v1.MessageReceived
-	(*ListRequest)(nil),            // 22: quorate.v1.ListRequest
-	(*ListResponse)(nil),           // 23: quorate.v1.ListResponse
-	(*GetCertificateRequest)(nil),  // 24: quorate.v1.GetCertificateRequest
-	(*GetCertificateResponse)(nil), // 25: quorate.v1.GetCertificateResponse
-	(*GetRulesRequest)(nil),        // 26: quorate.v1.GetRulesRequest
-	(*GetRulesResponse)(nil),       // 27: quorate.v1.GetRulesResponse
-	(*RulesProposal)(nil),          // 28: quorate.v1.RulesProposal
-	(*Abstention)(nil),             // 29: quorate.v1.Abstention
-	(*SignedStatement)(nil),        // 30: quorate.v1.SignedStatement
-	(BallotState)(0),               // 31: quorate.v1.BallotState
-	(*Choice)(nil),                 // 32: quorate.v1.Choice
-	(DissentPolicy)(0),             // 33: quorate.v1.DissentPolicy
-	(PayloadEncoding)(0),           // 34: quorate.v1.PayloadEncoding
-	(*Reservation)(nil),            // 35: quorate.v1.Reservation
-	(ChainOutcome)(0),              // 36: quorate.v1.ChainOutcome
-	(ViolationType)(0),             // 37: quorate.v1.ViolationType
-	(*BoardEvent)(nil),             // 38: quorate.v1.BoardEvent
-	(*Proof)(nil),                  // 39: quorate.v1.Proof
-	(*Evidence)(nil),               // 40: quorate.v1.Evidence
-	(*RulesChain)(nil),             // 41: quorate.v1.RulesChain
+	(FailureEvidence)(0),           // 1: quorate.v1.FailureEvidence
+	(Standing)(0),                  // 2: quorate.v1.Standing
+	(*SubmitRequest)(nil),          // 3: quorate.v1.SubmitRequest
+	(*SubmitResponse)(nil),         // 4: quorate.v1.SubmitResponse
+	(*SubmitStreamRequest)(nil),    // 5: quorate.v1.SubmitStreamRequest
+	(*SubmitStreamResponse)(nil),   // 6: quorate.v1.SubmitStreamResponse
+	(*SubmitError)(nil),            // 7: quorate.v1.SubmitError
+	(*StatusRequest)(nil),          // 8: quorate.v1.StatusRequest
+	(*StatusResponse)(nil),         // 9: quorate.v1.StatusResponse
+	(*Ballot)(nil),                 // 10: quorate.v1.Ballot
+	(*StatePassed)(nil),            // 11: quorate.v1.StatePassed
+	(*RulesSummary)(nil),           // 12: quorate.v1.RulesSummary
+	(*Tally)(nil),                  // 13: quorate.v1.Tally
+	(*TrusteeStanding)(nil),        // 14: quorate.v1.TrusteeStanding
+	(*Submission)(nil),             // 15: quorate.v1.Submission
+	(*SimulateRequest)(nil),        // 16: quorate.v1.SimulateRequest
+	(*Execution)(nil),              // 17: quorate.v1.Execution
+	(*SimulateResponse)(nil),       // 18: quorate.v1.SimulateResponse
+	(*Violation)(nil),              // 19: quorate.v1.Violation
+	(*WatchRequest)(nil),           // 20: quorate.v1.WatchRequest
+	(*WatchResponse)(nil),          // 21: quorate.v1.WatchResponse
+	(*MessageReceived)(nil),        // 22: quorate.v1.MessageReceived
+	(*ListRequest)(nil),            // 23: quorate.v1.ListRequest
+	(*ListResponse)(nil),           // 24: quorate.v1.ListResponse
+	(*GetCertificateRequest)(nil),  // 25: quorate.v1.GetCertificateRequest
+	(*GetCertificateResponse)(nil), // 26: quorate.v1.GetCertificateResponse
+	(*GetRulesRequest)(nil),        // 27: quorate.v1.GetRulesRequest
+	(*GetRulesResponse)(nil),       // 28: quorate.v1.GetRulesResponse
+	(*RulesProposal)(nil),          // 29: quorate.v1.RulesProposal
+	(*Abstention)(nil),             // 30: quorate.v1.Abstention
+	(*SignedStatement)(nil),        // 31: quorate.v1.SignedStatement
+	(BallotState)(0),               // 32: quorate.v1.BallotState
+	(*Choice)(nil),                 // 33: quorate.v1.Choice
+	(DissentPolicy)(0),             // 34: quorate.v1.DissentPolicy
+	(PayloadEncoding)(0),           // 35: quorate.v1.PayloadEncoding
+	(*Reservation)(nil),            // 36: quorate.v1.Reservation
+	(ChainOutcome)(0),              // 37: quorate.v1.ChainOutcome
+	(ViolationType)(0),             // 38: quorate.v1.ViolationType
+	(*BoardEvent)(nil),             // 39: quorate.v1.BoardEvent
+	(*Proof)(nil),                  // 40: quorate.v1.Proof
+	(*Evidence)(nil),               // 41: quorate.v1.Evidence
+	(*RulesChain)(nil),             // 42: quorate.v1.RulesChain
+	(*HandoverSegment)(nil),        // 43: quorate.v1.HandoverSegment
 }
 var file_quorate_v1_vote_service_proto_depIdxs = []int32{
-	29, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
-	30, // 1: quorate.v1.SubmitRequest.statement:type_name -> quorate.v1.SignedStatement
+	30, // 0: quorate.v1.SubmitRequest.abstention:type_name -> quorate.v1.Abstention
+	31, // 1: quorate.v1.SubmitRequest.statement:type_name -> quorate.v1.SignedStatement
 	0,  // 2: quorate.v1.SubmitRequest.wait:type_name -> quorate.v1.WaitFor
-	9,  // 3: quorate.v1.SubmitResponse.ballot:type_name -> quorate.v1.Ballot
-	30, // 4: quorate.v1.SubmitResponse.vote:type_name -> quorate.v1.SignedStatement
-	2,  // 5: quorate.v1.SubmitStreamRequest.submit:type_name -> quorate.v1.SubmitRequest
-	3,  // 6: quorate.v1.SubmitStreamResponse.submitted:type_name -> quorate.v1.SubmitResponse
-	6,  // 7: quorate.v1.SubmitStreamResponse.error:type_name -> quorate.v1.SubmitError
-	9,  // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
-	31, // 9: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
-	11, // 10: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
-	12, // 11: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
-	13, // 12: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
-	32, // 13: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
-	32, // 14: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
-	14, // 15: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
-	18, // 16: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
-	10, // 17: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
-	31, // 18: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
-	33, // 19: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
-	34, // 20: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
-	32, // 21: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
-	1,  // 22: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
-	32, // 23: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
-	35, // 24: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
-	36, // 25: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
-	32, // 26: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
-	16, // 27: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
-	37, // 28: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
-	38, // 29: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
-	21, // 30: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
-	31, // 31: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
-	9,  // 32: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
-	39, // 33: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
-	40, // 34: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
-	41, // 35: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
-	11, // 36: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
-	28, // 37: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
-	31, // 38: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
-	2,  // 39: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
-	4,  // 40: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
-	7,  // 41: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
-	19, // 42: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
-	22, // 43: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
-	24, // 44: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
-	26, // 45: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
-	15, // 46: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
-	3,  // 47: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
-	5,  // 48: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
-	8,  // 49: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
-	20, // 50: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
-	23, // 51: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
-	25, // 52: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
-	27, // 53: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
-	17, // 54: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
-	47, // [47:55] is the sub-list for method output_type
-	39, // [39:47] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	10, // 3: quorate.v1.SubmitResponse.ballot:type_name -> quorate.v1.Ballot
+	31, // 4: quorate.v1.SubmitResponse.vote:type_name -> quorate.v1.SignedStatement
+	3,  // 5: quorate.v1.SubmitStreamRequest.submit:type_name -> quorate.v1.SubmitRequest
+	4,  // 6: quorate.v1.SubmitStreamResponse.submitted:type_name -> quorate.v1.SubmitResponse
+	7,  // 7: quorate.v1.SubmitStreamResponse.error:type_name -> quorate.v1.SubmitError
+	10, // 8: quorate.v1.StatusResponse.ballot:type_name -> quorate.v1.Ballot
+	32, // 9: quorate.v1.Ballot.state:type_name -> quorate.v1.BallotState
+	12, // 10: quorate.v1.Ballot.rules:type_name -> quorate.v1.RulesSummary
+	13, // 11: quorate.v1.Ballot.tally:type_name -> quorate.v1.Tally
+	14, // 12: quorate.v1.Ballot.trustees:type_name -> quorate.v1.TrusteeStanding
+	33, // 13: quorate.v1.Ballot.reachable:type_name -> quorate.v1.Choice
+	33, // 14: quorate.v1.Ballot.value:type_name -> quorate.v1.Choice
+	15, // 15: quorate.v1.Ballot.submission:type_name -> quorate.v1.Submission
+	19, // 16: quorate.v1.Ballot.violations:type_name -> quorate.v1.Violation
+	11, // 17: quorate.v1.Ballot.path:type_name -> quorate.v1.StatePassed
+	1,  // 18: quorate.v1.Ballot.failure:type_name -> quorate.v1.FailureEvidence
+	32, // 19: quorate.v1.StatePassed.state:type_name -> quorate.v1.BallotState
+	34, // 20: quorate.v1.RulesSummary.dissent:type_name -> quorate.v1.DissentPolicy
+	35, // 21: quorate.v1.RulesSummary.encoding:type_name -> quorate.v1.PayloadEncoding
+	33, // 22: quorate.v1.Tally.value:type_name -> quorate.v1.Choice
+	2,  // 23: quorate.v1.TrusteeStanding.standing:type_name -> quorate.v1.Standing
+	33, // 24: quorate.v1.TrusteeStanding.choice:type_name -> quorate.v1.Choice
+	36, // 25: quorate.v1.Submission.reservation:type_name -> quorate.v1.Reservation
+	37, // 26: quorate.v1.Submission.outcome:type_name -> quorate.v1.ChainOutcome
+	33, // 27: quorate.v1.SimulateRequest.value:type_name -> quorate.v1.Choice
+	17, // 28: quorate.v1.SimulateRequest.execution:type_name -> quorate.v1.Execution
+	38, // 29: quorate.v1.Violation.type:type_name -> quorate.v1.ViolationType
+	39, // 30: quorate.v1.WatchResponse.event:type_name -> quorate.v1.BoardEvent
+	22, // 31: quorate.v1.WatchResponse.message:type_name -> quorate.v1.MessageReceived
+	32, // 32: quorate.v1.ListRequest.states:type_name -> quorate.v1.BallotState
+	10, // 33: quorate.v1.ListResponse.ballots:type_name -> quorate.v1.Ballot
+	40, // 34: quorate.v1.GetCertificateResponse.proof:type_name -> quorate.v1.Proof
+	41, // 35: quorate.v1.GetCertificateResponse.evidence:type_name -> quorate.v1.Evidence
+	42, // 36: quorate.v1.GetRulesResponse.rules:type_name -> quorate.v1.RulesChain
+	12, // 37: quorate.v1.GetRulesResponse.summary:type_name -> quorate.v1.RulesSummary
+	29, // 38: quorate.v1.GetRulesResponse.proposals:type_name -> quorate.v1.RulesProposal
+	43, // 39: quorate.v1.GetRulesResponse.handovers:type_name -> quorate.v1.HandoverSegment
+	32, // 40: quorate.v1.RulesProposal.state:type_name -> quorate.v1.BallotState
+	3,  // 41: quorate.v1.VoteService.Submit:input_type -> quorate.v1.SubmitRequest
+	5,  // 42: quorate.v1.VoteService.SubmitStream:input_type -> quorate.v1.SubmitStreamRequest
+	8,  // 43: quorate.v1.VoteService.Status:input_type -> quorate.v1.StatusRequest
+	20, // 44: quorate.v1.VoteService.Watch:input_type -> quorate.v1.WatchRequest
+	23, // 45: quorate.v1.VoteService.List:input_type -> quorate.v1.ListRequest
+	25, // 46: quorate.v1.VoteService.GetCertificate:input_type -> quorate.v1.GetCertificateRequest
+	27, // 47: quorate.v1.VoteService.GetRules:input_type -> quorate.v1.GetRulesRequest
+	16, // 48: quorate.v1.VoteService.Simulate:input_type -> quorate.v1.SimulateRequest
+	4,  // 49: quorate.v1.VoteService.Submit:output_type -> quorate.v1.SubmitResponse
+	6,  // 50: quorate.v1.VoteService.SubmitStream:output_type -> quorate.v1.SubmitStreamResponse
+	9,  // 51: quorate.v1.VoteService.Status:output_type -> quorate.v1.StatusResponse
+	21, // 52: quorate.v1.VoteService.Watch:output_type -> quorate.v1.WatchResponse
+	24, // 53: quorate.v1.VoteService.List:output_type -> quorate.v1.ListResponse
+	26, // 54: quorate.v1.VoteService.GetCertificate:output_type -> quorate.v1.GetCertificateResponse
+	28, // 55: quorate.v1.VoteService.GetRules:output_type -> quorate.v1.GetRulesResponse
+	18, // 56: quorate.v1.VoteService.Simulate:output_type -> quorate.v1.SimulateResponse
+	49, // [49:57] is the sub-list for method output_type
+	41, // [41:49] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_vote_service_proto_init() }
@@ -2635,7 +2761,7 @@ func file_quorate_v1_vote_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_vote_service_proto_rawDesc), len(file_quorate_v1_vote_service_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
