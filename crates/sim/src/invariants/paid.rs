@@ -208,7 +208,10 @@ impl Paid {
             11 if !is_paid() => "CONFIRMED, but the payee was not paid",
             12 if !ever().any(|it| Some(it.nonce) == nonce) => "FAILED, but can still be paid",
             // A failed handover is corrected if another try succeeds.
-            13 if !self.undone.iter().any(has_nonce)
+            13 if !self
+                .undone
+                .iter()
+                .any(|it| has_nonce(it) || self.pays(tx_id, it))
                 && (changed.from() == BallotState::Confirmed || !is_paid()) =>
             {
                 "reported as undone, but was not undone"

@@ -57,7 +57,7 @@ impl Invariant for Reputation {
             let Some(ledger) = self.ledgers.now(world, index) else {
                 continue;
             };
-            for member in world.rules().members() {
+            for member in view.state().rules().members() {
                 let name = &member.node_id;
                 let held = view.state().member(name).map(|state| state.reputation);
                 let given = ledger.reputation(name.as_str());
