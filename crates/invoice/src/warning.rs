@@ -8,7 +8,7 @@ use quorate_protocol::wire::{ItemError, Payment, Warning};
 use crate::{id, listed};
 
 /// The reasons that could change a decision, in the order in which a review shows them.
-const DECISIVE: [&str; 17] = [
+const DECISIVE: [&str; 18] = [
     "DECLINED",
     "DECLINED_BEFORE",
     "DUPLICATE_ROW",
@@ -20,6 +20,7 @@ const DECISIVE: [&str; 17] = [
     "LOOKALIKE_PAYEE",
     "FORMER_ADDRESS",
     "APPROVAL_REVOKED",
+    "FINALITY_BROKEN",
     "COMPETING_REQUEST",
     "BALANCE_TOO_LOW",
     "LIMIT_WAIT",

@@ -116,6 +116,9 @@ pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
     if let Some(file) = &args.output {
         let what = save_proof(&tx_id, &answer, file)?;
         out.line(format!("{what} saved to {}", file.display()));
+        out.line(format!(
+            "The proof does not show whether the payment was made: see `quorate status {tx_id}`."
+        ));
         files.push(file.clone());
     }
     if let Some(dir) = &args.evidence_dir {

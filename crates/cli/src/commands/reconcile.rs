@@ -178,8 +178,9 @@ fn verdict(done: &Reconciliation, options: Options, out: Out) -> Outcome {
             "the audit store or the chain does not match the replicated log (see the lines above)",
         )
         .hint(
-            "find the cause of the difference before you start the node. The replicated log \
-             itself does not prevent the node from signing",
+            "find the cause of the difference before you start the node. If the chain has undone \
+             final blocks, the difference is expected, and the started nodes send those payments \
+             again. The replicated log itself does not prevent the node from signing",
         ));
     }
     if done.audit.is_err() && !is_of_what_was_lost(done, options) {

@@ -70,7 +70,7 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
         if let Some(ballot) = &ballot {
             print_ballot(out, ballot);
             if ballot.state() == BallotState::Failed
-                && let Err(failure) = print_sequel(&client, &tx_id, out).await
+                && let Err(failure) = print_sequel(&client, &tx_id, &ballot.advice, out).await
             {
                 out.note(format!(
                     "warning: later attempts could not be read: {failure}"
@@ -107,11 +107,12 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
 }
 
 /// Names the attempt that repeats a failed payment, so that nobody pays it under a third id.
-async fn print_sequel(client: &Client, tx_id: &str, out: Out) -> Outcome {
+async fn print_sequel(client: &Client, tx_id: &str, advice: &str, out: Out) -> Outcome {
     if let Some(rules) = with_markers(client).await?
         && let Ok(tx_id) = TxId::new(tx_id)
         && let Some(failed) = Failed::find(client, &rules, &tx_id).await?
         && let Some((_, sequel)) = failed.sequel(client).await?
+        && !advice.contains(&sequel)
     {
         out.line(sequel);
     }

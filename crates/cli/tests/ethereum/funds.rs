@@ -146,6 +146,8 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     is("alice", "reverts.2", "CONFIRMED");
     until_policy(home, "alice", |it| it["limits"][0]["paid"] == "10");
     assert_eq!(run(home, again)["already_paid"], 1);
+    let advice = run(home, "status reverts --node alice")["advice"].to_string();
+    assert!(advice.contains(&repeat_is("CONFIRMED")), "{advice}");
     assert!(
         act("status reverts --node alice")
             .stdout

@@ -148,6 +148,8 @@ fn keys_in_a_file_a_token_and_kms_empty_a_safe_that_was_never_created() {
     let moto = Moto::start();
     let it = Scene::new(&moto);
     refused(it.plan(TO, "first"), 1, "NOTHING_TO_RECOVER");
+    let unchecked = format!("plan --rules cluster.rules --to {}", TO.to_lower());
+    refused(it.online(&unchecked), 2, "ADDRESS_CHECKSUM");
     it.anvil.set_balance(it.account, 4 * ETHER);
     it.set_tokens([MOVES, RETURNS_FALSE, REVERTS]);
     for token in TOKENS {

@@ -96,6 +96,14 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     change_rules(&home, &SHRINK, "dave,erin,alice");
 
     drop(nodes);
+    anvil.reorg(anvil.height("latest") - block);
+    let unreconciled = cluster.trustees[3].start();
+    until_status(&home, "dave", "first", |it| {
+        it["advice"].to_string().contains("may have been undone")
+    });
+    let export = home.run(&["export", "--node", "dave", "--json"]);
+    assert_eq!(export.error()["reason"], "FINALITY_BROKEN");
+    drop(unreconciled);
     undo_after(block, &anvil, &home, &cluster);
     assert_eq!(paid(), 0);
     assert_eq!(sign(&home, "dave")["status"], "not_needed");

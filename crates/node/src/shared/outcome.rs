@@ -69,8 +69,9 @@ impl Tries {
         let step = match failure {
             // Even a proof does not cover the attempts that `--again` has made under other ids.
             _ if self.shares_markers => format!(
-                "If it is still owed, fix the cause and {request}, or repeat a direct vote with \
-                 `quorate vote --again {id}`. Both keep the payment marker, so they cannot pay twice."
+                "If it is still owed, {request}, or repeat a direct vote with \
+                 `quorate vote --again {id}`. Both keep the payment marker, so they cannot pay twice. \
+                 Their review shows why the call would fail now, if it would."
             ),
             FailureEvidence::Proven => {
                 format!("If it is still owed, {request}, or vote for it under a new id.")
@@ -84,6 +85,35 @@ impl Tries {
         };
         format!("{claim} {step}")
     }
+}
+
+/// Names the decided attempt under another id that has a failed ballot's payment marker. `--again`
+/// calls the attempts `ID`, `ID.2`, `ID.3` and so on.
+fn repeated(state: &LogState, tx_id: &TxId, failed: &Ballot) -> Option<String> {
+    let marker = |id: &TxId, ballot: &Ballot| {
+        let again = || {
+            state
+                .rules()
+                .payment(&ballot.value.as_ref()?.try_into().ok()?)?
+                .again
+        };
+        again().unwrap_or_else(|| id.user_id())
+    };
+    let first = marker(tx_id, failed);
+    let later = (2..).map_while(|number| TxId::new(&format!("{first}.{number}")).ok());
+    let attempts = std::iter::once(first.clone()).chain(later);
+    let latest =
+        attempts.map_while(|id| Some((state.view_of_any_age(&state.ballots_of(&id).pop()?)?, id)));
+    let (ballot, id) = latest
+        .filter(|(_, id)| *id != tx_id.user_id())
+        .find(|(it, id)| {
+            matches!(it.state(), BallotState::Submitted | BallotState::Confirmed)
+                && marker(id, it) == first
+        })?;
+    Some(format!(
+        "Do not repeat it, and see `quorate status {id}`, which is the same payment and is {}.",
+        state_name(ballot.state())
+    ))
 }
 
 /// The text of [`Ballot::advice`].
@@ -103,7 +133,9 @@ pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String 
         )
     });
     let has_failed = ballot.failure() != FailureEvidence::Unspecified;
-    let failed = has_failed.then(|| Tries::of(state, tx_id).advice());
+    let failed = has_failed.then(|| {
+        repeated(state, tx_id, ballot).unwrap_or_else(|| Tries::of(state, tx_id).advice())
+    });
     Vec::from_iter(undone.into_iter().chain(failed)).join(" ")
 }
 

@@ -122,8 +122,8 @@ causes! {
          the payment when it is their turn.";
     FinalityBroken, "finality_broken", "A block that was final has changed, so do not rely on \
          confirmed payments for now. Compare the block with an endpoint of another provider. \
-         Then stop the node, run `quorate reconcile`, and start it again. Votes are still \
-         accepted, but until then this node does not approve, send or confirm payments.";
+         Then stop the node, run `quorate reconcile --config FILE`, and start it again. Votes are \
+         still accepted, but until then this node does not approve, send or confirm payments.";
     AccountWrong, "account_wrong", "The paying account does not match the rules, and the detail \
          says how. First check whether this node has missed a change of rules: compare `quorate \
          rules show` with the other trustees. Find out who changed the account before anybody \

@@ -48,6 +48,14 @@ async fn plan(args: PlanArgs, out: Out) -> Outcome {
         read.map_err(|why| Failure::usage(format!("{flag} {text}: {why}")))
     };
     let to = address("--to", &args.to)?;
+    if to.as_str() != args.to.trim() {
+        let message = format!(
+            "--to {} has no checksum that would reveal a typing error",
+            args.to
+        );
+        return Err(Failure::named("ADDRESS_CHECKSUM", message)
+            .hint("copy the address from the recipient's wallet, with its upper and lower case"));
+    }
     let tokens = args.token.iter().map(|it| address("--token", it));
     let tokens = Vec::from_iter(tokens.collect::<Outcome<BTreeSet<_>>>()?);
 
@@ -199,7 +207,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
         is_empty &= units == Some(0);
         out.line(match units {
             Some(units) => format!("left   {}", amount(rules, &token, units)),
-            None => format!("left   an unknown amount of {}", asset(&token)),
+            None => format!("left   an unknown amount of {}, which reports no balance. Check that this address is a token", asset(&token)),
         });
         remaining.push(amount_json(&token, units));
     }
@@ -218,7 +226,10 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
         "the plan is executed, but not every balance is known to be zero",
     )
     .ending(Exit::Failed)
-    .hint("write a new plan, which moves later deposits and says why a token cannot be moved"))
+    .hint(
+        "read the lines that begin with `left`. If money remains, write a new plan, which moves \
+         later deposits and says why a token cannot be moved",
+    ))
 }
 
 /// Prints the review. It repeats no text from the file except validated addresses and names.

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use quorate_audit::AuditStore;
-use quorate_protocol::wire::Ballot;
+use quorate_chain::TroubleKind;
+use quorate_protocol::wire::{Ballot, BallotState};
 
 use super::Payments;
 
@@ -19,8 +20,23 @@ const EVERY: Duration = Duration::from_millis(500);
 const KEPT: usize = 100_000;
 
 impl Payments {
-    /// Adds the transaction's hash, and a link to it, to a ballot that has ended on the chain.
+    /// Why no confirmed payment is certain at present. The replicated log corrects them only after t
+    /// operators have checked their endpoints.
+    pub(crate) fn doubt(&self) -> Option<&'static str> {
+        let mut troubles = self.chain.report()?.troubles.into_iter();
+        troubles.any(|it| it.kind == TroubleKind::FinalityBroken).then_some(
+"A block that was final has changed, so confirmed payments may have been undone. Do not \
+             rely on them or repeat them until operators have followed `quorate doctor`.")
+    }
+
+    /// Adds the transaction's hash, and a link to it, to a ballot that has ended on the chain. A
+    /// confirmed ballot also gets [`Self::doubt`] as its advice.
     pub(crate) async fn add_transaction(&self, ballot: &mut Ballot) {
+        if ballot.state() == BallotState::Confirmed
+            && let Some(doubt) = self.doubt()
+        {
+            ballot.advice = doubt.to_owned();
+        }
         let Some(submission) = ballot.submission.as_mut().filter(|it| it.block_number > 0) else {
             return;
         };

@@ -267,6 +267,15 @@ impl<'a> Viewer<'a> {
         if let Some(ballot) = &facts.ballot {
             add_ballot(&mut payment, ballot);
             payment.set_failure(facts.failure);
+            if ballot.state() == BallotState::Confirmed
+                && let Some(doubt) = self.api.payments.doubt()
+            {
+                payment.advice = doubt.to_owned();
+                payment.warnings.push(warning(
+                    "FINALITY_BROKEN",
+                    "the chain may have undone this payment",
+                ));
+            }
         }
         if let Some(request) = &facts.request {
             let decides = facts.is_decided()

@@ -17,6 +17,7 @@ use super::facts::{Facts, Viewer};
 use super::history;
 use crate::serve::service::Api;
 use crate::serve::service::list::{read_token, token};
+use crate::shared::status::unavailable;
 use crate::shared::status::{ApiError, invalid};
 
 const DEFAULT_PAGE: usize = 100;
@@ -129,6 +130,12 @@ pub(super) async fn list(
     let after = given
         .map(|it| read_token(it).ok_or_else(bad_token))
         .transpose()?;
+    // An export has no place for a warning, so it would pass for a correct one.
+    if filter.0.confirmed_only
+        && let Some(doubt) = viewer.api.payments.doubt()
+    {
+        return Err(unavailable("FINALITY_BROKEN", doubt));
+    }
     let (mut page, next) = history::page(&mut viewer, &filter, after, size).await?;
     if filter.0.sort() != PaymentSort::Unspecified || filter.0.descending {
         filter.sort(&mut page.payments, |it| it);
