@@ -508,7 +508,14 @@ impl Engine {
                 state,
                 BallotState::Collecting | BallotState::ThresholdReached
             ),
-            Wait::Confirmed => is_final(state),
+            // A client that waits for a change of rules expects the new rules afterwards.
+            Wait::Confirmed => {
+                is_final(state)
+                    && self
+                        .state
+                        .changing()
+                        .is_none_or(|it| it.tx_id != ballot.tx_id)
+            }
         };
         let ready: Vec<_> = local
             .waiters
