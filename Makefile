@@ -243,7 +243,7 @@ sdk-test-%:
 .PHONY: sdk-lint
 sdk-lint: sdk-build ## Lint and type-check the SDKs, and check that their generated code is current
 	tools/sdk lint $(SDKS)
-	cd tools/jaeger/elasticsearch && CGO_ENABLED=0 go vet -trimpath -gcflags=all=-dwarf=false ./...
+	cd tools/jaeger/elasticsearch && go vet -trimpath -gcflags=all=-dwarf=false ./...
 
 .PHONY: sdk-generate
 sdk-generate: ## Regenerate the committed code of the SDKs, and format them
