@@ -85,9 +85,11 @@ fn pay_and_hand_over(store: &str) {
         "2",
     ];
     change_rules(&home, &flags, "bob,dave,erin");
-    let open = until_status(&home, "bob", "open", |it| it["state"] == "FAILED");
+    let open = until_status(&home, "bob", "open", |it| {
+        it["state"] == "FAILED" && it["failure"] == "PROVEN"
+    });
     assert!(
-        open["reason"].to_string().contains("quorate vote --again"),
+        open["advice"].to_string().contains("quorate vote --again"),
         "{open}"
     );
     home.run(&["rules", "export", "--node", "bob", "-o", "cluster.rules"])
@@ -105,7 +107,9 @@ fn pay_and_hand_over(store: &str) {
     let newcomer = frank.start();
     // Behind a newcomer, which the list has in front.
     change_rules(&home, &["--remove", "bob"], "dave,erin");
-    until_status(&home, "frank", "rules:3:1", |it| it["state"] == "CONFIRMED");
+    until_status(&home, "frank", "rules:3:1", |it| {
+        it["state"] == "CONFIRMED" && !it["reason"].to_string().contains("the new rules wait")
+    });
     pay("invoice-18", "0.2ether", "frank,dave");
     until_status(&home, "frank", "invoice-18", |it| {
         it["state"] == "CONFIRMED"

@@ -155,6 +155,9 @@ mod tests {
             "revision",
             "path",
             "continued_as",
+            "failure",
+            "undone_ms",
+            "advice",
         ];
         let mut names: Vec<_> = names.iter().map(String::as_str).collect();
         names.sort_unstable();

@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, stdin};
 
 use quorate_chain_ethereum::{Endpoints, simulate_call};
 use quorate_ethereum_rules::{Call, Safe};
+use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::wire::FailureEvidence;
 use quorate_protocol::{TxId, Value};
 use quorate_wire::v1::simulate_request::Subject;
@@ -156,7 +157,12 @@ pub(super) fn same_call(
             && (other.to, other.amount, &other.data) == (call.to, call.amount, &call.data)
     };
     // Without an abort proof, somebody may hold a failed ballot's approval and may send it.
-    let is_other = ballot.tx_id != tx_id.as_str() && ballot.failure() != FailureEvidence::Proven;
+    let is_void = match ballot.failure() {
+        // An older node does not say whether it has the proof.
+        FailureEvidence::Unspecified => is_aborted(ballot.state()),
+        evidence => evidence == FailureEvidence::Proven,
+    };
+    let is_other = ballot.tx_id != tx_id.as_str() && !is_void;
     (is_other && calls(ballot).any(is_same))
         .then(|| (ballot.tx_id.clone(), state_word(ballot.state()).0))
 }

@@ -294,6 +294,9 @@ fn only_what_could_pay_the_same_twice_is_asked_about() {
     assert!(named("rent", BallotState::Confirmed, &call, &call));
     assert!(named("rent", BallotState::Failed, &call, &call));
     assert!(!named("rent", BallotState::AbortedSplit, &call, &call));
+    let mut unproven = ballot("rent", BallotState::AbortedSplit, &call);
+    unproven.set_failure(quorate_wire::v1::FailureEvidence::Unproven);
+    assert!(doubts::same_call(&unproven, &new, &call).is_some());
     assert!(!named("new", BallotState::Collecting, &call, &call));
     let again = call_of(Typed::default(), Some(&earlier(&[]))).unwrap();
     assert!(!named("rent", BallotState::Confirmed, &call, &again));
