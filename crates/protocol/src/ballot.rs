@@ -216,8 +216,8 @@ impl Ballot {
         Some(moves.rfind(|it| it[0].state() == BallotState::Confirmed)?[1].at_ms)
     }
 
-    /// Whether the ballot has passed the point of no return. Only a change of rules on the ledger
-    /// passes it without a reservation.
+    /// Whether the ballot has passed the point of no return. Only a change of rules without a
+    /// handover passes it without a reservation.
     pub fn is_decided(&self) -> bool {
         self.reservation.is_some()
             || matches!(self.state, BallotState::Submitted | BallotState::Confirmed)
@@ -342,13 +342,20 @@ impl Ballot {
         }
         match (self.state, seen.outcome) {
             (BallotState::Submitted, ChainOutcome::Confirmed) => self.certificate.is_some(),
-            (BallotState::Submitted, ChainOutcome::Reverted | ChainOutcome::NonceTaken) => true,
+            (BallotState::Submitted, ChainOutcome::Reverted) => true,
+            (BallotState::Submitted, ChainOutcome::NonceTaken) => self.may_lose_its_nonce(),
             (BallotState::Submitted, ChainOutcome::Cancelled) => {
-                self.given_up || self.rules.settlement().has_owners()
+                self.given_up || self.rules.settlement().has_owners() && self.may_lose_its_nonce()
             }
             (BallotState::Confirmed | BallotState::Failed, ChainOutcome::Undone) => true,
             _ => false,
         }
+    }
+
+    /// Whether members can agree that another transaction has the ballot's nonce. On a chain with
+    /// attempts that transaction may have made the payment, so operators must give the ballot up first.
+    pub fn may_lose_its_nonce(&self) -> bool {
+        self.given_up || self.rules.settlement().attempts().is_none()
     }
 
     /// The round that an observation must name. A taken nonce either renews a ballot or ends it.

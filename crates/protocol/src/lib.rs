@@ -15,7 +15,7 @@
 //! - [`state`] is the replicated state machine. [`segment`] encodes its input, and [`log`] hashes
 //!   its entries.
 //! - [`proof`] verifies proofs offline.
-//! - [`settlement`] and [`payment`] define what each chain must supply.
+//! - [`settlement`], [`attempt`] and [`payment`] define what each chain must supply.
 //! - [`batch`] handles the batches that peers exchange, and [`words`] formats names for messages.
 #![cfg_attr(
     not(test),
@@ -45,6 +45,6 @@ pub use address::{Address, AddressError};
 pub use choice::{Choice, Value};
 pub use ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId};
 pub use quorate_wire::v1 as wire;
-pub use rules::Rules;
 pub use rules::settlement::{self, ChainRules, Chains, Settlement};
+pub use rules::{Rules, attempt};
 pub use verifier::{Domain, PublicKey, Verifier};

@@ -3,6 +3,7 @@
 //! The document of epoch 1, the genesis, needs no proof because its digest is the cluster id.
 //! [`crate::proof::verify_rules`] verifies the later epochs.
 
+pub mod attempt;
 mod change;
 mod file;
 mod read;
@@ -222,17 +223,22 @@ impl Rules {
     ) -> Result<Self, RulesError> {
         let rules = Self::read(document, None, chains, verifier)?;
         within("epoch", rules.epoch, 1, 1)?;
-        // The creator of an account can hide extra owners in it, so only the derived address is
-        // accepted.
-        if let Some(account) = derived_account(&rules.decoded(), chains)
-            && account != rules.chain.account
-        {
-            let why = format!(
-                "must be the address that is derived from the rest of the document: {account}"
-            );
-            return wrong("chain.account", why);
-        }
+        rules.check_account()?;
         Ok(rules)
+    }
+
+    /// The creator of an account can hide extra owners in it, so only the derived address is
+    /// accepted.
+    fn check_account(&self) -> Result<(), RulesError> {
+        match derived_account(&self.decoded(), self.chains) {
+            Some(account) if account != self.chain.account => wrong(
+                "chain.account",
+                format!(
+                    "must be the address that is derived from the rest of the document: {account}"
+                ),
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Reads the document of a later epoch. Whether the epoch before decided it is
@@ -253,7 +259,11 @@ impl Rules {
             return wrong("cluster_name", "must not change");
         }
         let (old, new) = (&self.chain, &next.chain);
-        let moves = (&old.chain_id, &old.account) != (&new.chain_id, &new.account);
+        let follows_members = self.settlement.attempts().is_some();
+        if follows_members {
+            next.check_account()?;
+        }
+        let moves = old.chain_id != new.chain_id || old.account != new.account && !follows_members;
         if old.kind != new.kind || moves && self.settlement.has_owners() {
             return wrong("chain", "the chain and the paying account must not change");
         }

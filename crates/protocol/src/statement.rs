@@ -14,6 +14,7 @@ use crate::wire::SignedStatement;
 use fields::Fields;
 
 mod address;
+mod attempt;
 mod bodies;
 mod checkpoint;
 mod fields;
@@ -22,6 +23,7 @@ mod report;
 mod request;
 
 pub use address::AddressBody;
+pub use attempt::{AttemptBody, AttemptSignatureBody};
 pub use bodies::{
     AbortBody, AccusationBody, BootBody, DecisionBody, HelloBody, ObservationBody, OperatorActBody,
     VoteBody,

@@ -21,6 +21,10 @@ pub enum Domain {
     Report,
     /// A request or an answer to one, by a node key.
     Request,
+    /// A proposed transaction, by a node key.
+    Attempt,
+    /// A member's chain signatures for that transaction, by a node key.
+    AttemptSignature,
     /// An accusation, by a node key.
     Accusation,
     /// A boot generation, by a node key.
@@ -57,6 +61,8 @@ impl Domain {
             Self::Observation => b"quorate.observation.v1\0",
             Self::Report => b"quorate.report.v1\0",
             Self::Request => b"quorate.request.v1\0",
+            Self::Attempt => b"quorate.attempt.v1\0",
+            Self::AttemptSignature => b"quorate.attempt-signature.v1\0",
             Self::Accusation => b"quorate.accusation.v1\0",
             Self::Boot => b"quorate.boot.v1\0",
             Self::Hello => b"quorate.hello.v1\0",

@@ -10,6 +10,7 @@ pub mod genesis;
 
 use std::sync::Arc;
 
+use quorate_bitcoin_rules::BitcoinRules;
 #[cfg(feature = "clients")]
 pub use quorate_chain_ledger::ChainKey as LedgerKey;
 use quorate_ethereum_rules::{EthereumRules, EvmPayments};
@@ -41,6 +42,7 @@ register! {
     LedgerRules::NoChain => None,
     LedgerRules::Ledger => Some(&quorate_chain_ledger::CLIENT),
     EthereumRules => Some(&quorate_chain_ethereum::CLIENT),
+    BitcoinRules => None,
 }
 
 /// The notation in which a policy names functions and events.

@@ -1,5 +1,8 @@
 //! The engine's requests to the log store and the chain, and their answers.
 
+use std::sync::Arc;
+
+use quorate_protocol::attempt::{Attempt, Plan, Work};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::settlement::Delivery;
 use quorate_protocol::wire;
@@ -77,6 +80,11 @@ pub enum ChainAsk {
     /// Deliver an approved transaction. Repeating a delivery is harmless, and a cancellation
     /// replaces the payment with the same nonce.
     Deliver(Delivery),
+    /// What should this node propose, sign and send? Only a chain with attempts is asked. Later
+    /// looks recognise the attempts of the latest such request.
+    Plan(Arc<Work>),
+    /// Sign an attempt with this trustee's chain key.
+    Sign(Arc<Attempt>),
 }
 
 /// What the replicated log knows about where a reservation's transaction can be. It shortens a
@@ -107,6 +115,10 @@ pub enum ChainAnswer {
     Seen(Sighting),
     /// The delivery was accepted, or its nonce is already taken. A look shows what became of it.
     Delivered,
+    /// The answer to [`ChainAsk::Plan`].
+    Planned(Plan),
+    /// The answer to [`ChainAsk::Sign`].
+    Signed(Vec<u8>),
     /// The endpoint could not be asked.
     Unavailable(String),
 }

@@ -115,6 +115,7 @@ impl Engine {
                 self.handed_over(now, ticket, (&tx_id, handed), answer);
                 self.touched.insert(tx_id);
             }
+            Some(Pending::Attempt(step)) => self.attempt_answered(now, step, answer),
             Some(Pending::ObserverLook(tx_id)) => {
                 self.looked(now, ticket, &tx_id, answer);
                 self.touched.insert(tx_id);

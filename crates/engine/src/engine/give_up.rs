@@ -21,7 +21,7 @@ impl Engine {
             return invalid(format!("there is no ballot {tx_id}"));
         };
         let rules = ballot.rules.clone();
-        if rules.settlement().cancellation(0).is_none() {
+        if !rules.settlement().has_cancellations() {
             return invalid(
                 "a transaction cannot get stuck on this chain, so there is nothing to give up"
                     .into(),

@@ -14,6 +14,7 @@
 //!   and observations.
 //! - [`delivery`] sends transactions to the chain, [`give_up`] cancels them, and [`observer`]
 //!   watches the chain. [`reports`] signs many observations at once.
+//! - [`attempts`] proposes, signs and sends transactions on chains whose signatures cover the fee.
 //! - [`epochs`] switches to new rules, and [`timers`] schedules wake-ups.
 //!
 //! The engine never blocks. Each request that it makes carries a [`Ticket`], and each transaction
@@ -22,6 +23,7 @@
 
 mod accusations;
 mod addresses;
+mod attempts;
 mod clients;
 mod consent;
 mod dates;
@@ -133,6 +135,7 @@ pub struct Engine {
     state: LogState,
     writer: writer::Writer,
     reports: reports::Reports,
+    attempts: attempts::Attempts,
     approvals: requests::Approvals,
     gate: gate::Gate,
     phase: Phase,
@@ -177,6 +180,7 @@ impl Engine {
             state,
             writer: writer::Writer::default(),
             reports: reports::Reports::default(),
+            attempts: attempts::Attempts::default(),
             approvals: requests::Approvals::default(),
             gate: gate::Gate::default(),
             phase: Phase::Kept,

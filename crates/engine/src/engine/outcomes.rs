@@ -87,6 +87,9 @@ impl Engine {
         if self.paused().is_some() && ballot.is_decided() && !local.is_spent(ballot) {
             return;
         }
+        if self.awaits_start(ballot) && !local.is_spent(ballot) {
+            return;
+        }
         // In a fork of the log the next members may be deciding this transaction by now.
         if ballot.abort_reason().is_some() && self.state.changing().is_some() {
             return;
@@ -490,6 +493,11 @@ impl Engine {
                 }
             }
             Pending::SignRequest(tx_id) => self.request_signed(now, tx_id, result),
+            Pending::Attempt(step) => {
+                if let Ok(signed) = result {
+                    self.attempt_signed(now, step, signed);
+                }
+            }
             Pending::SignAct => {
                 if let Ok(act) = result {
                     self.act_signed(now, act);

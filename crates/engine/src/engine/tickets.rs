@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_protocol::segment::Head;
 use quorate_protocol::{NodeId, TxId};
 
+use super::attempts::Step;
 use super::delivery::Handed;
 use crate::api::{StreamId, Ticket};
 
@@ -36,6 +37,7 @@ pub(super) enum Pending {
     FirstHead,
     Handover(TxId, Handed),
     ObserverLook(TxId),
+    Attempt(Step),
 }
 
 /// A question under way.

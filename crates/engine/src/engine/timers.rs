@@ -19,6 +19,7 @@ pub(super) enum Timer {
     Mesh,
     Report,
     Requests,
+    Attempts,
     Transaction(TxId),
 }
 
@@ -94,6 +95,7 @@ impl Engine {
                 Timer::Resync(stream) => self.resync(now, stream),
                 Timer::Report => self.sign_reports(now),
                 Timer::Requests => self.pursue_requests(now),
+                Timer::Attempts => self.ask_for_plan(now),
                 Timer::Mesh => self.tick_mesh(now),
                 Timer::Transaction(tx_id) => {
                     if let Some(local) = self.locals.get_mut(&tx_id) {

@@ -322,6 +322,7 @@ impl Engine {
             false => self.date_payments(now, &applied.messages),
         }
         self.stop_if_outdated();
+        self.plan_soon(now);
         applied.entries
     }
 

@@ -10,8 +10,9 @@ use prost::Message as _;
 use quorate_crypto::{CachedVerifier, VerifyItem};
 use quorate_protocol::Rules;
 use quorate_protocol::statement::{
-    self, AbortBody, AccusationBody, BatchBody, Body, BootBody, DecisionBody, HeadBody, HelloBody,
-    KeyRole, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody,
+    self, AbortBody, AccusationBody, AttemptBody, AttemptSignatureBody, BatchBody, Body, BootBody,
+    DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, ReportBody,
+    RequestBody, VoteBody,
 };
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
@@ -191,6 +192,8 @@ impl Found<'_> {
             Said::Boot(signed) => self.signed::<BootBody>(signed),
             Said::Head(signed) => self.signed::<HeadBody>(signed),
             Said::Report(signed) => self.signed::<ReportBody>(signed),
+            Said::Attempt(signed) => self.signed::<AttemptBody>(signed),
+            Said::AttemptSignature(signed) => self.signed::<AttemptSignatureBody>(signed),
             Said::Request(signed) => self.signed::<RequestBody>(signed),
             Said::Proposal(_)
             | Said::Supports(_)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::{Member, Rules, RulesError, Settings, wrong};
+use super::{Member, Rules, RulesError, Settings, name_account, wrong};
 use crate::ids::NodeId;
 use crate::verifier::Verifier;
 use crate::wire::{RulesDocument, SignedMemberRecord};
@@ -28,7 +28,7 @@ pub enum Change {
     Rekeyed(NodeId),
     /// t: before, and after.
     Threshold(usize, usize),
-    /// One of the [`Settings`].
+    /// One of the [`Settings`], or the starting point.
     Setting {
         /// Which one.
         name: &'static str,
@@ -82,6 +82,17 @@ impl Rules {
         threshold: usize,
         settings: Settings,
     ) -> Vec<u8> {
+        self.amended_from(records, threshold, settings, &self.chain.start)
+    }
+
+    /// Like [`Self::amended`], with a starting point for the account's attempts.
+    pub fn amended_from(
+        &self,
+        records: BTreeMap<NodeId, SignedMemberRecord>,
+        threshold: usize,
+        settings: Settings,
+        start: &str,
+    ) -> Vec<u8> {
         let mut document = RulesDocument {
             epoch: self.epoch + 1,
             predecessor: self.digest.0.to_vec(),
@@ -90,6 +101,10 @@ impl Rules {
             ..self.decoded()
         };
         settings.write_to(&mut document);
+        document.chain.get_or_insert_default().start = start.into();
+        if self.settlement.attempts().is_some() {
+            name_account(&mut document, self.chains);
+        }
         document.encode_to_vec()
     }
 
@@ -104,8 +119,17 @@ impl Rules {
         verifier: &dyn Verifier,
     ) -> Result<Self, RulesError> {
         let next = self.successor(document, verifier)?;
+        let start = &next.chain.start;
+        // An earlier starting point already stands for another nonce.
+        let is_used = start.is_empty() || self.history().any(|it| it.chain.start == *start);
+        if next.starts_afresh() && is_used {
+            return wrong(
+                "chain.start",
+                "must be a starting point that no earlier rules have named",
+            );
+        }
         // This guarantees that `rules diff` shows every change.
-        if self.amended(next.records(), next.threshold, next.settings()) != document {
+        if self.amended_from(next.records(), next.threshold, next.settings(), start) != document {
             return wrong(
                 "document",
                 "the first protocol, the clock skew, the chain and the paying account cannot change",
@@ -161,10 +185,26 @@ impl Rules {
             .filter(|node_id| !self.is_member(node_id));
         let (from, to) = (before.threshold, self.threshold);
         let threshold = (from != to).then_some(Change::Threshold(from, to));
+        let named = |rules: &Self| match rules.chain.start.as_str() {
+            "" => "none".to_owned(),
+            start => start.to_owned(),
+        };
+        let start = self.starts_afresh().then(|| Change::Setting {
+            name: "the starting point",
+            from: named(before),
+            to: named(self),
+        });
         came.chain(went.cloned().map(Change::Removed))
             .chain(threshold)
+            .chain(start)
             .chain(before.settings().changes_to(self.settings()))
             .collect()
+    }
+
+    /// Whether these rules name another starting point than the previous epoch's.
+    pub fn starts_afresh(&self) -> bool {
+        self.previous()
+            .is_some_and(|it| it.chain.start != self.chain.start)
     }
 
     /// The changes as one line of text.
@@ -174,7 +214,7 @@ impl Rules {
     }
 
     /// The payload that hands the paying account from the previous epoch's owners to this epoch's.
-    /// Returns `None` if the trustees do not own an account.
+    /// Returns `None` if the change of rules takes no transaction.
     pub fn handover(&self) -> Option<Vec<u8>> {
         self.settlement.handover(self)
     }

@@ -47,7 +47,9 @@ fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), Rule
                 "has a chain key, but this chain does not use one: create its record without a \
                  chain key"
             }
-            None if own => "has no chain key: create its record with `--chain ethereum`",
+            None if own => {
+                "has no chain key: create its record with `--chain ethereum` or `--chain bitcoin`"
+            }
             Some(owner) if !owners.insert(owner) => "has the chain key of another member",
             _ => continue,
         };
@@ -78,5 +80,17 @@ pub(super) fn read_chain(
     };
     // The owners come first, because the account may be derived from them.
     read_owners(members, chain.needs_chain_keys())?;
-    Ok((target.clone(), chain.read(target)?))
+    let (count, most) = (members.len(), chain.most_members());
+    if count > most {
+        return wrong(
+            "members",
+            format!("an account on this chain can have at most {most} members, not {count}"),
+        );
+    }
+    let settlement = chain.read(target)?;
+    if settlement.attempts().is_none() {
+        within("chain.start", target.start.len() as u64, 0, 0)?;
+        within("chain.first_block", target.first_block, 0, 0)?;
+    }
+    Ok((target.clone(), settlement))
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crate::choice::Value;
 use crate::ids::{RulesDigest, TxId};
 use crate::payment::PaymentFormat;
+use crate::rules::attempt::AttemptRules;
 use crate::rules::{Rules, RulesError};
 use crate::wire::{
     ChainKind, ChainTarget, PayloadEncoding, Reservation, RulesDocument, SignedStatement,
@@ -28,13 +29,17 @@ pub trait ChainRules: fmt::Debug + Sync {
     /// Whether every member must have a chain key. Otherwise no member may have one.
     fn needs_chain_keys(&self) -> bool;
 
+    /// The most members that the paying account can have.
+    fn most_members(&self) -> usize;
+
     /// Validates the chain's part of a rules document.
     ///
     /// # Errors
     /// [`RulesError::Field`], also for a field that belongs to another kind of chain.
     fn read(&self, target: &ChainTarget) -> Result<Arc<dyn Settlement>, RulesError>;
 
-    /// The paying account, if it follows from the rest of the genesis.
+    /// The paying account, if it follows from the rest of the genesis. On a chain with attempts,
+    /// it follows from the document of each epoch.
     fn derived_account(&self, genesis: &RulesDocument) -> Option<String>;
 
     /// Describes a payment or a call for a client that knows only its encoding. Returns `None` for
@@ -123,7 +128,7 @@ pub trait Settlement: Any + fmt::Debug + Send + Sync {
     fn has_owners(&self) -> bool;
 
     /// The payload that hands the account from the previous epoch's members to those of `next`, if
-    /// the members own it.
+    /// that takes a transaction.
     fn handover(&self, next: &Rules) -> Option<Vec<u8>>;
 
     /// Checks the reservation of a change of rules, as far as the new document's digest allows.
@@ -145,9 +150,18 @@ pub trait Settlement: Any + fmt::Debug + Send + Sync {
     /// in turn, and look at the chain after a delivery. Otherwise every node hands the delivery to
     /// its own deliverer, which watches the chain and takes turns with the other deliverers.
     fn is_immediate(&self) -> bool;
+
+    /// How attempts are built, if a decision cannot carry the chain's signature. A ballot then
+    /// never gets a second nonce.
+    fn attempts(&self) -> Option<&dyn AttemptRules>;
 }
 
 impl dyn Settlement {
+    /// Whether operators can give a ballot up, so that a cancellation uses its nonce.
+    pub fn has_cancellations(&self) -> bool {
+        self.attempts().is_some() || self.cancellation(0).is_some()
+    }
+
     /// Whether a decided value is the wanted one, or the value of a later try for it.
     pub fn does_the_same(&self, tx_id: &TxId, decided: &Value, wanted: &Value) -> bool {
         decided == wanted || self.retried(tx_id, wanted).as_ref() == Some(decided)

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | proposed | one member | `rules:<epoch>:<try>` takes votes for the document's digest, and abstentions |
 //! | SUBMITTED | t votes, the settle window | no other ballot gets a nonce |
-//! | enacted | the certificate, on Ethereum CONFIRMED; no other ballot is SUBMITTED; the heads of t members | the new rules hold, and keys that they lack count for nothing |
+//! | enacted | the certificate, and CONFIRMED after a handover; no other ballot is SUBMITTED; the heads of t members | the new rules hold, and keys that they lack count for nothing |
 //!
 //! Every ballot that has a nonce is therefore finished by the members that decided it. A ballot
 //! without a nonce continues under its own rules if it can, and is superseded otherwise (row 16).
@@ -222,7 +222,10 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let ballot = self.known_ballot(tx_id)?;
-        if self.proposal(tx_id).is_none() || ballot.rules.settlement().has_owners() {
+        if self
+            .proposal(tx_id)
+            .is_none_or(|it| it.rules.handover().is_some())
+        {
             return malformed("the reservation is missing");
         }
         if ballot.state != BallotState::ThresholdReached {
@@ -273,7 +276,7 @@ impl LogState {
     pub(super) fn due_change(&self) -> Option<(&Proposal, &Ballot)> {
         let proposal = self.changing()?;
         let ballot = self.ballot(&proposal.tx_id)?;
-        let is_done = match ballot.rules.settlement().has_owners() {
+        let is_done = match ballot.reservation.is_some() {
             true => ballot.state == BallotState::Confirmed,
             false => ballot.certificate.is_some(),
         };
@@ -328,6 +331,7 @@ impl LogState {
         }
         (self.rules, self.changing, self.holders) = (Arc::new(next), None, None);
         self.proposals.clear();
+        self.restart_attempts();
         step.event(Some(&tx_id), Event::RulesChanged(changed));
         Ok(Effect::Changed)
     }

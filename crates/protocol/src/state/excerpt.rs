@@ -74,6 +74,7 @@ impl LogState {
             last_collected: BTreeMap::new(),
             holders: None,
             wishes: BTreeMap::new(),
+            attempts: Default::default(),
             ..*self
         }
     }

@@ -18,7 +18,7 @@ impl LogState {
     pub(super) fn can_end_renewals(&self, event: &BoardEvent) -> bool {
         let is_special = || {
             let ballot = self.ballot(&TxId::new(&event.tx_id).ok()?)?;
-            Some(ballot.tx_id.is_rules() || !self.may_reserve_anew(ballot))
+            Some(ballot.tx_id.is_rules() || self.ends_with_its_nonce(ballot))
         };
         match &event.event {
             Some(Event::GivenUp(_)) => true,
@@ -38,6 +38,11 @@ impl LogState {
             || ballot.given_up
             || hands_over && ballot.rules.settlement().has_owners())
             && *self.observers(ballot) == ballot.rules
+            && ballot.rules.settlement().attempts().is_none()
+    }
+
+    fn ends_with_its_nonce(&self, ballot: &Ballot) -> bool {
+        ballot.may_lose_its_nonce() && !self.may_reserve_anew(ballot)
     }
 
     /// Makes it permanent that a ballot gets no other nonce, even if a handover fails afterwards,
@@ -49,7 +54,7 @@ impl LogState {
         let submitted = self
             .ballots()
             .filter(|it| it.state == BallotState::Submitted);
-        let last = submitted.filter(|it| !it.has_last_nonce && !self.may_reserve_anew(it));
+        let last = submitted.filter(|it| !it.has_last_nonce && self.ends_with_its_nonce(it));
         for tx_id in last.map(|it| it.tx_id.clone()).collect::<Vec<TxId>>() {
             if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
                 ballot.has_last_nonce = true;

@@ -14,6 +14,7 @@
 //! - `moves`: rows 2 to 8 and 15.
 //! - `collected`: the collection of old ballots.
 //! - `submission`: rows 10 to 13 and 18, certificates and leases.
+//! - `attempts`: the transactions of chains whose signatures cover the fee.
 //! - `reports`: observations that are signed together.
 //! - `requests` and `tries`: approvals, the release of a request, and row 19.
 //! - `overdue`: which of the ballots whose time is up a batch processes.
@@ -26,6 +27,7 @@
 //! copies the part of the state that a vote needs. `ballots`, `snapshot` and `stored` move finished
 //! ballots out of memory. `repair` finds what a Safe needs after broken finality.
 
+mod attempts;
 mod ballots;
 mod clocks;
 mod collected;
@@ -69,6 +71,7 @@ use crate::wire::{
 };
 
 pub use crate::rules::FIRST_PROTOCOL;
+pub use attempts::{FREE_ATTEMPTS, SLOW_ATTEMPT_MS};
 use ballots::Ballots;
 pub use ballots::{Alarm, Archive, Archived, ListCursor};
 
@@ -212,6 +215,7 @@ pub struct LogState {
     time_ms: u64,
     ballots: Ballots,
     requests: requests::Requests,
+    attempts: attempts::Attempts,
     members: BTreeMap<NodeId, MemberState>,
     /// How many nonces were given away.
     reservations: u64,
@@ -266,6 +270,7 @@ impl LogState {
             time_ms: 0,
             ballots: Ballots::default(),
             requests: requests::Requests::default(),
+            attempts: attempts::Attempts::default(),
             members,
             reservations: 0,
             last_collected: BTreeMap::new(),

@@ -257,6 +257,16 @@ impl LogState {
             Said::Request(signed) => {
                 self.order(Op::Request(signed.clone()), step);
             }
+            Said::Attempt(signed) => {
+                if let Ok(said) = open(signed, &self.rules, step.verifier) {
+                    self.take_attempt(said);
+                }
+            }
+            Said::AttemptSignature(signed) => {
+                if let Ok(said) = open(signed, &self.rules, step.verifier) {
+                    self.take_attempt_signature(said);
+                }
+            }
             // Heads were taken with the time.
             Said::Head(_) | Said::Note(_) => {}
         }

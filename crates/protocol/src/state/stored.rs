@@ -8,6 +8,7 @@ use litemap::LiteMap;
 use prost::Message as _;
 use prost::encoding::{decode_varint, encode_varint};
 
+use super::attempts::{Attempts, Proposer};
 use super::ballots::{Alarms, Ballots};
 use super::clocks::Clocks;
 use super::collected::Remains;
@@ -22,6 +23,7 @@ use crate::ids::{NodeId, RulesDigest, TxId};
 use crate::proof::verify_rules;
 use crate::request::{Answer, Release, Request, Requested};
 use crate::rules::Rules;
+use crate::rules::attempt::{Attempt, Built, Draft};
 use crate::segment::Head;
 use crate::statement::{Body, ObservationBody, Signed, parse};
 use crate::verifier::{Domain, PublicKey, Verifier};
@@ -29,7 +31,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v7\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v8\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -251,6 +253,8 @@ macro_rules! converted {
 
 converted! {
     StoreKind => String: |it| it.to_string(), it.parse().ok();
+    std::ops::Range<u64> => (u64, u64): |it| (it.start, it.end), Some(it.0..it.1);
+    Arc<Attempt> => Attempt: |it| it, Some(Arc::new(it));
     bool => u64: |it| u64::from(*it), Some(it != 0);
     u32, usize => u64: |it| *it as u64, it.try_into().ok();
     [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
@@ -331,7 +335,12 @@ macro_rules! structures {
 structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
         head, clocks, ahead, proposals, changing, holders, custody, wishes, protocol, requests,
-        last_collected;
+        last_collected, attempts;
+    Attempts: all, proposers, start_nonce;
+    Proposer: number, used, last_ms;
+    Attempt: draft, built, by, rules, cancelled, is_handover, segment, time_ms, signatures;
+    Draft: nonces, parameters;
+    Built: id, parent, fee, transaction;
     Requests: by_id, alarms, counts;
     Requested: all, counters, release;
     Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,

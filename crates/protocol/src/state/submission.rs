@@ -379,6 +379,7 @@ impl LogState {
             ballot.cancellation = op.acts.clone();
             ballot.revision = step.revision;
         }
+        self.attempts.renew_quotas();
         step.event(Some(&tx_id), Event::GivenUp(GivenUp {}));
         Ok(Effect::Changed)
     }

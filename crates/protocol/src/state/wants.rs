@@ -5,8 +5,8 @@ use crate::detector::contradict;
 use crate::ids::{NodeId, TxId};
 use crate::state::LogState;
 use crate::statement::{
-    AbortBody, AccusationBody, Body, BootBody, DecisionBody, HeadBody, Header, ObservationBody,
-    OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
+    AbortBody, AccusationBody, AttemptBody, AttemptSignatureBody, Body, BootBody, DecisionBody,
+    HeadBody, Header, ObservationBody, OperatorActBody, ReportBody, RequestBody, VoteBody, parse,
 };
 use crate::wire::log_message::Said;
 use crate::wire::{LogMessage, OperatorActKind, SignedStatement};
@@ -90,6 +90,20 @@ impl LogState {
                 let said = self.counting::<RequestBody>(signed);
                 said.is_some_and(|(header, body)| {
                     self.takes_request(&header.node_id, &body) == Ok(true)
+                })
+            }
+            Some(Said::Attempt(signed)) => {
+                // The log's time may catch up with the batch that has this message.
+                let said = self.counting::<AttemptBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    self.next_attempt(&header.node_id, u64::MAX)
+                        .is_some_and(|least| body.number >= least)
+                })
+            }
+            Some(Said::AttemptSignature(signed)) => {
+                let said = self.counting::<AttemptSignatureBody>(signed);
+                said.is_some_and(|(header, body)| {
+                    self.awaits_signature(&body.attempt, &header.node_id)
                 })
             }
             Some(Said::Note(_) | Said::Equivocation(_) | Said::Supports(_)) => true,

@@ -567,9 +567,12 @@ impl Body for OperatorActBody {
     fn approves(&self, rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
         match (self.kind, rules.settlement().cancellation(self.nonce)) {
             (wire::OperatorActKind::GiveUp, Some(message)) => Ok(Some(message)),
+            (wire::OperatorActKind::GiveUp, None) if rules.settlement().has_cancellations() => {
+                Ok(None)
+            }
             _ if self.nonce != 0 => field(
                 "nonce",
-                Err("must be 0 unless the act gives up a payment on Ethereum"),
+                Err("must be 0 unless the act gives up a payment that can be cancelled"),
             ),
             _ => Ok(None),
         }

@@ -164,6 +164,9 @@ impl Chain {
     pub(super) fn answer(&mut self, ask: ChainAsk) -> ChainAnswer {
         match ask {
             ChainAsk::Look { reservation, .. } => ChainAnswer::Seen(self.look(reservation.nonce)),
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => {
+                ChainAnswer::Unavailable("this chain has no attempts".into())
+            }
             ChainAsk::Deliver(delivery) => {
                 self.take(delivery.nonce, delivery.call, false);
                 ChainAnswer::Delivered

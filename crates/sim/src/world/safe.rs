@@ -305,6 +305,9 @@ impl World {
                 }
                 answer
             }
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => {
+                ChainAnswer::Unavailable("this chain has no attempts".into())
+            }
             ChainAsk::Deliver(_) if lost => {
                 ChainAnswer::Unavailable("the deliverer is starting".into())
             }

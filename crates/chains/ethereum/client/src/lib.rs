@@ -308,6 +308,7 @@ impl Chain for Ethereum {
                 Ok(sighting) => return ChainAnswer::Seen(sighting),
                 Err(why) => why,
             },
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => "this chain has no attempts".into(),
             ChainAsk::Deliver(approval) => match &self.deliverer {
                 Some(deliverer) => {
                     self.demand.want(Some(approval.nonce));

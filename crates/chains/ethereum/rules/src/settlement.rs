@@ -4,9 +4,10 @@ use std::any::Any;
 use std::sync::Arc;
 
 use prost::Message as _;
+use quorate_protocol::attempt::AttemptRules;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::FIRST_PROTOCOL;
-use quorate_protocol::rules::{RulesError, within, wrong};
+use quorate_protocol::rules::{MAX_MEMBERS, RulesError, within, wrong};
 use quorate_protocol::settlement::{Approved, Delivery, UnusableValue};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, approvals};
 use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding, Reservation, RulesDocument};
@@ -28,6 +29,10 @@ impl ChainRules for EthereumRules {
 
     fn needs_chain_keys(&self) -> bool {
         true
+    }
+
+    fn most_members(&self) -> usize {
+        MAX_MEMBERS
     }
 
     fn read(&self, target: &ChainTarget) -> Result<Arc<dyn Settlement>, RulesError> {
@@ -222,6 +227,10 @@ impl Settlement for Safe {
 
     fn is_observed(&self) -> bool {
         true
+    }
+
+    fn attempts(&self) -> Option<&dyn AttemptRules> {
+        None
     }
 
     fn is_immediate(&self) -> bool {

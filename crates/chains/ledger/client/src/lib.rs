@@ -230,6 +230,9 @@ impl Ledger {
                 store::look(&all, &reservation.account, reservation.nonce).map(ChainAnswer::Seen)
             }
             ChainAsk::Deliver(delivery) => self.enqueue(&all, delivery),
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => Ok(ChainAnswer::Unavailable(
+                "this chain has no attempts".into(),
+            )),
         });
         let answers: Vec<_> = answers.collect::<Result<_, _>>().map_err(unavailable)?;
         #[cfg(test)]

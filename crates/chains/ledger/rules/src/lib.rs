@@ -10,9 +10,10 @@ mod payments;
 use std::sync::Arc;
 
 use prost::Message as _;
+use quorate_protocol::attempt::AttemptRules;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL};
-use quorate_protocol::rules::{RulesError, within, wrong};
+use quorate_protocol::rules::{MAX_MEMBERS, RulesError, within, wrong};
 use quorate_protocol::settlement::{Approved, Delivery, UnusableValue};
 use quorate_protocol::wire::{
     ChainKind, ChainTarget, Payload, PayloadEncoding, Reservation, RulesDocument,
@@ -40,6 +41,10 @@ impl ChainRules for LedgerRules {
 
     fn needs_chain_keys(&self) -> bool {
         false
+    }
+
+    fn most_members(&self) -> usize {
+        MAX_MEMBERS
     }
 
     fn read(&self, chain: &ChainTarget) -> Result<Arc<dyn Settlement>, RulesError> {
@@ -201,6 +206,10 @@ impl Settlement for Ledger {
 
     fn is_observed(&self) -> bool {
         self.is_sent
+    }
+
+    fn attempts(&self) -> Option<&dyn AttemptRules> {
+        None
     }
 
     fn is_immediate(&self) -> bool {

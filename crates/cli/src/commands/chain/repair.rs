@@ -51,7 +51,7 @@ pub(super) async fn run(args: RepairArgs, out: Out) -> Outcome {
     match rules.chain().kind() {
         ChainKind::Ethereum => repair_safe(&args.file, args.yes, &config, &rules, out).await,
         ChainKind::Ledger => repair_ledger(&args, &config, out).await,
-        ChainKind::None | ChainKind::Unspecified => Err(Failure::usage(
+        ChainKind::Bitcoin | ChainKind::None | ChainKind::Unspecified => Err(Failure::usage(
             "this cluster pays on no chain, so there is nothing to repair",
         )),
     }

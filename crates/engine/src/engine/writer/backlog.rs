@@ -68,6 +68,8 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::Move(signed)
         | Said::Report(signed)
         | Said::Request(signed)
+        | Said::Attempt(signed)
+        | Said::AttemptSignature(signed)
         | Said::Head(signed) => Some(signed),
         Said::Proposal(proposal) => proposal.act.as_ref(),
         Said::Note(_) | Said::Equivocation(_) | Said::Supports(_) => None,
@@ -170,7 +172,12 @@ impl Backlog {
         }
         let alone = matches!(
             said,
-            Said::Boot(_) | Said::Proposal(_) | Said::Move(_) | Said::Request(_)
+            Said::Boot(_)
+                | Said::Proposal(_)
+                | Said::Move(_)
+                | Said::Request(_)
+                | Said::Attempt(_)
+                | Said::AttemptSignature(_)
         );
         self.arrived += 1;
         self.places.insert(digest, self.arrived);
@@ -245,6 +252,8 @@ impl Backlog {
             | Said::Accusation(signed)
             | Said::Boot(signed)
             | Said::Request(signed)
+            | Said::Attempt(signed)
+            | Said::AttemptSignature(signed)
             | Said::Report(signed) = said
                 && let Some(place) = self.places.get(&digest_of(signed))
                 && let Some(gone) = self.waiting.remove(place)

@@ -218,7 +218,7 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
         return Some(ApiError::UnknownTransaction(tx_id));
     };
     let settlement = log_state.rules().settlement();
-    if settlement.cancellation(0).is_none() {
+    if !settlement.has_cancellations() {
         return refused(format!(
             "this cluster pays {}, where a transaction cannot get stuck, so there is nothing to \
              give up",

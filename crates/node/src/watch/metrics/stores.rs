@@ -133,12 +133,17 @@ fn chain_operation(ask: &ChainAsk) -> &'static str {
     match ask {
         ChainAsk::Look { .. } => "look",
         ChainAsk::Deliver(_) => "deliver",
+        ChainAsk::Plan(_) => "plan",
+        ChainAsk::Sign(_) => "sign",
     }
 }
 
 fn of_chain(answer: &ChainAnswer) -> &'static str {
     match answer {
-        ChainAnswer::Seen(_) | ChainAnswer::Delivered => "ok",
+        ChainAnswer::Seen(_)
+        | ChainAnswer::Delivered
+        | ChainAnswer::Planned(_)
+        | ChainAnswer::Signed(_) => "ok",
         ChainAnswer::Unavailable(_) => "unavailable",
     }
 }

@@ -124,7 +124,10 @@ impl Traces {
         };
         let at_ns = self.ns(Instant::now());
         let outcome = match answer {
-            ChainAnswer::Seen(_) | ChainAnswer::Delivered => "accepted",
+            ChainAnswer::Seen(_)
+            | ChainAnswer::Delivered
+            | ChainAnswer::Planned(_)
+            | ChainAnswer::Signed(_) => "accepted",
             ChainAnswer::Unavailable(_) => "unavailable",
         };
         if let Some(ballot) = self.ballots.get_mut(&tx_id)

@@ -1,0 +1,330 @@
+//! Proposes, signs and sends [attempts](quorate_protocol::attempt), in the same way on every chain.
+//!
+//! The chain's client judges parameters such as coins and fee rates, and answers with a [`Plan`].
+//! The guards that need no endpoint are here. Rivals exclude each other on the chain, so nothing is
+//! written to the journal, and each plan starts afresh from the replicated log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Draft, Plan, Waiting};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
+use quorate_protocol::wire::SignedStatement;
+use quorate_protocol::wire::log_message::Said;
+
+use super::observer::ANSWER_MS;
+use super::{Engine, Pending, Timer};
+use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now};
+
+/// The time between two plans while ballots wait, and otherwise.
+const PLAN_MS: (u64, u64) = (500, 5_000);
+
+/// How long each member in turn gets to propose.
+const TURN_MS: u64 = 2_000;
+
+/// How long another member's acceptable attempt gets to be completed. After that this node makes
+/// its own, because a liar can make attempts that only some members accept.
+const RIVAL_MS: u64 = 15_000;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// A request of this module that waits for its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    Plan,
+    /// The proposal of an attempt that begins with this nonce.
+    Propose(u64),
+    Sign(AttemptId),
+    /// The delivery of an attempt while the latest block has this height.
+    Send(AttemptId, u64),
+}
+
+/// What this process remembers between two plans. Times are on the monotonic clock.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// The steps that were taken, and when each may be repeated.
+    taken: BTreeMap<Step, u64>,
+    /// Since when each nonce has been ready for an attempt.
+    ready: BTreeMap<u64, u64>,
+    /// Since when this node has wanted an attempt that begins with a nonce.
+    wanted: BTreeMap<u64, u64>,
+    /// When the chain key was asked to sign an attempt. The log may not have that signature.
+    signed: BTreeMap<AttemptId, u64>,
+    /// The number of this node's last proposal.
+    number: u64,
+    /// The last starting point that the endpoint has shown.
+    start: Option<String>,
+    ceilings: Ceilings,
+    waits: Vec<Waiting>,
+    /// The last step that has failed, and why.
+    failure: Option<(Step, Waiting)>,
+}
+
+impl Attempts {
+    /// Returns false if the step is still under way.
+    fn begin(&mut self, now: Now, step: Step) -> bool {
+        let is_due = self.taken.get(&step).is_none_or(|at| *at <= now.mono_ms);
+        if is_due {
+            self.taken.insert(step, now.mono_ms + ANSWER_MS);
+        }
+        is_due
+    }
+}
+
+impl Engine {
+    /// What a reserved nonce waits for, on a chain with attempts.
+    pub fn attempt_wait(&self, nonce: u64) -> Option<&Waiting> {
+        let failure = self.attempts.failure.iter().map(|(_, wait)| wait);
+        failure
+            .chain(&self.attempts.waits)
+            .find(|it| it.nonces.contains(&nonce))
+    }
+
+    /// Whether a decision must wait until the endpoint has shown the starting point. Under a mistyped
+    /// starting point no attempt can then pay the ballot, so it can end without a cancellation.
+    pub(super) fn awaits_start(&self, ballot: &Ballot) -> bool {
+        let start = &ballot.rules.chain().start;
+        !start.is_empty()
+            && ballot.reservation.is_some()
+            && self.attempts.start.as_ref() != Some(start)
+    }
+
+    /// Plans again soon, because the log has grown or the node has started.
+    pub(super) fn plan_soon(&mut self, now: Now) {
+        if self.is_live() && self.state.rules().settlement().attempts().is_some() {
+            self.timers
+                .wake_by(Timer::Attempts, now.mono_ms + PLAN_MS.0);
+            if self
+                .state
+                .attempts()
+                .last()
+                .is_some_and(|it| it.segment == self.position())
+            {
+                self.tell_head_soon();
+            }
+        }
+    }
+
+    pub(super) fn ask_for_plan(&mut self, now: Now) {
+        let mut work = self.state.work();
+        let pause_ms = if work.items.is_empty() {
+            PLAN_MS.1
+        } else {
+            PLAN_MS.0
+        };
+        self.timers.wake_at(Timer::Attempts, now.mono_ms + pause_ms);
+        let ready = &mut self.attempts.ready;
+        ready.retain(|nonce, _| work.items.contains_key(nonce));
+        for (nonce, item) in work.items.iter_mut().filter(|(_, it)| it.is_ready) {
+            item.waited_ms = now.mono_ms - *ready.entry(*nonce).or_insert(now.mono_ms);
+        }
+        if self.is_in_service() && self.attempts.begin(now, Step::Plan) {
+            self.ask_chain(now, Step::Plan, ChainAsk::Plan(Arc::new(work)));
+        }
+    }
+
+    fn ask_chain(&mut self, now: Now, step: Step, ask: ChainAsk) {
+        let ticket = self.ask(now, Pending::Attempt(step));
+        self.out.push(Effect::Chain { ticket, ask });
+    }
+
+    pub(super) fn attempt_answered(&mut self, now: Now, step: Step, answer: ChainAnswer) {
+        self.attempts.failure.take_if(|(failed, _)| *failed == step);
+        match (step, answer) {
+            (Step::Plan, ChainAnswer::Planned(plan)) => self.follow_plan(now, plan),
+            // An operator may have paused while the key was signing.
+            (Step::Sign(attempt), ChainAnswer::Signed(signatures))
+                if self.may_sign(now, &attempt) =>
+            {
+                let rules = self.state.rules().clone();
+                let body = AttemptSignatureBody {
+                    attempt,
+                    signatures,
+                };
+                self.sign(now, |_| Pending::Attempt(step), &rules, &body);
+            }
+            (Step::Send(..), ChainAnswer::Delivered) => {
+                self.attempts.taken.insert(step, u64::MAX);
+            }
+            (_, ChainAnswer::Unavailable(detail)) => {
+                self.attempts.taken.insert(step, now.mono_ms + PLAN_MS.0);
+                let (nonces, cause) = (0..u64::MAX, Cause::Unavailable);
+                self.attempts.failure = Some((
+                    step,
+                    Waiting {
+                        nonces,
+                        cause,
+                        detail,
+                    },
+                ));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn attempt_signed(&mut self, now: Now, step: Step, signed: SignedStatement) {
+        let said = match step {
+            Step::Propose(_) => Said::Attempt(signed),
+            Step::Sign(id) if self.may_sign(now, &id) => Said::AttemptSignature(signed),
+            _ => return,
+        };
+        self.writer.backlog.put(now, said);
+    }
+
+    fn follow_plan(&mut self, now: Now, plan: Plan) {
+        let is_wanted = |nonce: &u64| plan.propose.iter().any(|it| it.nonces.start == *nonce);
+        let is_planned = |step: &Step| match step {
+            Step::Plan => false,
+            Step::Propose(nonce) => is_wanted(nonce),
+            Step::Sign(id) => plan.sign.contains(id),
+            Step::Send(id, height) => plan.send.contains(id) && *height == plan.height,
+        };
+        let own = &mut self.attempts;
+        own.taken.retain(|step, _| is_planned(step));
+        own.failure.take_if(|(step, _)| !is_planned(step));
+        own.wanted.retain(|nonce, _| is_wanted(nonce));
+        own.signed.retain(|_, at| now.mono_ms < *at + DAY_MS);
+        (own.ceilings, own.waits) = (plan.ceilings, plan.waits);
+        if plan.start.is_some() && plan.start != own.start {
+            own.start = plan.start;
+            self.touched.extend(self.locals.keys().cloned());
+        }
+        for id in &plan.sign {
+            if let Some(attempt) = self.state.attempt(id).cloned()
+                && self.may_sign(now, id)
+                && self.attempts.begin(now, Step::Sign(*id))
+            {
+                self.attempts.signed.insert(*id, now.mono_ms);
+                self.ask_chain(now, Step::Sign(*id), ChainAsk::Sign(attempt));
+            }
+        }
+        for draft in plan.propose {
+            self.propose_attempt(now, draft, &plan.sign);
+        }
+        for id in plan.send {
+            self.send_attempt(now, id, plan.height);
+        }
+    }
+
+    fn may_sign(&self, now: Now, id: &AttemptId) -> bool {
+        self.signing_stopped(now).is_none()
+            && self.state.awaits_signature(id, &self.config.node_id)
+            && self.state.attempt(id).is_some_and(|attempt| {
+                // Otherwise the chain could execute an attempt that the surviving branch lacks.
+                let is_held = attempt.segment <= self.committed();
+                is_held && self.objection(now, attempt).is_none()
+            })
+    }
+
+    /// Why this trustee would not sign an attempt whose parameters are right.
+    fn objection(&self, now: Now, attempt: &Attempt) -> Option<(Cause, String)> {
+        let Ceilings {
+            max_fee,
+            max_daily_fees,
+        } = self.attempts.ceilings;
+        let is_exempt = attempt.only_cancels() || attempt.is_handover;
+        let (cause, detail) = if self.paused().is_some() && !attempt.only_cancels() {
+            (
+                Cause::Pause,
+                "this trustee has paused, so its node signs only cancellations",
+            )
+        } else if attempt.built.fee > max_fee {
+            (
+                Cause::Fee,
+                "the fee would exceed chain.max_fee: wait until fees fall, or raise that setting",
+            )
+        } else if !is_exempt && self.daily_fees(now, attempt) > max_daily_fees {
+            (
+                Cause::Fee,
+                "the fees of the last 24 h would exceed chain.max_daily_fees: wait, or raise that setting",
+            )
+        } else {
+            return None;
+        };
+        Some((cause, detail.into()))
+    }
+
+    /// The fees of the last day together with a further attempt. They follow from the log, so a
+    /// lost disk does not reset them. A parent counts even if the store has hidden its signatures.
+    fn daily_fees(&self, now: Now, next: &Attempt) -> u64 {
+        let skew_ms = self.state.rules().clock_skew_ms();
+        let from_ms = now.wall_ms.saturating_sub(DAY_MS + skew_ms);
+        let mut dearest = BTreeMap::from([(next.slot(), next.built.fee)]);
+        let mut parents = BTreeSet::from_iter(next.built.parent);
+        for it in self.state.attempts().iter().rev() {
+            let may_execute = it.is_complete()
+                || it.signatures.contains_key(&self.config.node_id)
+                || parents.contains(&it.built.id);
+            if may_execute && it.time_ms >= from_ms
+                || self.attempts.signed.contains_key(&it.built.id)
+            {
+                parents.extend(it.built.parent);
+                if !it.only_cancels() && !it.is_handover {
+                    let fee = dearest.entry(it.slot()).or_default();
+                    *fee = it.built.fee.max(*fee);
+                }
+            }
+        }
+        dearest.into_values().fold(0, u64::saturating_add)
+    }
+
+    fn propose_attempt(&mut self, now: Now, draft: Draft, acceptable: &[AttemptId]) -> Option<()> {
+        let (own, first) = (&self.config.node_id, draft.nonces.start);
+        // The log may have moved on since the plan was asked for.
+        let attempt = self.state.build_attempt(own, draft).ok()?;
+        if let Some((cause, detail)) = self.objection(now, &attempt) {
+            let nonces = first..u64::MAX;
+            self.attempts.waits.insert(
+                0,
+                Waiting {
+                    nonces,
+                    cause,
+                    detail,
+                },
+            );
+            return None;
+        }
+        let rivals = acceptable.iter().filter_map(|id| self.state.attempt(id));
+        let rivals: Vec<_> = rivals.filter(|it| it.slot() == attempt.slot()).collect();
+        let patience = self.turn() * TURN_MS + if rivals.is_empty() { 0 } else { RIVAL_MS };
+        let since = *self.attempts.wanted.entry(first).or_insert(now.mono_ms);
+        let least = self.state.next_attempt(own, now.wall_ms)?;
+        let is_due = now.mono_ms >= since + patience
+            && self.signing_stopped(now).is_none()
+            && self.state.attempt(&attempt.built.id).is_none()
+            && rivals.iter().all(|it| it.by != *own)
+            // Proposals must not pile up while the store is unavailable.
+            && self.unwritten_ms(now) < TURN_MS;
+        if is_due && self.attempts.begin(now, Step::Propose(first)) {
+            self.attempts.number = least.max(self.attempts.number.saturating_add(1));
+            let body = AttemptBody {
+                number: self.attempts.number,
+                draft: attempt.draft,
+            };
+            self.sign(
+                now,
+                |_| Pending::Attempt(Step::Propose(first)),
+                &attempt.rules,
+                &body,
+            );
+        }
+        Some(())
+    }
+
+    fn send_attempt(&mut self, now: Now, id: AttemptId, height: u64) -> Option<()> {
+        let (attempt, step) = (self.state.attempt(&id)?, Step::Send(id, height));
+        let may_send = self.config.submits && !self.is_stopped() && self.state.still_wants(attempt);
+        (may_send && self.attempts.begin(now, step)).then_some(())?;
+        let nonces = attempt.draft.nonces.clone();
+        let delivery = Delivery {
+            // The audit trail has the rows of all earlier nonces once it has that of the last.
+            nonce: nonces.clone().next_back().unwrap_or(nonces.start),
+            call: attempt.rules.settlement().attempts()?.assemble(attempt)?,
+            gas: 0,
+            changes_owners: attempt.is_handover,
+        };
+        self.ask_chain(now, step, ChainAsk::Deliver(delivery));
+        Some(())
+    }
+}

@@ -1,0 +1,252 @@
+//! Accepts [attempts](crate::attempt) and records their signatures, so that every observer knows
+//! what the chain may execute. Attempts change no ballot, and therefore make no entries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::LogState;
+use crate::ids::NodeId;
+use crate::rules::attempt::{Attempt, AttemptId, Draft, Item, Task, Work};
+use crate::statement::{AttemptBody, AttemptSignatureBody, Signed};
+use crate::wire::BallotState;
+
+/// How many attempts a member can propose until any attempt is completed or a ballot is given up.
+pub const FREE_ATTEMPTS: u64 = 16;
+
+/// After those, a member can propose one attempt in this many milliseconds.
+pub const SLOW_ATTEMPT_MS: u64 = 60 * 60 * 1_000;
+
+/// The attempts of the replicated state.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Attempts {
+    /// The accepted attempts, oldest first.
+    pub(super) all: Vec<Arc<Attempt>>,
+    pub(super) proposers: BTreeMap<NodeId, Proposer>,
+    /// The nonce for which the current starting point stands.
+    pub(super) start_nonce: u64,
+}
+
+/// What one member has proposed in this epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Proposer {
+    pub(super) number: u64,
+    /// How many of its [`FREE_ATTEMPTS`] it has used.
+    pub(super) used: u64,
+    pub(super) last_ms: u64,
+}
+
+impl Attempts {
+    /// Only t members together can cause this, so a liar cannot renew its own quota.
+    pub(super) fn renew_quotas(&mut self) {
+        self.proposers.values_mut().for_each(|it| it.used = 0);
+    }
+}
+
+impl LogState {
+    /// The accepted attempts, oldest first.
+    pub fn attempts(&self) -> &[Arc<Attempt>] {
+        &self.attempts.all
+    }
+
+    /// An accepted attempt.
+    pub fn attempt(&self, id: &AttemptId) -> Option<&Arc<Attempt>> {
+        self.attempts.all.iter().rfind(|it| it.built.id == *id)
+    }
+
+    /// The number for a member's next attempt, or `None` if it may not propose one at this time.
+    pub fn next_attempt(&self, by: &NodeId, now_ms: u64) -> Option<u64> {
+        let own = self.attempts.proposers.get(by).copied().unwrap_or_default();
+        // The log's time goes back when all clocks were ahead.
+        let has_quota = own.used < FREE_ATTEMPTS || now_ms.abs_diff(own.last_ms) >= SLOW_ATTEMPT_MS;
+        own.number
+            .checked_add(1)
+            .filter(|_| has_quota && !self.is_banned(by))
+    }
+
+    /// What the chain still has to execute, and the attempts that were made.
+    pub fn work(&self) -> Work {
+        let first = self.submitted_nonces().min();
+        let (mut items, end) = (BTreeMap::new(), self.reserved_nonces().end);
+        if let Some(first) = first {
+            let item = |nonce| Some((nonce, self.item(nonce, first)?));
+            // A given-up ballot can fail without a transaction, and its nonce may still be open.
+            items.extend((self.attempts.start_nonce..first).rev().map_while(item));
+            items.extend((first..end).filter_map(item));
+        }
+        self.work_on(items)
+    }
+
+    fn work_on(&self, items: BTreeMap<u64, Item>) -> Work {
+        Work {
+            rules: self.rules.clone(),
+            start_nonce: self.attempts.start_nonce,
+            items,
+            attempts: self.attempts.all.clone(),
+        }
+    }
+
+    fn submitted_nonces(&self) -> impl Iterator<Item = u64> {
+        let submitted = self
+            .ballots()
+            .filter(|it| it.state == BallotState::Submitted);
+        submitted.filter_map(|it| Some(it.reservation.as_ref()?.nonce))
+    }
+
+    fn item(&self, nonce: u64, first_submitted: u64) -> Option<Item> {
+        let ballot = self.observable(self.reserved_for(nonce)?)?;
+        let (reservation, is_certified) =
+            (ballot.reservation.as_ref()?, ballot.certificate.is_some());
+        let is_unused = ballot
+            .observed
+            .as_ref()
+            .is_some_and(|it| it.tx_hash.is_empty());
+        let (task, is_approved) = match ballot.state {
+            BallotState::Submitted if ballot.given_up => (Task::Cancel, true),
+            BallotState::Failed if ballot.given_up && is_unused => (Task::Cancel, true),
+            BallotState::Submitted if ballot.tx_id.is_rules() => {
+                (Task::HandOver, is_certified && nonce == first_submitted)
+            }
+            BallotState::Submitted => (Task::Pay, is_certified),
+            _ => return None,
+        };
+        // An attempt from another starting point would not exclude the earlier ones.
+        let is_current =
+            nonce >= self.attempts.start_nonce && reservation.account == self.rules.chain().account;
+        Some(Item {
+            task,
+            payload: reservation.payload.clone(),
+            rules: ballot.rules.clone(),
+            is_ready: is_approved && is_current,
+            waited_ms: 0,
+        })
+    }
+
+    /// The attempt that a draft would become now.
+    ///
+    /// # Errors
+    /// A human-readable reason why the state would refuse it.
+    pub fn build_attempt(&self, by: &NodeId, draft: Draft) -> Result<Attempt, String> {
+        let chain = self
+            .rules
+            .settlement()
+            .attempts()
+            .ok_or("this chain has no attempts")?;
+        let nonces = draft.nonces.clone();
+        if nonces
+            .end
+            .checked_sub(nonces.start)
+            .is_none_or(|count| count > chain.most_nonces())
+        {
+            return Err(format!(
+                "an attempt covers 0 to {} nonces",
+                chain.most_nonces()
+            ));
+        }
+        let first = self
+            .submitted_nonces()
+            .min()
+            .ok_or("no ballot is SUBMITTED")?;
+        let ready = |nonce| match self.item(nonce, first) {
+            Some(item) if item.is_ready => Ok((nonce, item)),
+            _ => Err(format!("nonce {nonce} does not wait for an attempt")),
+        };
+        ready(nonces.start)?;
+        let work = self.work_on(nonces.map(ready).collect::<Result<_, _>>()?);
+        let with = |task| {
+            work.items
+                .iter()
+                .filter(move |(_, it)| it.task == task)
+                .map(|(nonce, _)| *nonce)
+        };
+        let is_handover = with(Task::HandOver).next().is_some();
+        if is_handover && work.items.len() > 1 {
+            return Err("a handover needs an attempt of its own".into());
+        }
+        Ok(Attempt {
+            built: chain.build(&draft, &work)?,
+            draft,
+            by: by.clone(),
+            rules: self.rules.clone(),
+            cancelled: with(Task::Cancel).collect(),
+            is_handover,
+            segment: self.head.number,
+            time_ms: self.time_ms,
+            signatures: BTreeMap::new(),
+        })
+    }
+
+    /// Whether everything that an attempt pays is still SUBMITTED, and has not been given up.
+    pub fn still_wants(&self, attempt: &Attempt) -> bool {
+        let mut paid = attempt.draft.nonces.clone().filter(|it| attempt.pays(*it));
+        paid.all(|nonce| {
+            let ballot = self.reserved_for(nonce).and_then(|it| self.ballot(it));
+            ballot.is_some_and(|it| it.state == BallotState::Submitted && !it.given_up)
+        })
+    }
+
+    /// Whether a member's signatures would bring an attempt closer to completion.
+    pub fn awaits_signature(&self, id: &AttemptId, by: &NodeId) -> bool {
+        self.attempt(id).is_some_and(|it| {
+            it.rules.keeps(&self.rules, by)
+                && !it.is_complete()
+                && !it.signatures.contains_key(by)
+                && self.still_wants(it)
+        })
+    }
+
+    pub(super) fn take_attempt(&mut self, said: Signed<AttemptBody>) -> Option<()> {
+        // Released nodes ignore these statements, so they must have no effect on other chains.
+        self.rules.settlement().attempts()?;
+        let (by, AttemptBody { number, draft }) = (said.node_id, said.body);
+        self.next_attempt(&by, self.time_ms)
+            .filter(|least| number >= *least)?;
+        // A refused draft counts too, because building it costs every node some time.
+        let own = self.attempts.proposers.entry(by.clone()).or_default();
+        (own.number, own.used, own.last_ms) = (number, own.used + 1, self.time_ms);
+        let attempt = self.build_attempt(&by, draft).ok()?;
+        if self.attempt(&attempt.built.id).is_none() {
+            self.forget_attempts();
+            self.attempts.all.push(Arc::new(attempt));
+        }
+        Some(())
+    }
+
+    pub(super) fn take_attempt_signature(
+        &mut self,
+        said: Signed<AttemptSignatureBody>,
+    ) -> Option<()> {
+        let (
+            by,
+            AttemptSignatureBody {
+                attempt: id,
+                signatures,
+            },
+        ) = (said.node_id, said.body);
+        self.awaits_signature(&id, &by).then_some(())?;
+        let attempt = self.attempts.all.iter_mut().rfind(|it| it.built.id == id)?;
+        let chain = attempt.rules.settlement().attempts()?;
+        chain.verifies(attempt, &by, &signatures).then_some(())?;
+        let attempt = Arc::make_mut(attempt);
+        attempt.signatures.insert(by, signatures);
+        attempt.time_ms = self.time_ms;
+        attempt.is_complete().then(|| self.attempts.renew_quotas())
+    }
+
+    /// Drops the attempts after which the chain paid a ballot more than a day ago. Until then a
+    /// reorganisation can bring a losing rival back, and the next attempt may need its parent.
+    fn forget_attempts(&mut self) {
+        let paid = self.last_collected.get(&BallotState::Confirmed).copied();
+        let waiting = self.submitted_nonces().min().unwrap_or(u64::MAX);
+        self.attempts
+            .all
+            .retain(|it| Some(it.draft.nonces.end) > paid || it.draft.nonces.end >= waiting);
+    }
+
+    /// Follows the rules that have just taken effect.
+    pub(super) fn restart_attempts(&mut self) {
+        self.attempts.proposers.clear();
+        if self.rules.starts_afresh() {
+            self.attempts.start_nonce = self.reserved_nonces().end;
+        }
+    }
+}
