@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use prost::Message;
 use quorate_ethereum_rules::ChainAddress;
-use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::rules::{self, RulesError};
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, KeyRole, ObservationBody,
@@ -17,6 +16,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
 
 use crate::CHAINS;
+use crate::multisig::real_approval;
 use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
 
 /// A time to start tests at: milliseconds since the Unix epoch, in November 2026.
@@ -134,7 +134,8 @@ struct Keys {
 }
 
 impl Keys {
-    fn new(cluster: &str, owns: bool, node_id: &str) -> Self {
+    fn new(cluster: &str, kind: ChainKind, node_id: &str) -> Self {
+        let owns = matches!(kind, ChainKind::Ethereum | ChainKind::Bitcoin);
         let chain = || {
             let hash = blake3::hash(format!("{cluster}/{node_id}/chain").as_bytes());
             let mut address = ChainAddress::ZERO;
@@ -149,7 +150,7 @@ impl Keys {
         }
     }
 
-    fn record(&self, cluster_name: &str) -> wire::SignedMemberRecord {
+    fn record(&self, cluster_name: &str, kind: ChainKind) -> wire::SignedMemberRecord {
         let record = wire::MemberRecord {
             cluster_name: cluster_name.into(),
             node_id: self.node_id.to_string(),
@@ -160,7 +161,10 @@ impl Keys {
         }
         .encode_to_vec();
         let message = [Domain::Member.tag(), &record].concat();
-        let chain = self.chain.map(|chain| fake_approval(&chain, &message));
+        let chain = self.chain.map(|chain| match kind {
+            ChainKind::Bitcoin => real_approval(&chain, &message),
+            _ => fake_approval(&chain, &message),
+        });
         wire::SignedMemberRecord {
             chain_signature: chain.unwrap_or_default(),
             vote_signature: fake_signature(&self.vote, Domain::Member, &record),
@@ -237,14 +241,11 @@ impl Cluster {
         for i in remove {
             records.remove(&self.node_id(*i));
         }
+        let kind = self.rules.chain().kind();
         for i in renew {
             let seed = format!("{name}/{}", self.rules.epoch());
-            let keys = Keys::new(
-                &seed,
-                self.rules.safe().is_some(),
-                self.node_id(*i).as_str(),
-            );
-            records.insert(self.node_id(*i), keys.record(name));
+            let keys = Keys::new(&seed, kind, self.node_id(*i).as_str());
+            records.insert(self.node_id(*i), keys.record(name, kind));
         }
         self.rules.amended(records, t, settings)
     }
@@ -317,6 +318,10 @@ impl Cluster {
             KeyRole::Vote => &self.keys[i].vote,
             KeyRole::Node => &self.keys[i].node,
         }
+    }
+
+    pub(crate) fn chain_address(&self, i: usize) -> Option<ChainAddress> {
+        self.keys[i].chain
     }
 
     /// Any bytes, signed by member `i`.
@@ -521,21 +526,15 @@ fn document(
     epoch: u64,
     predecessor: Vec<u8>,
 ) -> (Vec<Keys>, Vec<u8>) {
-    let width = n.to_string().len();
+    let (width, kind) = (n.to_string().len(), options.chain.kind());
     let keys: Vec<Keys> = (1..=n)
-        .map(|i| {
-            Keys::new(
-                &options.name,
-                options.chain.kind() == ChainKind::Ethereum,
-                &format!("node{i:0width$}"),
-            )
-        })
+        .map(|i| Keys::new(&options.name, kind, &format!("node{i:0width$}")))
         .collect();
     let mut document = wire::RulesDocument {
         cluster_name: options.name.clone(),
         epoch,
         predecessor,
-        members: keys.iter().map(|k| k.record(&options.name)).collect(),
+        members: keys.iter().map(|k| k.record(&options.name, kind)).collect(),
         threshold: u32::try_from(t).expect("a small t"),
         dissent: options.dissent.into(),
         silence: options.silence.into(),
@@ -545,7 +544,7 @@ fn document(
         chain: Some(options.chain.clone()),
         first_protocol: options.first_protocol,
     };
-    if epoch == 1 {
+    if epoch == 1 || kind == ChainKind::Bitcoin {
         rules::name_account(&mut document, CHAINS);
     }
     (keys, document.encode_to_vec())

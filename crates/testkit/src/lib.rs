@@ -9,14 +9,20 @@
 
 pub mod archive;
 mod cluster;
+#[cfg(feature = "regtest")]
+mod http;
 mod log;
+mod multisig;
 pub mod ops;
+#[cfg(feature = "regtest")]
+pub mod regtest;
 mod scheme;
 #[cfg(feature = "servers")]
 pub mod servers;
 
 pub use cluster::{Cluster, NOW, Options, data, number, tx};
 pub use log::messages_of;
+pub use multisig::{bitcoin_payment, coin};
 pub use scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
 
 /// The chains that tests and the simulator have models for.
@@ -24,4 +30,5 @@ pub const CHAINS: quorate_protocol::Chains = &[
     &quorate_ledger_rules::LedgerRules::NoChain,
     &quorate_ledger_rules::LedgerRules::Ledger,
     &quorate_ethereum_rules::EthereumRules,
+    &quorate_bitcoin_rules::BitcoinRules,
 ];

@@ -5,6 +5,8 @@ use std::cell::RefCell;
 use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
+use crate::multisig::real_approval;
+
 /// How many signatures each thread remembers: every node of a cluster in one process
 /// verifies the same ones.
 const REMEMBERED: usize = 4_096;
@@ -116,6 +118,8 @@ impl Verifier for FakeVerifier {
 
     fn approves(&self, signer: &ChainAddress, message: &[u8], signature: &[u8]) -> bool {
         fake_approval(signer, message) == signature
+            || matches!(signature.last(), Some(27 | 28))
+                && real_approval(signer, message) == signature
     }
 }
 

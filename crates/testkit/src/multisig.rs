@@ -1,0 +1,98 @@
+//! Gives a [`Cluster`] what it needs on Bitcoin.
+//!
+//! The account recovers its keys from the member records, so the chain keys are real secp256k1 keys.
+//! As in the rest of the fake scheme, a secret key follows from its public name.
+
+use bitcoin::secp256k1::{Message, Secp256k1, SecretKey};
+use bitcoin::{OutPoint, ScriptBuf, WPubkeyHash, hashes::Hash as _};
+use prost::Message as _;
+use quorate_bitcoin_rules::{digests, txid_of};
+use quorate_ethereum_rules::ChainAddress;
+use quorate_protocol::Value;
+use quorate_protocol::attempt::{Attempt, Draft};
+use quorate_protocol::chain_key::keccak;
+use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
+use quorate_protocol::wire::{
+    BitcoinPayment, ChainKind, ChainTarget, PayloadEncoding, SignedStatement,
+};
+
+use crate::{Cluster, Options, data};
+
+const NETWORK: &str = "regtest";
+
+/// A made-up coin. Number 0 is the root of [`Options::bitcoin`].
+pub fn coin(number: u64) -> OutPoint {
+    OutPoint::new(txid_of(blake3::hash(&number.to_be_bytes()).into()), 1)
+}
+
+/// A payment on regtest to the P2WPKH address that repeats the byte `payee`.
+pub fn bitcoin_payment(payee: u8, satoshis: u64) -> Value {
+    let payment = BitcoinPayment {
+        script: ScriptBuf::new_p2wpkh(&WPubkeyHash::from_byte_array([payee; 20])).into(),
+        satoshis,
+        network: NETWORK.into(),
+    };
+    data(&payment.encode_to_vec())
+}
+
+/// Signs a digest, and returns r, s and v.
+fn sign(signer: &ChainAddress, digest: [u8; 32]) -> Vec<u8> {
+    let secret = SecretKey::from_slice(blake3::hash(&signer.0).as_bytes()).expect("a valid key");
+    let (id, compact) = Secp256k1::signing_only()
+        .sign_ecdsa_recoverable(&Message::from_digest(digest), &secret)
+        .serialize_compact();
+    [&compact[..], &[27 + id.to_i32() as u8]].concat()
+}
+
+/// An approval from which the public key can be recovered.
+pub(crate) fn real_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
+    sign(signer, keccak(&[message]))
+}
+
+impl Options {
+    /// The same with payments on Bitcoin's regtest, one confirmation, and [`coin`] 0 as the root.
+    pub fn bitcoin(mut self) -> Self {
+        self.chain = ChainTarget {
+            kind: ChainKind::Bitcoin.into(),
+            chain_id: NETWORK.into(),
+            encoding: PayloadEncoding::BitcoinPayment.into(),
+            confirmations: 1,
+            start: coin(0).to_string(),
+            ..ChainTarget::default()
+        };
+        self
+    }
+}
+
+impl Cluster {
+    /// The next epoch's document, which changes only the starting point.
+    pub fn restarted(&self, start: &str) -> Vec<u8> {
+        let rules = self.rules();
+        rules.amended_from(rules.records(), self.t(), rules.settings(), start)
+    }
+
+    /// Member `i` proposes an attempt. Its numbers start at 1 in each epoch.
+    pub fn attempt(&self, i: usize, number: u64, draft: Draft) -> SignedStatement {
+        self.say(i, &AttemptBody { number, draft })
+    }
+
+    /// What the chain key of member `i` returns for an attempt.
+    ///
+    /// # Panics
+    /// If the cluster does not pay on Bitcoin.
+    pub fn sign_attempt(&self, i: usize, attempt: &Attempt) -> Vec<u8> {
+        let signer = self.chain_address(i).expect("a chain key");
+        let digests = digests(attempt).expect("an attempt on Bitcoin");
+        let compact = |digest| sign(&signer, digest).into_iter().take(64);
+        digests.into_iter().flat_map(compact).collect()
+    }
+
+    /// The statement in which member `i` publishes [`Self::sign_attempt`].
+    pub fn attempt_signature(&self, i: usize, attempt: &Attempt) -> SignedStatement {
+        let body = AttemptSignatureBody {
+            attempt: attempt.built.id,
+            signatures: self.sign_attempt(i, attempt),
+        };
+        self.say(i, &body)
+    }
+}
