@@ -3,7 +3,6 @@
 
 use quorate_client::Client;
 use quorate_console::waiting::until_some;
-use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::{NodeId, Value};
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
@@ -11,7 +10,7 @@ use quorate_wire::v1::{
     Payment, PaymentOrder, RequestAct, RequestItem, RequestName,
 };
 
-use super::local::Cluster;
+use super::local::{Cluster, Software};
 use super::waiting::PATIENCE;
 use crate::client::{channel, explained};
 use crate::failure::{Exit, Failure, Outcome};
@@ -19,7 +18,7 @@ use crate::failure::{Exit, Failure, Outcome};
 /// The id of the first example request.
 pub(crate) const EXAMPLE: &str = "inv-101";
 
-/// The examples: the id, the memo, the payee and the amount of ether on Ethereum, and the number
+/// The examples: the id, the memo, the payee and the amount of ether or bitcoin, and the number
 /// that is requested on other chains. The last payee is in no address book, so it gets a warning.
 const EXAMPLES: [(&str, &str, &str, &str, u64); 3] = [
     (EXAMPLE, "March hosting", "acme", "1.25", 1250),
@@ -27,8 +26,8 @@ const EXAMPLES: [(&str, &str, &str, &str, u64); 3] = [
     ("inv-103", "Conference tickets", STRANGER, "0.4", 400),
 ];
 
-/// The fourth of anvil's default accounts.
-const STRANGER: &str = "0x90F79bf6EB2c4f870365E785982E1f101E93b906";
+/// Stands for the last of a chain's example payees.
+const STRANGER: &str = "stranger";
 
 /// A client of one node's `RequestService`.
 pub(super) struct Requester {
@@ -122,13 +121,20 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
     let Some(requester) = trustees.get(1).or(trustees.first()) else {
         return Ok(());
     };
-    let items = EXAMPLES.map(|(tx_id, memo, payee, ether, number)| {
+    let items = EXAMPLES.map(|(tx_id, memo, payee, coins, number)| {
         let mut item = number_item(tx_id, number, memo);
-        if cluster.rules().safe().is_some() {
+        if let Some(software) = Software::of(cluster.rules()) {
+            let [.., stranger] = software.payees();
+            let payee = if payee == STRANGER { stranger } else { payee };
+            let asset = if software == Software::Bitcoin {
+                "BTC"
+            } else {
+                "ETH"
+            };
             item.what = Some(What::Order(PaymentOrder {
                 payee: payee.to_owned(),
-                amount: ether.to_owned(),
-                asset: "ETH".to_owned(),
+                amount: coins.to_owned(),
+                asset: asset.to_owned(),
             }));
         } else if cluster.has_ledger_assets() {
             // The sample policy would decline a stranger, and the examples should stay open.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use quorate_bitcoin_rules::MAX_KEYS;
 use quorate_telemetry::LogSettings;
 use serde_json::json;
 
@@ -12,8 +13,8 @@ use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::local::{
-    ACME, Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, THIEF,
-    check_not_running, clean,
+    Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, THIEF, check_not_running,
+    clean,
 };
 use crate::output::{Out, Tone, clock, clock_ms};
 use crate::playground::{Act, Control, Playground};
@@ -32,6 +33,7 @@ Examples:
   quorate dev --clean --seed 7                        a new cluster with keys derived from seed 7
   quorate dev --chain anvil                           pay on a local Ethereum chain
   quorate dev --chain geth --fork osaka               the same with geth
+  quorate dev --chain bitcoin                         pay on a local Bitcoin chain
   quorate dev status                                  in another terminal, while the cluster runs
   quorate dev lie node5 double-vote
 
@@ -95,8 +97,8 @@ struct StartArgs {
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', num_args = 0..)]
     etcd: Option<Vec<String>>,
 
-    /// Pay on a local Ethereum chain instead of the embedded ledger. The chain is started and
-    /// stopped with the cluster
+    /// Pay on a local Ethereum or Bitcoin chain instead of the embedded ledger. The chain is
+    /// started and stopped with the cluster
     #[arg(long, value_enum, value_name = "CHAIN")]
     chain: Option<Software>,
 
@@ -215,6 +217,10 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     };
     if args.fork.is_some() && args.chain != Some(Software::Geth) {
         return Err(Failure::usage("--fork applies only to --chain geth"));
+    }
+    if args.chain == Some(Software::Bitcoin) && plan.nodes > Some(MAX_KEYS) {
+        let message = format!("a Bitcoin account can have at most {MAX_KEYS} trustees");
+        return Err(Failure::usage(message).hint("choose a lower --nodes"));
     }
     if args.clean {
         clean(&plan.dir)?;
@@ -407,9 +413,15 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
             rules.cluster_name()
         ));
     }
+    let software = Software::of(rules);
     if let Some(chain) = &ready.chain {
+        let name = if software == Some(Software::Bitcoin) {
+            "Bitcoin"
+        } else {
+            "Ethereum"
+        };
         out.line(format!(
-            "chain       Ethereum node at {}, paying account {}",
+            "chain       {name} node at {}, paying account {}",
             chain.rpc_url, chain.account
         ));
     }
@@ -446,14 +458,26 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     if !cluster.continued() {
         out.line(format!("  quorate approve {EXAMPLE}"));
     }
-    let (tx_id, what) = match &ready.chain {
-        None => ("tx_001", "--value 42".to_owned()),
-        Some(_) => ("invoice-17", format!("--call {ACME} --amount 0.1ether")),
+    let vote = |tx_id, what: &str| {
+        let nodes = voters.join(",");
+        out.line(format!(
+            "  quorate vote {tx_id} {what} --node {nodes} --wait confirmed"
+        ));
+        tx_id
     };
-    out.line(format!(
-        "  quorate vote {tx_id} {what} --node {} --wait confirmed",
-        voters.join(",")
-    ));
+    let tx_id = match software.map(|it| (it, it.payees())) {
+        None => vote("tx_001", "--value 42"),
+        Some((Software::Bitcoin, [acme, ..])) => {
+            out.line(format!(
+                "  quorate request inv-17 --pay {acme} --amount \"0.05 BTC\""
+            ));
+            for node in &voters {
+                out.line(format!("  quorate approve inv-17 --node {node}"));
+            }
+            "inv-17"
+        }
+        Some((_, [acme, ..])) => vote("invoice-17", &format!("--call {acme} --amount 0.1ether")),
+    };
     out.line(format!("  quorate status {tx_id}"));
     out.line(format!("  quorate certificate {tx_id} -o {tx_id}.proof"));
     out.line(format!(
@@ -475,7 +499,7 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     };
     out.line("  quorate info --all; quorate peers; quorate reputation; quorate monitor");
     if ready.chain.is_some() {
-        // The liars and the grpcurl example vote for numbers, which Ethereum cannot pay.
+        // The liars and the grpcurl example vote for numbers, which these chains cannot pay.
         out.line("\nPress Ctrl-C to stop the cluster.");
         return;
     }

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use quorate_chain_ledger::ChainKey;
 use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
 use quorate_crypto::{EthereumKey, SigningKey, file, make_member_record};
-use quorate_ethereum_rules::SafeRules as _;
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{self, InitCa, Issue, Request, SignRequest, Validity};
 
+use super::btcd;
 use super::chain::Software;
 use super::ethereum;
 use super::layout::{Layout, node_ids};
@@ -46,7 +46,7 @@ pub(crate) struct Plan {
     pub(crate) log_level: String,
     /// Where etcd is, if it keeps the log; else the log is a file.
     pub(crate) etcd: Option<Vec<String>>,
-    /// Where its Ethereum node answers, if it pays there; else on the embedded ledger.
+    /// Where its chain's node answers, if it pays there; else on the embedded ledger.
     pub(crate) rpc_url: Option<String>,
     /// The software that answers there.
     pub(crate) software: Option<Software>,
@@ -99,7 +99,7 @@ pub(crate) struct Built {
     pub(crate) seeded: bool,
     /// Where etcd is, if it keeps the log.
     pub(crate) etcd: Option<Vec<String>>,
-    /// Where its Ethereum node answers, if it pays there.
+    /// Where its chain's node answers, if it pays there.
     pub(crate) rpc_url: Option<String>,
     /// Stops another process from running this cluster at the same time.
     _lock: File,
@@ -131,6 +131,9 @@ pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
     };
     for member in rules.members() {
         certify_operator(&layout, &member.node_id)?;
+        if let Some(software) = plan.software {
+            payments::write_address_book(&layout.node(&member.node_id), software.payees())?;
+        }
     }
     let (ports, claims) = ports(plan.base_port, rules.total())?;
     let ids = rules.members().map(|member| member.node_id.clone());
@@ -243,7 +246,7 @@ fn seeded(seed: &str, purpose: &str) -> [u8; 32] {
     blake3::derive_key("quorate dev --seed, 2026: keys worth nothing", &material)
 }
 
-/// A key for Ethereum.
+/// A key for Ethereum or Bitcoin.
 fn ethereum_key(plan: &Plan, role: &str, node_id: &NodeId) -> Outcome<EthereumKey> {
     let Some(seed) = &plan.seed else {
         return EthereumKey::generate().map_err(Failure::failed);
@@ -281,11 +284,11 @@ fn same_state(plan: &Plan, layout: &Layout, rules: &Rules) -> Outcome {
 
 /// Checks that the plan names the same chain as the cluster's rules.
 fn same_chain(plan: &Plan, rules: &Rules) -> Outcome {
-    let (is, how) = match rules.safe().map(|safe| Software::of(safe.chain_id)) {
+    let (is, how) = match Software::of(rules) {
         made if made == plan.software => return Ok(()),
         Some(made) => (
-            "on Ethereum",
-            format!("start it with --chain {}", made.name()),
+            rules.settlement().place(),
+            format!("start it with --chain {}", made.flag()),
         ),
         None => ("on its embedded ledger", "start it without --chain".into()),
     };
@@ -360,12 +363,18 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
         };
         let (vote, own) = (key("vote")?, key("node")?);
         file::create_private_dir(&node.dir).map_err(|e| cannot(&e))?;
-        let approver = match plan.rpc_url {
-            Some(_) => Some(ethereum::write_keys(&node, |role| {
-                ethereum_key(plan, role, &node_id)
-            })?),
-            None => None,
+        let write_key = |role, path: PathBuf| -> Outcome<EthereumKey> {
+            let key = ethereum_key(plan, role, &node_id)?;
+            key.write_new(&path, None).map_err(|e| cannot(&e))?;
+            Ok(key)
         };
+        let approver = plan
+            .software
+            .map(|_| write_key("chain", node.chain_key()))
+            .transpose()?;
+        if matches!(plan.software, Some(Software::Anvil | Software::Geth)) {
+            write_key("wallet", node.wallet_key())?;
+        }
         let member = make_member_record(&name, &node_id, &vote, &own, approver.as_ref());
         let member = member.map_err(|e| cannot(&e))?;
         let requested = pki::request_with(&request, &vote, &own, &member);
@@ -393,8 +402,10 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     let mut params = GenesisParams::new(name, u32::try_from(threshold).unwrap_or(u32::MAX));
     params.vote_timeout_ms = plan.vote_timeout_ms.unwrap_or(params.vote_timeout_ms);
     params.settle_window_ms = plan.settle_window_ms.unwrap_or(params.settle_window_ms);
-    if let Some(software) = plan.software {
-        params.chain = ethereum::target(software);
+    match plan.software.zip(plan.rpc_url.as_ref()) {
+        Some((Software::Bitcoin, url)) => btcd::make_root(url, &mut params, &members)?,
+        Some((software, _)) => params.chain = ethereum::target(software),
+        None => {}
     }
     if plan.payments {
         params.chain.ledger_assets = payments::assets();
@@ -524,10 +535,15 @@ fn config(
         ),
         Some(url) => (
             format!("chain_key_path = {}\n", path(node.chain_key())),
-            format!(
-                "endpoints = [{url:?}]\nwallet_key_path = {}",
-                path(node.wallet_key())
-            ),
+            match plan.software {
+                Some(Software::Bitcoin) => {
+                    format!("endpoints = [{url:?}]\npoll_ms = 500\ngather_ms = 1000")
+                }
+                _ => format!(
+                    "endpoints = [{url:?}]\nwallet_key_path = {}",
+                    path(node.wallet_key())
+                ),
+            },
         ),
     };
     // A cluster that an earlier version created has no revocation list.

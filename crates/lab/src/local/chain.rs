@@ -1,5 +1,5 @@
-//! Runs anvil or geth for a local cluster. The chain is private, produces one block each second,
-//! and has the contracts that the paying account needs.
+//! Runs anvil, geth or btcd for a local cluster. The chain is private and produces blocks by itself.
+//! On Ethereum, it has the contracts that the paying account needs.
 
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -9,12 +9,16 @@ use std::time::Duration;
 use clap::ValueEnum;
 use quorate_chain_ethereum::encoding::{Quantity, quantity};
 use quorate_chain_ethereum::{Endpoints, RpcError};
-use quorate_ethereum_rules::{Amount, ChainAddress};
+use quorate_ethereum_rules::{Amount, ChainAddress, SafeRules as _};
+use quorate_protocol::Rules;
+use quorate_testkit::regtest::{self, BTCD_FLAGS, Regtest};
+use quorate_wire::v1::ChainKind;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::btcd::{self, Miner};
 use super::tool::{Running, Tool, claim_port, find};
 use crate::failure::{Failure, Outcome};
 
@@ -28,6 +32,8 @@ pub(crate) enum Software {
     Anvil,
     /// go-ethereum in development mode. Every 32nd block finalises the blocks before it
     Geth,
+    /// btcd on the regtest network. A payment is final after three blocks, which take a second each
+    Bitcoin,
 }
 
 /// The hard fork of a new geth chain.
@@ -40,33 +46,58 @@ pub(crate) enum Fork {
 }
 
 impl Software {
+    /// The name of the program and of its directory.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Anvil => "anvil",
             Self::Geth => "geth",
+            Self::Bitcoin => "btcd",
         }
     }
 
-    /// The chain id that the software uses by default.
-    pub(super) fn chain_id(self) -> u64 {
-        match self {
-            Self::Anvil => 31_337,
-            Self::Geth => 1_337,
-        }
-    }
-
-    /// The software that a local cluster with this chain id was made for.
-    pub(super) fn of(chain_id: u64) -> Self {
-        if chain_id == Self::Geth.chain_id() {
-            Self::Geth
+    /// The value of `--chain`.
+    pub(crate) fn flag(self) -> &'static str {
+        if self == Self::Bitcoin {
+            "bitcoin"
         } else {
-            Self::Anvil
+            self.name()
+        }
+    }
+
+    /// The chain id that an Ethereum node uses by default.
+    pub(super) fn chain_id(self) -> u64 {
+        if self == Self::Geth { 1_337 } else { 31_337 }
+    }
+
+    /// The software that a local cluster was made for, or `None` on the embedded ledger.
+    pub(crate) fn of(rules: &Rules) -> Option<Self> {
+        match rules.safe() {
+            Some(safe) if safe.chain_id == Self::Geth.chain_id() => Some(Self::Geth),
+            Some(_) => Some(Self::Anvil),
+            None => (rules.chain().kind() == ChainKind::Bitcoin).then_some(Self::Bitcoin),
+        }
+    }
+
+    /// The example payees: acme, globex, and a stranger who is in no address book.
+    pub(crate) fn payees(self) -> [&'static str; 3] {
+        match self {
+            Self::Bitcoin => btcd::PAYEES,
+            // These are among anvil's default accounts.
+            Self::Anvil | Self::Geth => [
+                "0x70997970C51812dc3A010C7d01b50e0d17dc79C8",
+                "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC",
+                "0x90F79bf6EB2c4f870365E785982E1f101E93b906",
+            ],
         }
     }
 
     /// A file that `tools/setup` installs for it.
     fn needs(self, file: &str) -> Outcome<PathBuf> {
-        let part = if self == Self::Geth { "geth" } else { "chain" };
+        let part = if self == Self::Anvil {
+            "chain"
+        } else {
+            self.flag()
+        };
         find(file).ok_or_else(|| {
             let name = file.trim_start_matches("bin/");
             Failure::failed(format!("{name} is not installed on this machine")).hint(format!(
@@ -88,10 +119,11 @@ struct Contract {
     code: String,
 }
 
-/// A running Ethereum node.
+/// A running Ethereum or Bitcoin node.
 pub(crate) struct LocalChain {
     url: String,
     running: Running,
+    miner: Option<Miner>,
     /// Reserves its port.
     _claim: UdpSocket,
 }
@@ -107,13 +139,9 @@ impl LocalChain {
             binary: software.needs(&format!("bin/{}", software.name()))?,
             args: Vec::new(),
             dir,
-            // Both write their chain to disk when they are asked to end.
+            // anvil and geth write their chain to disk when they are asked to end.
             end: "-TERM",
-            not_for_it: if software == Software::Geth {
-                "GETH_"
-            } else {
-                "ANVIL_"
-            },
+            not_for_it: &format!("{}_", software.name().to_uppercase()),
         };
         let (port, claim) = claim_port().map_err(|e| tool.cannot(&e))?;
         let (flags, place, contracts) = match software {
@@ -132,9 +160,26 @@ impl LocalChain {
                 init_geth(&tool, fork).await?,
                 BTreeMap::new(),
             ),
+            Software::Bitcoin => (
+                format!(
+                    "{BTCD_FLAGS} --rpclisten=127.0.0.1:{port} --miningaddr={} --datadir",
+                    regtest::faucet()
+                ),
+                dir.to_owned(),
+                BTreeMap::new(),
+            ),
         };
         tool.args = flags.split(' ').map(str::to_owned).collect();
         tool.args.push(place.display().to_string());
+        if software == Software::Bitcoin {
+            tool.args.push(format!("--logdir={}", dir.display()));
+            return Ok(Self {
+                url: Regtest(port).url(),
+                running: tool.start(port).await?,
+                miner: Some(Miner::start(Regtest(port), dir).await?),
+                _claim: claim,
+            });
+        }
         let url = format!("http://127.0.0.1:{port}");
         let faucet = Faucet::at(&url)?;
         let running = tool.start(port).await?;
@@ -146,6 +191,7 @@ impl LocalChain {
         Ok(Self {
             url,
             running,
+            miner: None,
             _claim: claim,
         })
     }
@@ -157,6 +203,9 @@ impl LocalChain {
 
     /// Ends it, with its chain on disk.
     pub(crate) async fn stop(self) {
+        if let Some(miner) = self.miner {
+            miner.stop().await;
+        }
         self.running.stop().await;
     }
 }
@@ -211,7 +260,7 @@ async fn init_geth(tool: &Tool<'_>, fork: Option<Fork>) -> Outcome<PathBuf> {
     Ok(dir)
 }
 
-/// Hands out money on a local chain.
+/// Hands out money on a local Ethereum chain.
 pub(super) struct Faucet(Endpoints);
 
 impl Faucet {
@@ -242,7 +291,7 @@ impl Faucet {
                     )
                     .await?
                 }
-                Software::Geth => {
+                _ => {
                     let [from]: [String; 1] = self.ask("eth_accounts", json!([])).await?;
                     let transfer =
                         json!({"from": from, "to": whom.to_lower(), "value": quantity(lacks)});

@@ -9,12 +9,13 @@ use super::layout::Layout;
 use crate::failure::{Failure, Outcome};
 
 /// What `quorate dev` makes in a cluster's directory beside the directories of nodes.
-const OWN: [&str; 11] = [
+const OWN: [&str; 12] = [
     "ca",
     "shared",
     "etcd",
     "anvil",
     "geth",
+    "btcd",
     "chain.key",
     "genesis.rules",
     "seed",

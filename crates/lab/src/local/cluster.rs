@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_chains::CHAINS;
+use quorate_chains::genesis::read_rules;
 use quorate_console::waiting::until_some;
 use quorate_crypto::Ed25519Verifier;
-use quorate_ethereum_rules::SafeRules as _;
 use quorate_node::{Config, Faults, Hurt, Loop, Network, Node, NodeHandle, Parts, Stopped};
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::{NodeId, Rules};
@@ -19,7 +19,9 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+use super::btcd::check_root;
 use super::build::{Built, Plan, Ports, build};
+use super::chain::Software;
 use super::ethereum::open_account;
 use super::layout::{Layout, NodeLayout};
 use super::process::Supervised;
@@ -84,8 +86,10 @@ impl Cluster {
     ) -> Outcome<Self> {
         let built = build(plan)?;
         let rules = Arc::new(built.rules.clone());
-        if let Some(url) = &built.rpc_url {
-            open_account(url, &rules, &built.layout).await?;
+        match plan.software.zip(built.rpc_url.as_ref()) {
+            Some((Software::Bitcoin, url)) => check_root(url, &rules)?,
+            Some((software, url)) => open_account(software, url, &rules, &built.layout).await?,
+            None => {}
         }
         let mut cluster = Self {
             built,
@@ -369,9 +373,22 @@ impl Cluster {
     }
 
     fn chain(&self) -> Option<ReadyChain> {
+        let rpc_url = self.built.rpc_url.clone()?;
+        // On Bitcoin, the account changes with the members.
+        let saved =
+            |id: NodeId| read_rules(&self.layout().node(&id).data().join("latest.rules")).ok();
+        let latest = self
+            .node_ids()
+            .into_iter()
+            .filter_map(saved)
+            .max_by_key(|it| it.epoch());
         Some(ReadyChain {
-            rpc_url: self.built.rpc_url.clone()?,
-            account: self.rules.safe()?.account.to_string(),
+            rpc_url,
+            account: latest
+                .as_ref()
+                .unwrap_or(&self.rules)
+                .settlement()
+                .account()?,
         })
     }
 

@@ -1,8 +1,6 @@
-//! The extra setup of a local cluster that pays on Ethereum: a chain key, a gas wallet and an
-//! address book for each trustee, and the paying account on the chain.
+//! The extra setup of a local cluster that pays on Ethereum: gas money for each trustee, and the
+//! paying account on the chain.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 
 use quorate_chain_ethereum::{Options, create_account};
@@ -13,7 +11,7 @@ use quorate_protocol::Rules;
 use quorate_wire::v1::{ChainKind, ChainTarget, PayloadEncoding};
 
 use super::chain::{Faucet, Software};
-use super::layout::{Layout, NodeLayout};
+use super::layout::Layout;
 use crate::failure::{Failure, Outcome};
 
 const ETHER: u128 = 10_u128.pow(18);
@@ -23,10 +21,6 @@ const MONEY: Amount = Amount(1_000 * ETHER);
 
 /// The same for a gas wallet.
 const GAS_MONEY: Amount = Amount(10 * ETHER);
-
-/// The example payees, which are the second and the third of anvil's default accounts.
-pub(crate) const ACME: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
-const GLOBEX: &str = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
 
 /// Where such a cluster pays; the account follows from the rest of the genesis.
 pub(super) fn target(software: Software) -> ChainTarget {
@@ -39,46 +33,19 @@ pub(super) fn target(software: Software) -> ChainTarget {
     }
 }
 
-/// Writes a trustee's two keys; gives the one that approves.
-///
-/// # Errors
-/// When a file cannot be written.
-pub(super) fn write_keys(
-    node: &NodeLayout,
-    key: impl Fn(&str) -> Outcome<EthereumKey>,
-) -> Outcome<EthereumKey> {
-    let approver = key("chain")?;
-    let written = approver.write_new(&node.chain_key(), None);
-    written.map_err(Failure::failed)?;
-    let wallet = key("wallet")?.write_new(&node.wallet_key(), None);
-    wallet.map_err(Failure::failed)?;
-    Ok(approver)
-}
-
-/// Gives a trustee an address book with the example payees, unless it already has one.
-fn write_address_book(node: &NodeLayout) -> Outcome {
-    let file = node.data().join("address-book.toml");
-    if file.exists() {
-        return Ok(());
-    }
-    let text = format!("[payees]\nacme = \"{ACME}\"\nglobex = \"{GLOBEX}\"\n");
-    let made = DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(node.data());
-    made.and_then(|()| std::fs::write(&file, text))
-        .map_err(|e| Failure::failed(format!("cannot write {}: {e}", file.display())))
-}
-
 /// Funds the gas wallets and the paying account, and deploys the account. It is safe to call again.
 ///
 /// # Errors
 /// When the chain does not do it.
-pub(super) async fn open_account(url: &str, rules: &Arc<Rules>, layout: &Layout) -> Outcome {
+pub(super) async fn open_account(
+    software: Software,
+    url: &str,
+    rules: &Arc<Rules>,
+    layout: &Layout,
+) -> Outcome {
     let (mut first, mut money) = (None, Vec::new());
     for member in rules.members() {
         let node = layout.node(&member.node_id);
-        write_address_book(&node)?;
         let wallet = EthereumKey::read(&node.wallet_key(), None).map_err(Failure::failed)?;
         money.push((wallet.address(), GAS_MONEY));
         first.get_or_insert((member.node_id.clone(), wallet));
@@ -87,9 +54,7 @@ pub(super) async fn open_account(url: &str, rules: &Arc<Rules>, layout: &Layout)
         return Ok(());
     };
     money.push((safe.account, MONEY));
-    Faucet::at(url)?
-        .fund(Software::of(safe.chain_id), &money)
-        .await?;
+    Faucet::at(url)?.fund(software, &money).await?;
     let options = Options {
         rules: rules.clone(),
         node_id,

@@ -121,7 +121,7 @@ impl NodeLayout {
         self.dir.join("data")
     }
 
-    /// On Ethereum: the key that approves payments.
+    /// On Ethereum and Bitcoin: the key that approves payments.
     pub(crate) fn chain_key(&self) -> PathBuf {
         self.dir.join("chain.key")
     }

@@ -2,6 +2,7 @@
 //! cluster's files, runs its nodes as tasks or as separate processes, and tells clients how to
 //! reach them.
 
+mod btcd;
 mod build;
 mod chain;
 mod clean;
@@ -19,7 +20,6 @@ pub(crate) use chain::{Fork, LocalChain, Software};
 pub(crate) use clean::clean;
 pub(crate) use cluster::{Cluster, Mode};
 pub(crate) use etcd::LocalEtcd;
-pub(crate) use ethereum::ACME;
 pub(crate) use layout::{Layout, NodeLayout};
 pub(crate) use payments::{INVOICES, THIEF};
 pub(crate) use ready::{Ready, ReadyNode};

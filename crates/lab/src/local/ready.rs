@@ -16,15 +16,15 @@ pub(crate) struct Ready {
     pub(crate) data_dir: PathBuf,
     /// The nodes, ascending by id.
     pub(crate) nodes: Vec<ReadyNode>,
-    /// The chain that it pays on, if that is Ethereum.
+    /// The chain that it pays on, unless that is the embedded ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) chain: Option<ReadyChain>,
 }
 
-/// A local Ethereum chain in the ready file.
+/// A local chain in the ready file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReadyChain {
-    /// Where it answers.
+    /// Where it answers, with its credentials if it needs any.
     pub(crate) rpc_url: String,
     /// The paying account.
     pub(crate) account: String,

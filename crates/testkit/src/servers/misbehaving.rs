@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::anvil::{self, Anvil, Refusal};
-use super::ports::free_listener;
+use super::router::serve;
 
 mod network;
 mod profile;
@@ -134,26 +134,8 @@ impl Misbehaving {
             node,
             state: Mutex::default(),
         });
-        let listener = free_listener();
-        let port = listener.local_addr().expect("it is bound").port();
-        listener.set_nonblocking(true).expect("a socket");
-        let (stop, stopped) = oneshot::channel::<()>();
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .expect("a runtime");
         let router = Router::new().fallback(answer).with_state(shared.clone());
-        std::thread::spawn(move || {
-            runtime.block_on(async {
-                let listener = tokio::net::TcpListener::from_std(listener).expect("a socket");
-                tokio::select! {
-                    served = axum::serve(listener, router) => served.expect("it serves"),
-                    _ = stopped => {}
-                }
-            });
-            // Whoever still waits for an answer gets none.
-            runtime.shutdown_background();
-        });
+        let (port, stop) = serve(router);
         Self {
             shared,
             port,

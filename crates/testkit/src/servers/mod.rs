@@ -5,20 +5,26 @@
 //! because a skipped test proves nothing.
 
 mod anvil;
+mod bitcoin_node;
+mod bitcoin_proxy;
 mod certificates;
 mod collector;
 pub mod etcd;
 mod geth;
 mod ground;
-mod http;
 mod misbehaving;
 mod moto;
 mod ports;
 mod postgres;
 mod proxy;
+mod router;
 mod softhsm;
 
+use crate::http;
+
 pub use anvil::{Anvil, AnvilOptions, Blocks, Refusal, Wallet};
+pub use bitcoin_node::Bitcoin;
+pub use bitcoin_proxy::BitcoinProxy;
 pub use certificates::{Certificates, Issued};
 pub use collector::{Collector, Received};
 pub use etcd::Etcd;

@@ -10,7 +10,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 
 /// Sends JSON to a port of 127.0.0.1; gives the status and the body of the answer.
 /// `headers` are whole lines.
-pub(super) fn post(
+pub(crate) fn post(
     port: u16,
     path: &str,
     headers: &str,
@@ -24,7 +24,8 @@ pub(super) fn post(
 }
 
 /// Asks a port of 127.0.0.1 for a page; gives the status and the body of the answer.
-pub(super) fn get(port: u16, path: &str) -> std::io::Result<(u16, String)> {
+#[cfg(feature = "servers")]
+pub(crate) fn get(port: u16, path: &str) -> std::io::Result<(u16, String)> {
     exchange(port, &format!("GET {path} HTTP/1.0\r\n\r\n"))
 }
 
