@@ -19,7 +19,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
 #: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
-#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-idle bench-requests bench-policy bench-signals bench-sdk
+#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-idle bench-requests bench-policy bench-signals bench-sdk
 .PHONY: help
 help: ## List all targets
 	@awk -F ':.*## |: ' ' \
@@ -108,7 +108,7 @@ limits-speed:
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
 	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 test-full hunt fuzz load-test invoices spreadsheet bridge-load \
-		upgrade-test spec-full mutants spec-mutants
+		bench-bitcoin upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
 # starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.
@@ -306,6 +306,11 @@ bench-peers: ## Compare the throughput and latency of PBFT with CometBFT (10 min
 bench-chain: ## Measure payments a minute from one Ethereum account, in bundles and one at a time (6 minutes)
 	@tools/setup chain
 	cargo run --locked --release -p quorate-node --example payments
+
+.PHONY: bench-bitcoin
+bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memory while it scans full blocks
+	@tools/setup bitcoin
+	cargo test --workspace --locked --test cli -- --ignored --nocapture bitcoin::bench
 
 .PHONY: bench-idle
 bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)

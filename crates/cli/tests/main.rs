@@ -3,6 +3,7 @@
 
 mod audit;
 mod benchmark;
+mod bitcoin;
 mod byzantine;
 mod calls;
 mod certs;

@@ -3,6 +3,7 @@
 #![allow(dead_code)]
 
 pub(crate) mod chain;
+pub(crate) mod invoices;
 pub(crate) mod trustee;
 pub(crate) mod ui;
 

@@ -33,6 +33,12 @@ impl Trustee {
         }
     }
 
+    /// Overrides a configuration key from the node's next start on.
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
+        let name = format!("QUORATE_{}", key.replace('.', "_").to_uppercase());
+        self.home.env.push((name, value.into()));
+    }
+
     pub(crate) fn read(&self, file: &str) -> String {
         std::fs::read_to_string(self.home.path().join(file)).expect(file)
     }
@@ -129,6 +135,24 @@ pub(crate) fn until_ready_says(address: &str, wanted: &str) -> String {
         stream.read_to_string(&mut answer).ok()?;
         Some(answer).filter(|it| it.contains(wanted))
     })
+}
+
+/// The first trustee proposes other rules, and the first t vote for them. Calls `meanwhile` until
+/// all trustees have the new rules.
+#[track_caller]
+pub(crate) fn change_rules(all: &[Trustee], flags: &str, meanwhile: impl Fn()) {
+    let threshold = all[0].run("rules show")["threshold"].as_u64().expect("t");
+    let proposed = all[0].run(&format!("rules propose {flags}"));
+    let tx_id = proposed["tx_id"].as_str().expect("a ballot");
+    all.iter().for_each(|it| it.until("rules diff", tx_id));
+    for it in &all[..threshold as usize] {
+        it.run(&format!("rules vote {tx_id}"));
+    }
+    until("the next epoch", || {
+        meanwhile();
+        let has_it = |it: &Trustee| it.run("rules show")["digest"] == proposed["rules"]["digest"];
+        all.iter().all(has_it).then_some(())
+    });
 }
 
 /// The first trustee finishes the set-up, and all accept it. Returns what `accept` told each.

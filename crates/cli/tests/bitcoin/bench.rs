@@ -1,0 +1,124 @@
+//! `make bench-bitcoin` measures the size of a batch of payments, and the memory for full blocks.
+
+use std::time::Instant;
+
+use bitcoin::opcodes::OP_TRUE;
+use bitcoin::opcodes::all::OP_DROP;
+use bitcoin::script::{Builder, PushBytesBuf};
+use bitcoin::{Address, Network, OutPoint, Script, Witness};
+use quorate_testkit::regtest::{output, spend};
+use quorate_testkit::servers::Bitcoin;
+
+use super::Club;
+use super::network::Net;
+use crate::common::invoices::{NAMES, Network as _, approve, confirm};
+use crate::common::{Running, until};
+
+const PAYMENTS: u32 = 500;
+
+/// Fills a block with transactions that spend from this script. Each also sends dust to the account.
+fn mine_full_block(chain: &Bitcoin, script: &Script, account: &str) {
+    let (own, satoshis) = (
+        Address::p2wsh(script, Network::Regtest).to_string(),
+        100_000_000,
+    );
+    let mut outputs =
+        [output(&own, satoshis), output(account, 546)].map(|it| it.expect("an output"));
+    let (mut coin, mut weight, mut all) = (chain.fund(&own, satoshis), 0, Vec::new());
+    while weight < 3_985_000 {
+        outputs[0].value -= outputs[1].value;
+        let mut tx = spend(coin, outputs.to_vec());
+        tx.input[0].witness = Witness::from_slice(&[script]);
+        coin = OutPoint::new(tx.compute_txid(), 0);
+        weight += tx.weight().to_wu();
+        all.push(tx);
+    }
+    chain.mine_with(&all);
+    let bytes: usize = all.iter().map(|it| it.total_size()).sum();
+    println!(
+        "mined a block of {} transactions and {bytes} bytes",
+        all.len()
+    );
+}
+
+/// The highest resident memory that any node has had, in MB.
+fn peak_mb(club: &Club) -> u64 {
+    let of = |node: &Running| {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.0.id())).ok()?;
+        status
+            .split_once("VmHWM:")?
+            .1
+            .split_whitespace()
+            .next()?
+            .parse::<u64>()
+            .ok()
+    };
+    let all = club
+        .nodes
+        .iter()
+        .flatten()
+        .map(|it| of(it).expect("a running node"));
+    all.max().expect("a node") * 1024 / 1_000_000
+}
+
+#[test]
+#[ignore = "takes several minutes: make bench-bitcoin"]
+fn batches_are_small_and_full_blocks_fit_in_memory() {
+    let chain = &Bitcoin::start();
+    let mut club = Club::found_with(chain, &NAMES, "--threshold 4");
+    club.nodes.clear();
+    for it in &mut club.trustees {
+        it.home
+            .env
+            .retain(|(name, _)| name != "QUORATE_CHAIN_GATHER_MS");
+        club.nodes.push(Some(it.start()));
+    }
+    let (net, all) = (&Net(chain, &club.proxies), &club.trustees);
+    let (began, mut paid, mut sizes) = (Instant::now(), 0, Vec::new());
+    approve(net, &all[..4], 0..PAYMENTS);
+    // Mining at once is the worst case, because no payments collect while a transaction waits.
+    while paid < PAYMENTS as usize {
+        let tx = until("a transaction", || chain.mempool().pop());
+        paid += tx.output.len() - 2;
+        sizes.push(tx.vsize());
+        chain.mine_with(&[tx]);
+    }
+    let (each, time) = (
+        sizes.iter().sum::<usize>() as f64 / paid as f64,
+        began.elapsed(),
+    );
+    println!(
+        "{paid} payments left after {time:.0?} in transactions of {sizes:?} vB: {each:.1} vB each"
+    );
+    assert!(sizes.len() <= 3 && each <= 40.0);
+    confirm(net, &all[4], PAYMENTS);
+    net.assert_paid_once(0..PAYMENTS);
+
+    // The nodes find all full blocks at once, as they do after an outage.
+    let (before, account) = (peak_mb(&club), club.account());
+    club.proxies.iter().for_each(|it| it.set_down(true));
+    let padding = PushBytesBuf::try_from(vec![7; 520]).expect("a push");
+    for pushes in [0, 19].repeat(10) {
+        let script = (0..pushes).fold(Builder::new(), |it, _| {
+            it.push_slice(&padding).push_opcode(OP_DROP)
+        });
+        mine_full_block(chain, script.push_opcode(OP_TRUE).as_script(), &account);
+    }
+    chain.fund(&account, 2_000_000_000);
+    chain.mine(6);
+    club.proxies.iter().for_each(|it| it.set_down(false));
+    for it in all {
+        until("the deposit after the full blocks", || {
+            let btc: f64 = it.run("addresses")["assets"][0]["balance"]
+                .as_str()?
+                .parse()
+                .ok()?;
+            (btc > 20.0).then_some(())
+        });
+    }
+    let after = peak_mb(&club);
+    println!(
+        "the highest peak RSS of a node: {before} MB before the full blocks, {after} MB after"
+    );
+    assert!(after < 200);
+}

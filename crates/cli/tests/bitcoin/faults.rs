@@ -1,0 +1,139 @@
+//! Tests that trustees with separate files pay each invoice once, whatever goes wrong.
+
+use quorate_testkit::servers::Bitcoin;
+
+use super::network::{Net, satoshis};
+use super::{Club, mine_until};
+use crate::common::invoices::{NAMES, Network as _, RULES, approve, confirm, pay_through_faults};
+use crate::common::trustee::CONFIG;
+use crate::common::until;
+
+fn pay(invoices: u32, awaits_quarantine: bool) {
+    let chain = Bitcoin::start();
+    let mut club = Club::found_with(&chain, &NAMES, RULES);
+    let net = Net(&chain, &club.proxies);
+    pay_through_faults(
+        &net,
+        &mut club.trustees,
+        &mut club.nodes,
+        invoices,
+        awaits_quarantine,
+    );
+}
+
+#[test]
+fn five_trustees_pay_ten_invoices_once() {
+    pay(10, false);
+}
+
+#[test]
+#[ignore = "takes several minutes: make test-full"]
+fn five_trustees_pay_two_hundred_invoices_once_at_full_size() {
+    pay(200, true);
+}
+
+fn give_up(club: &Club, id: &str) {
+    for it in &club.trustees {
+        it.run(&format!("give-up {id}"));
+    }
+}
+
+fn until_failed(chain: &Bitcoin, club: &Club, id: &str) -> String {
+    let status = || club.trustees[0].run(&format!("status {id}"));
+    mine_until(chain, "a failure", || {
+        Some(status()).filter(|it| it["state"] == "FAILED")
+    })
+    .to_string()
+}
+
+#[test]
+#[ignore = "takes a minute: make test-full"]
+fn payments_are_given_up_and_go_on_from_a_new_root_at_full_size() {
+    let chain = &Bitcoin::start();
+    let club = &Club::found(chain, &NAMES[..2], 2);
+    let (net, all) = (&Net(chain, &club.proxies), &club.trustees);
+    let send = |invoice| {
+        approve(net, all, invoice..invoice + 1);
+        until("a transaction", || chain.mempool().pop())
+    };
+    let cancel = |invoice| {
+        let payment = send(invoice);
+        give_up(club, &format!("inv-{invoice}"));
+        until("a cancellation", || {
+            chain.mempool().pop().filter(|it| it.output.len() == 2)
+        });
+        payment
+    };
+
+    // Giving up comes too late if a miner has kept the payment.
+    chain.mine_with(&[cancel(0)]);
+    confirm(net, &all[0], 1);
+    cancel(1);
+    until_failed(chain, club, "inv-1");
+
+    // The owners spend the anchor outside the cluster, while a signed payment waits.
+    send(2);
+    let (alice, bob, vault) = (&all[0], &all[1], Bitcoin::payee(99));
+    let recover = |words: &str| format!("chain recover {words} --config {CONFIG}");
+    alice.run(&recover(&format!(
+        "plan --to {vault} --set chain.fee_rate=50"
+    )));
+    alice.run(&recover("sign recovery.plan --yes"));
+    alice.send("recovery.plan", bob);
+    bob.run(&recover("sign recovery.plan --yes"));
+    bob.run(&recover("send recovery.plan"));
+    chain.mine(2);
+    alice.until("status inv-2", "has spent the anchor");
+    bob.until_ready_says("has spent the anchor");
+    give_up(club, "inv-2");
+    let status = until_failed(chain, club, "inv-2");
+    assert!(status.contains("NONCE_TAKEN"), "{status}");
+
+    club.name_root(chain);
+    send(3);
+    confirm(net, bob, 2);
+    let received = [0, 1, 2, 3].map(|it| chain.received(&Bitcoin::payee(it)));
+    assert_eq!(
+        received,
+        [vec![satoshis(0)], vec![], vec![], vec![satoshis(3)]]
+    );
+}
+
+#[test]
+#[ignore = "takes a minute: make test-full"]
+fn nodes_stop_when_final_blocks_are_undone_and_then_pay_once_at_full_size() {
+    let chain = &Bitcoin::start();
+    let mut club = Club::found_with(chain, &NAMES[..2], "--threshold 2");
+    let (net, all, fork) = (&Net(chain, &club.proxies), &club.trustees, chain.height());
+    for invoice in 0..2 {
+        approve(net, all, invoice..invoice + 1);
+        confirm(net, &all[0], invoice + 1);
+    }
+    chain.reorganise(chain.height() - fork);
+    net.assert_paid_once(0..0);
+    for it in all {
+        it.until("info", "finality_broken");
+    }
+    // The operators follow QuorateFinalityBroken in docs/alerts.md.
+    for (it, node) in all.iter().zip(&mut club.nodes) {
+        *node = None;
+        let said = it
+            .try_run(&format!("reconcile --config {CONFIG}"))
+            .expect(1);
+        assert!(
+            said.stdout.contains("differs"),
+            "{}{}",
+            said.stdout,
+            said.stderr
+        );
+        *node = Some(it.start());
+    }
+    for id in ["inv-0", "inv-1"] {
+        until("the payment to be undone", || {
+            (all[0].run(&format!("status {id}"))["state"] == "SUBMITTED").then_some(())
+        });
+    }
+    approve(net, all, 2..3);
+    confirm(net, &all[1], 3);
+    net.assert_paid_once(0..3);
+}

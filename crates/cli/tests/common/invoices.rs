@@ -1,0 +1,167 @@
+//! The end-to-end test of a chain with attempts. Five trustees with separate files, of whom four
+//! decide, pay invoices through every kind of fault.
+
+use std::ops::Range;
+use std::time::Instant;
+
+use super::trustee::{Trustee, change_rules};
+use super::{Running, until};
+
+pub(crate) const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
+
+/// Flags for `setup invite`. They shorten the quarantine after a lost disk to 100 s.
+pub(crate) const RULES: &str = "--threshold 4 --vote-timeout-ms 60000 --clock-skew-ms 10000";
+
+/// A chain that executes transactions only when it is told to.
+pub(crate) trait Network {
+    /// Two values of `chain.max_fee`. Only the second is enough during a fee spike.
+    const CEILINGS: [&str; 2];
+
+    /// The payee, the amount and the asset of an invoice, separated by commas.
+    fn row(&self, invoice: u32) -> String;
+
+    /// The flags with which a newcomer runs `setup join`.
+    fn join_flags(&self) -> String;
+
+    /// The id of the account's transaction that waits for a block.
+    fn pending(&self) -> Option<String>;
+
+    /// Makes a block with the transactions that wait.
+    fn advance(&self);
+
+    /// Begins or ends a fee spike.
+    fn set_spike(&self, is_on: bool);
+
+    /// Executes the pending transaction, lets this trustee see that, and undoes it before it is final.
+    fn reorganise(&self, witness: &Trustee);
+
+    /// Reads the blocks, and checks that they pay each of these invoices once, and nobody else.
+    fn assert_paid_once(&self, invoices: Range<u32>);
+}
+
+/// The first trustee requests these invoices, and each trustee approves its own copy of the list.
+pub(crate) fn approve(network: &impl Network, trustees: &[Trustee], invoices: Range<u32>) {
+    let rows: String = invoices
+        .map(|it| format!("inv-{it},{}\n", network.row(it)))
+        .collect();
+    for it in trustees {
+        it.write("invoices.csv", &format!("id,payee,amount,asset\n{rows}"));
+    }
+    trustees[0].run("request --file invoices.csv --yes");
+    for it in trustees {
+        // The command fails until all requests have reached this node.
+        until("the approvals", || {
+            (it.try_run("approve --file invoices.csv --yes").code == 0).then_some(())
+        });
+    }
+}
+
+/// Makes blocks until a trustee's export has this many payments.
+#[track_caller]
+pub(crate) fn confirm(network: &impl Network, trustee: &Trustee, count: u32) {
+    until(&format!("{count} confirmed payments"), || {
+        network.advance();
+        (trustee.run("export")["payments"].as_array()?.len() == count as usize).then_some(())
+    });
+}
+
+/// Kills all nodes, and starts them with this ceiling.
+fn restart(all: &mut [Trustee], nodes: &mut [Option<Running>], max_fee: &str) {
+    nodes.fill_with(|| None);
+    for (trustee, node) in all.iter_mut().zip(nodes) {
+        trustee.set("chain.max_fee", max_fee);
+        *node = Some(trustee.start());
+    }
+}
+
+/// Pays a fifth of the invoices through each fault. The trustee that loses its disk is replaced,
+/// unless the test `awaits_quarantine`. In that case it stays, and must sign again.
+pub(crate) fn pay_through_faults<N: Network>(
+    network: &N,
+    all: &mut [Trustee],
+    nodes: &mut [Option<Running>],
+    invoices: u32,
+    awaits_quarantine: bool,
+) {
+    let part = |number: u32| (number - 1) * invoices / 5..number * invoices / 5;
+    let (began, sent) = (Instant::now(), || {
+        until("a transaction", || network.pending())
+    });
+    let check = |trustee: &Trustee, number, fault| {
+        let paid = part(number).end;
+        confirm(network, trustee, paid);
+        network.assert_paid_once(0..paid);
+        println!(
+            "{:.0?}: {paid} invoices are paid once after {fault}",
+            began.elapsed()
+        );
+    };
+
+    approve(network, &all[..4], part(1));
+    nodes[1] = None;
+    nodes[1] = Some(all[1].start());
+    sent();
+    restart(all, nodes, N::CEILINGS[0]);
+    check(&all[0], 1, "kill -9");
+
+    approve(network, &all[1..], part(2));
+    let cheap = sent();
+    network.set_spike(true);
+    for it in &*all {
+        it.until(&format!("status inv-{}", part(2).start), "chain.max_fee");
+    }
+    assert_eq!(sent(), cheap);
+    restart(all, nodes, N::CEILINGS[1]);
+    until("a replacement", || {
+        network.pending().filter(|it| *it != cheap)
+    });
+    network.set_spike(false);
+    check(&all[1], 2, "a fee spike");
+
+    approve(network, &all[..4], part(3));
+    sent();
+    network.reorganise(&all[2]);
+    check(&all[2], 3, "a reorganisation");
+
+    approve(network, &all[1..], part(4));
+    for it in part(4) {
+        all[0].until(&format!("status inv-{it}"), "SUBMITTED");
+    }
+    sent();
+    nodes[4] = None;
+    std::fs::remove_dir_all(all[4].home.path().join("own/data")).expect("the node's data");
+    nodes[4] = Some(all[4].start());
+    all[4].until("info", "signing_stopped");
+    check(&all[4], 4, "a lost disk");
+    if awaits_quarantine {
+        until("the quarantine to end", || {
+            (!all[4].run("info").to_string().contains("signing_stopped")).then_some(())
+        });
+        all.swap(3, 4);
+        nodes.swap(3, 4);
+    }
+
+    let frank = replace_the_last(network, all);
+    nodes[4] = Some(frank.start());
+    all[4] = frank;
+    all[4].until_ready_says(r#""ready":true"#);
+    // Without Alice, every transaction needs the newcomer's signature.
+    nodes[0] = None;
+    approve(network, &all[1..], part(5));
+    check(&all[4], 5, "a change of members");
+}
+
+/// Replaces the last trustee with a newcomer, as docs/deploy.md describes.
+fn replace_the_last(network: &impl Network, all: &[Trustee]) -> Trustee {
+    let (alice, frank) = (&all[0], Trustee::new("frank"));
+    alice.run("setup invite --trustees frank");
+    frank.join(alice, &network.join_flags());
+    let flags = format!("--add frank.enrolment --remove {}", all[4].name);
+    change_rules(&all[..4], &flags, || network.advance());
+    alice.run("rules export -o cluster.rules");
+    let finished = alice.run("setup finish frank.enrolment --rules cluster.rules");
+    alice.send("club.cluster", &frank);
+    let id = finished["cluster_id"].as_str().expect("an id");
+    frank.run(&format!("setup accept club.cluster --cluster-id {id}"));
+    frank
+}
