@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! hunt [--seed U64] [--schedules N] [--seconds S] [--threads T] [--scenario NAME]
-//!      [--chain ledger|safe] [--nodes N] [--scripts FOLDER]... [--keep-going] [--json]
+//!      [--chain ledger|safe|bitcoin] [--nodes N] [--scripts FOLDER]... [--keep-going] [--json]
 //! ```
 //!
 //! It runs schedules from the given seed on, until the number of schedules or the time limit is
@@ -174,6 +174,11 @@ fn args(mut given: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if !limited && args.seconds.is_none() {
         args.hunt.schedules = 1_000;
+    }
+    if let (Some(chain), Some(family)) = (args.hunt.chain, args.hunt.family)
+        && (chain == ChainKind::Bitcoin) != (family == Family::Bitcoin)
+    {
+        return Err("that scenario never pays on that chain: leave out --chain".into());
     }
     Ok(args)
 }

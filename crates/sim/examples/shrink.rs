@@ -6,7 +6,8 @@
 //! shrink FILE [RUNS]     the schedule in a script file
 //! ```
 //!
-//! The output starts with a script for `corpus/`, and the trace follows it.
+//! The output starts with a script for `corpus/`, and the trace follows it. A schedule that does
+//! not fail is printed whole, without a trace.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ fn main() -> ExitCode {
     let shrunk = shrink(&plan, &mut runner, runs.unwrap_or(2_000));
     let (outcome, story) = runner.tell(&Arc::new(shrunk.plan.clone()));
     let Some(failure) = outcome.failure else {
-        println!("{what} does not fail");
+        print!("# {what} does not fail\n{plan}");
         return ExitCode::SUCCESS;
     };
     println!("# seed: {what}");

@@ -1,8 +1,11 @@
-//! Turns a plan's votes into Ethereum calls. Each ballot pays its own payee, so the payments to a
-//! payee show how often that ballot was paid.
+//! Turns a plan's votes into Ethereum calls or Bitcoin payments. Each ballot pays its own payee, so
+//! the payments to a payee show how often that ballot was paid.
 
+use bitcoin::TxOut;
+use prost::Message as _;
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
+use quorate_protocol::wire::{BitcoinPayment, ChainKind};
 use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use crate::tx::Tx;
@@ -18,6 +21,9 @@ pub(crate) fn payee(tx_id: &TxId) -> ChainAddress {
 /// The choice that is voted for under these rules. If the rules vote on calls, a number becomes the
 /// amount and bytes become the call data.
 pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
+    if rules.chain().kind() == ChainKind::Bitcoin && !tx_id.is_rules() {
+        return in_bitcoin(rules, tx_id, choice);
+    }
     if rules.safe().is_none() || tx_id.is_rules() {
         return choice;
     }
@@ -36,6 +42,36 @@ pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
     };
     // One that is too long for a value stays what it is, and is refused.
     Value::data(&call.to_value()).map_or(choice, Choice::Value)
+}
+
+/// A number becomes the amount. A small number gets 1,000 satoshis more, so that it is not dust.
+fn in_bitcoin(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
+    let satoshis = match choice.value() {
+        Some(Value::Number(small @ ..1_000)) => 1_000 + small,
+        Some(Value::Number(amount)) => (*amount).min(u32::MAX.into()),
+        Some(value @ Value::Data(data)) if output(value).is_none() => 2_000 + u64::from(data[0]),
+        _ => return choice,
+    };
+    let payment = BitcoinPayment {
+        script: [&[0, 20], &payee(tx_id).0[..]].concat(),
+        satoshis,
+        network: rules.chain().chain_id.clone(),
+    };
+    quorate_testkit::data(&payment.encode_to_vec()).into()
+}
+
+/// The output that a Bitcoin payment asks for.
+pub(crate) fn output(value: &Value) -> Option<TxOut> {
+    let Value::Data(bytes) = value else {
+        return None;
+    };
+    let payment = BitcoinPayment::decode(&bytes[..])
+        .ok()
+        .filter(|it| it.network == "regtest")?;
+    Some(TxOut {
+        value: bitcoin::Amount::from_sat(payment.satoshis),
+        script_pubkey: payment.script.into(),
+    })
 }
 
 /// A choice that repeats another ballot's payment, with the same payment marker.
@@ -60,6 +96,9 @@ pub(crate) fn again(value: &Value) -> Option<(u64, Tx)> {
 
 /// A value in few words.
 pub(crate) fn words(value: &Value) -> String {
+    if let Some(output) = output(value) {
+        return format!("{} sat", output.value.to_sat());
+    }
     let Ok(call) = Call::read(value) else {
         return value.to_string();
     };

@@ -55,15 +55,20 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             is_latest: true,
             ..script.plan()?
         };
-        plans.push((format!("--scenario {}", script.name), plan));
+        if plan.chain != ChainKind::Bitcoin {
+            plans.push((format!("--scenario {}", script.name), plan));
+        }
     }
-    // The specification does not model how the log is ordered.
-    let families = Family::ALL.iter().filter(|it| **it != Family::Pbft);
+    // The specification does not model how the log is ordered, and `Trace.tla` has no attempts.
+    let families = Family::ALL
+        .iter()
+        .filter(|it| !matches!(it, Family::Pbft | Family::Bitcoin));
     for (family, first) in families.zip((1..).step_by(1_000)) {
         for chain in [ChainKind::Ledger, ChainKind::Safe] {
             // The length of a trace grows with the square of the number of nodes.
-            let fits =
-                |seed: &u64| draw::chain(*seed) == chain && (3..=5).contains(&draw::nodes(*seed));
+            let fits = |seed: &u64| {
+                draw::chain(*seed, *family) == chain && (3..=5).contains(&draw::nodes(*seed))
+            };
             for seed in (first..)
                 .filter(fits)
                 .filter(|it| draw::of_family(*it, *family).is_latest)

@@ -34,7 +34,9 @@ pub struct Hunt {
 impl Hunt {
     /// Whether the schedule of this seed matches the filters.
     pub fn wants(&self, seed: u64) -> bool {
-        self.chain.is_none_or(|chain| chain == draw::chain(seed))
+        let family = self.family.unwrap_or_else(|| draw::family(seed));
+        self.chain
+            .is_none_or(|chain| chain == draw::chain(seed, family))
             && self.nodes.is_none_or(|nodes| nodes == draw::nodes(seed))
     }
 }

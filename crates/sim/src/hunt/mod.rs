@@ -89,12 +89,12 @@ impl Runner {
         let ruled = Shape {
             submitters: 0,
             confirmations: match plan.chain {
-                ChainKind::Ledger => shape.confirmations,
+                ChainKind::Ledger | ChainKind::Bitcoin => shape.confirmations,
                 ChainKind::Safe => 0,
             },
             ..shape.clone()
         };
-        let key = format!("{ruled:?} {}", plan.is_latest);
+        let key = format!("{ruled:?} {:?} {}", plan.chain, plan.is_latest);
         let make = || Arc::new(Cluster::with(shape.nodes, shape.threshold, options(plan)));
         self.clusters.entry(key).or_insert_with(make).clone()
     }
@@ -124,6 +124,11 @@ fn options(plan: &Plan) -> Options {
     match plan.chain {
         ChainKind::Ledger => options,
         ChainKind::Safe => options.ethereum(),
+        ChainKind::Bitcoin => {
+            let mut options = options.bitcoin();
+            options.chain.confirmations = shape.confirmations;
+            options
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::plan::bitcoin::BitcoinAct;
 use crate::plan::draw::{self, Family};
 use crate::plan::{Act, Disk, Plan, Way};
 use crate::world::{Failure, Outcome};
@@ -174,6 +175,12 @@ fn kind(act: &Act) -> &'static str {
             Way::Idles => "deliverer idle",
             Way::Dawdles => "deliverer late",
             Way::Shuffles => "deliverer out of order",
+        },
+        Act::Bitcoin(act) => match act {
+            BitcoinAct::Deposit { .. } => "deposit",
+            BitcoinAct::Terms { .. } => "other fee settings",
+            BitcoinAct::Pause { .. } => "trustee paused",
+            BitcoinAct::Root { .. } => "new root",
         },
         Act::Poor { .. } => "no money",
         Act::KeysAway { .. } => "keys away",

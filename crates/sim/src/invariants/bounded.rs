@@ -117,11 +117,11 @@ fn judge(world: &World, place: usize) -> Result<(), String> {
     let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
     let bounds = [
         ("transactions", load.transactions, caused),
-        // There is one timer for each stream and each pending item, and five more.
+        // There is one timer for each stream and each pending item, and five more. Attempts add one.
         (
             "timers",
             load.timers,
-            load.transactions + 2 * load.streams + 5,
+            load.transactions + 2 * load.streams + 5 + usize::from(world.bitcoin().is_some()),
         ),
         ("requests", load.requests, world.clients().len()),
     ];

@@ -72,7 +72,7 @@ impl Invariant for Epochs {
 
 impl Branch {
     fn take(&mut self, world: &World, event: &BoardEvent) -> Result<(), String> {
-        let (tx_id, pays) = (&event.tx_id, world.safe().is_some());
+        let (tx_id, pays) = (&event.tx_id, world.has_owners());
         match &event.event {
             Some(Event::Reserved(reserved)) => {
                 if let Some(change) = self.changing.as_ref().filter(|_| pays || !reserved.anew) {

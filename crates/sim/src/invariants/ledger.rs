@@ -30,6 +30,8 @@ pub(super) struct Counted {
     pub(super) state: BallotState,
     /// When it entered that state.
     pub(super) since_ms: u64,
+    /// Whether it is a change of rules that moves a Bitcoin account.
+    pub(super) hands_over: bool,
     pub(super) votes: BTreeMap<String, Vote>,
     /// Who was seen to sign two choices.
     pub(super) doubles: BTreeSet<String>,
@@ -127,6 +129,11 @@ impl Ledger {
                 if changed.row == 10 && (rules.safe().is_some() || !tx_id.starts_with("rules:")) {
                     self.reward(tx_id);
                 }
+            }
+            // On Bitcoin, only some changes of the rules get a nonce.
+            Some(Event::Reserved(_)) if rules.safe().is_none() && tx_id.starts_with("rules:") => {
+                self.ballots.entry(tx_id.clone()).or_default().hands_over = true;
+                self.reward(tx_id);
             }
             Some(Event::ViolationFound(found)) => match found.r#type() {
                 ViolationType::DoubleVoting => {

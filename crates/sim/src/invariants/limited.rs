@@ -12,6 +12,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 
 use super::is_binding;
+use crate::calls;
 use crate::plan::{Act, LIMITED};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -106,7 +107,10 @@ impl Limited {
 pub(super) fn limited_amount(value: &Value) -> Option<u64> {
     let amount = match value {
         Value::Number(number) => *number,
-        call => Call::read(call).ok()?.amount.0.try_into().ok()?,
+        other => match calls::output(other) {
+            Some(output) => output.value.to_sat(),
+            None => Call::read(other).ok()?.amount.0.try_into().ok()?,
+        },
     };
     LIMITED.contains(&amount).then_some(amount)
 }

@@ -133,6 +133,7 @@ impl Liveness {
                     |act: &Act| matches!(act, Act::Revert { tx } if tx.id() == ballot.tx_id);
                 let stated = match observed {
                     _ if ballot.given_up => true,
+                    _ if world.bitcoin().is_some() => false,
                     // A failed ballot stays failed, whatever replaces the undone blocks.
                     _ if world.safe().is_some_and(|safe| safe.broken_ms().is_some()) => true,
                     Some(outcome) if world.safe().is_some() => {

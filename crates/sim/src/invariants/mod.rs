@@ -49,8 +49,7 @@ fn is_binding(world: &World) -> bool {
 fn aborters<'a>(world: &'a World, tx_id: &str, aborts: &[SignedStatement]) -> &'a Rules {
     let then = world.rules_of(tx_id);
     let staying = then.total() - then.members_not_in(world.rules()).count();
-    let is_over =
-        world.safe().is_some() || tx_id.starts_with("rules:") || staying < then.threshold();
+    let is_over = world.has_owners() || tx_id.starts_with("rules:") || staying < then.threshold();
     let first = aborts
         .first()
         .and_then(|it| parse::<AbortBody>(&it.statement).ok());
@@ -162,6 +161,9 @@ invariants! {
     unhurried Unhurried,
     single Single,
     limited Limited,
+    signed Signed,
+    thrifty Thrifty,
+    rationed Rationed,
     drained Drained,
     lawful Lawful,
     welcome Welcome,

@@ -8,6 +8,9 @@
 //! With a Safe, no `tx_id` is paid twice, no matter who sends an approval, when, or how often. Each
 //! ballot has its own payee, and the check counts the payments to each payee. This check always
 //! applies.
+//!
+//! On Bitcoin, no payee is paid twice and no nonce is executed twice, whatever stores, disks and
+//! endpoints do. Between two roots, this needs the assumption `trustees`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +20,7 @@ use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 
-use super::honest_store;
+use super::{honest_store, is_binding};
 use crate::world::World;
 use crate::world::chain::Mined;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -74,6 +77,8 @@ impl Invariant for Once {
                     },
             } => match world.safe() {
                 Some(_) => self.delivers(world, *place, delivery),
+                // The invariant `signed` has checked the attempt, and anybody can send it.
+                None if world.bitcoin().is_some() => Ok(()),
                 None => sends(world, *place, delivery),
             },
             _ => Ok(()),
@@ -119,17 +124,25 @@ impl Once {
     }
 
     fn mined(&self, world: &World, mined: &Mined) -> Result<(), String> {
-        if mined.foreign {
-            return Ok(());
-        }
         let nonce = mined.nonce;
-        let all = || world.mined();
-        if let Some(payee) = mined.payee
+        let root = |it| world.bitcoin().and_then(|chain| chain.root_of(it));
+        let all = || {
+            world
+                .mined()
+                .filter(|it| root(it) == root(mined) || is_binding(world))
+        };
+        if let Some(payee) = mined.payee.filter(|_| !mined.foreign)
             && all().filter(|other| other.payee == Some(payee)).count() > 1
         {
             let paid = all().filter(|other| other.payee == Some(payee));
             let nonces: Vec<u64> = paid.map(|other| other.nonce).collect();
             return Err(format!("{payee} is paid twice, with the nonces {nonces:?}"));
+        }
+        if all().filter(|it| it.nonce == nonce).count() > 1 {
+            return Err(format!("nonce {nonce} is executed twice"));
+        }
+        if mined.foreign {
+            return Ok(());
         }
         let Some(nonces) = self.reserved.get(&mined.payload) else {
             return Err(format!(
@@ -142,7 +155,7 @@ impl Once {
             ));
         };
         // The account itself has seen t approvals, before the log perhaps.
-        if world.safe().is_some() {
+        if world.has_owners() {
             return Ok(());
         }
         if !self.certified.contains(&(tx_id.clone(), nonce)) {

@@ -42,10 +42,7 @@ pub(super) struct Paid {
 
 /// Whether the chain may have undone a final block. The ledger's model undoes blocks of any depth.
 fn is_finality_broken(world: &World) -> bool {
-    world
-        .safe()
-        .map_or(world.undone_ms, |it| it.broken_ms())
-        .is_some()
+    world.broken_ms().is_some() || !world.has_owners() && world.undone_ms.is_some()
 }
 
 impl Invariant for Paid {
@@ -85,8 +82,8 @@ impl Invariant for Paid {
     }
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
-        // The world waits until nodes notice a Safe's reorganisation, but not always the ledger's.
-        let is_noticed = world.safe().is_some()
+        // The world waits until nodes notice a reorganisation, but not always on the ledger.
+        let is_noticed = world.has_owners()
             || world
                 .undone_ms
                 .is_none_or(|at| world.now_ms() >= at + NOTICED_MS);
@@ -204,9 +201,18 @@ impl Paid {
                 .iter()
                 .any(|it| it.0 == mined.nonce)
         };
+        // On Bitcoin a nonce also ends with its anchor, which needs the assumption `finality`.
+        let is_void = || {
+            world
+                .bitcoin()
+                .zip(nonce)
+                .is_some_and(|(chain, nonce)| !chain.may_pay(nonce) || is_finality_broken(world))
+        };
         let wrong = match changed.row {
             11 if !is_paid() => "CONFIRMED, but the payee was not paid",
-            12 if !ever().any(|it| Some(it.nonce) == nonce) => "FAILED, but can still be paid",
+            12 if !ever().any(|it| Some(it.nonce) == nonce) && !is_void() => {
+                "FAILED, but can still be paid"
+            }
             // A failed handover is corrected if another try succeeds.
             13 if !self
                 .undone

@@ -205,7 +205,12 @@ fn judge(
         12 => (from, to) == (Submitted, Failed),
         13 => matches!(from, Confirmed | Failed) && to == Submitted,
         16 => matches!(from, Collecting | ThresholdReached) && to == Failed,
-        17 => is_change && rules.safe().is_none() && (from, to) == (Submitted, Confirmed),
+        17 => {
+            is_change
+                && rules.safe().is_none()
+                && !ballot.is_some_and(|it| it.hands_over)
+                && (from, to) == (Submitted, Confirmed)
+        }
         19 => {
             let op = entry.op.as_ref().and_then(|op| op.op.as_ref());
             matches!(op, Some(Op::AdvanceRequest(_)))
@@ -266,7 +271,7 @@ fn judge(
             let left = rules
                 .members()
                 .filter(|it| !world.has_left(tx_id, it.node_id.as_str()));
-            match rules != world.rules() && (rules.safe().is_some() || left.count() < t) {
+            match rules != world.rules() && (world.has_owners() || left.count() < t) {
                 true => Ok(()),
                 false => wrong("the ballot could have continued"),
             }

@@ -349,6 +349,13 @@ liars! {
     FalseObserver "false-observer" false_observer Beside::Engine,
     /// Stamps operations and votes early or late.
     ClockLiar "clock-liar" clock_liar Beside::Nothing,
+    /// Proposes bad attempts on Bitcoin, and withholds its chain signatures.
+    Spoiler "spoiler" spoiler Beside::Engine,
+}
+
+impl LiarKind {
+    /// The liars that have something to do on every chain.
+    pub(crate) const GENERAL: &[Self] = Self::ALL.split_at(Self::Spoiler as usize).0;
 }
 
 impl std::str::FromStr for LiarKind {

@@ -11,6 +11,7 @@ use super::{Act, ChainKind, Handed, Noise, Plan, Shape, TimedAct};
 use crate::liars::LiarKind;
 use crate::tx::Tx;
 
+mod bitcoin;
 mod faults;
 mod limits;
 mod pbft;
@@ -45,6 +46,8 @@ pub enum Family {
     Rules,
     /// The members order the log by PBFT, under all kinds of faults.
     Pbft,
+    /// The cluster pays on Bitcoin, under the faults of any other family.
+    Bitcoin,
 }
 
 impl Family {
@@ -62,6 +65,7 @@ impl Family {
         Self::Collected,
         Self::Rules,
         Self::Pbft,
+        Self::Bitcoin,
     ];
 
     /// Its name on the command line.
@@ -79,6 +83,7 @@ impl Family {
             Self::Collected => "collected",
             Self::Rules => "rules",
             Self::Pbft => "pbft",
+            Self::Bitcoin => "bitcoin",
         }
     }
 
@@ -104,6 +109,7 @@ impl Family {
             Self::Collected => "finished ballots are collected, and clients vote on them again",
             Self::Rules => "members, keys and t change under load; a node misses several epochs",
             Self::Pbft => "PBFT orders the log while primaries die or lie and the members change",
+            Self::Bitcoin => "payments in bitcoin meet rising fees, bad attempts and lost anchors",
         }
     }
 }
@@ -121,6 +127,13 @@ pub fn plan(seed: u64) -> Plan {
 
 /// The family of a seed.
 pub fn family(seed: u64) -> Family {
+    match bitcoin::has(seed) {
+        true => Family::Bitcoin,
+        false => general_family(seed),
+    }
+}
+
+fn general_family(seed: u64) -> Family {
     let mut rng = Rng::with_seed(seed);
     match rng.u32(0..100) {
         0..24 => Family::Mixed,
@@ -138,9 +151,12 @@ pub fn family(seed: u64) -> Family {
     }
 }
 
-/// Where decided values of a seed go, whichever its family.
-pub fn chain(seed: u64) -> ChainKind {
-    safe::chain(seed)
+/// Where decided values of a seed go in a family.
+pub fn chain(seed: u64, family: Family) -> ChainKind {
+    match family {
+        Family::Bitcoin => ChainKind::Bitcoin,
+        _ => safe::chain(seed),
+    }
 }
 
 /// How many members there are in the schedule of a seed, whichever its family.
@@ -150,9 +166,20 @@ pub fn nodes(seed: u64) -> usize {
 
 /// The plan of a seed in a family.
 pub fn of_family(seed: u64, family: Family) -> Plan {
-    let rng = dice(seed);
-    let mut plan = Draw { rng, family }.plan(seed);
-    safe::choose(&mut plan, family);
+    let is_bitcoin = family == Family::Bitcoin;
+    let mut draw = Draw {
+        rng: dice(seed),
+        family: if is_bitcoin {
+            bitcoin::base(seed)
+        } else {
+            family
+        },
+    };
+    let mut plan = draw.plan(seed);
+    match is_bitcoin {
+        true => draw.bitcoin(&mut plan),
+        false => safe::choose(&mut plan, family),
+    }
     requests::choose(&mut plan);
     limits::choose(&mut plan);
     plan
@@ -304,7 +331,7 @@ impl Draw {
         kinds
             .map(|member| match doubles && self.rng.u32(0..4) == 0 {
                 true => (member, LiarKind::Equivocator),
-                false => (member, self.pick(LiarKind::ALL)),
+                false => (member, self.pick(LiarKind::GENERAL)),
             })
             .collect()
     }

@@ -13,6 +13,7 @@ use quorate_protocol::wire::{DissentPolicy, RequestAct, SilencePolicy};
 use crate::liars::LiarKind;
 use crate::tx::Tx;
 
+pub mod bitcoin;
 pub mod draw;
 pub mod text;
 
@@ -81,6 +82,8 @@ pub enum ChainKind {
     Ledger,
     /// A Safe that the trustees own: anybody sends what t of them have approved.
     Safe,
+    /// A multisig account on Bitcoin, which pays through attempts.
+    Bitcoin,
 }
 
 /// The rules of a plan's cluster.
@@ -100,8 +103,8 @@ pub struct Shape {
     pub settle_window_ms: u64,
     /// Milliseconds that clocks may differ.
     pub clock_skew_ms: u64,
-    /// The number of confirmations that a ledger transaction needs. A chain with a Safe reports
-    /// finality itself.
+    /// The number of confirmations that a transaction needs. A chain with a Safe reports finality
+    /// itself.
     pub confirmations: u32,
     /// This many members, counted from the first, hold the chain key (with a Safe, a gas wallet).
     pub submitters: usize,
@@ -187,7 +190,7 @@ pub enum Handed {
     Signed(i64),
 }
 
-/// A fault in a member's own access to a chain with a Safe.
+/// A fault in a member's own access to a chain with a Safe. Bitcoin has `Lags`, `Lies` and `Idles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Way {
     /// Its endpoint is seconds behind.
@@ -426,6 +429,8 @@ pub enum Act {
         /// What was in them is lost, not waiting again.
         drop: bool,
     },
+    /// A step that has an effect only on Bitcoin.
+    Bitcoin(bitcoin::BitcoinAct),
     /// The chain drops its pending transactions.
     DropWaiting,
     /// The chain takes nothing below this attempt's fee from now on.

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! nodes 5               # N
-//! chain safe            # where decided values are sent; ledger if left out
+//! chain safe            # or bitcoin; ledger if left out
 //! pbft 200              # PBFT's view timeout; `unbounded` and `manual` may follow
 //! threshold 4           # t; two thirds of N, rounded up, if left out
 //! dissent abort         # or outvote
@@ -41,7 +41,7 @@
 //! ```
 //!
 //! The other steps have a similar form. See how [`Act`] is printed below, and the examples in
-//! `golden/`.
+//! `golden/`. [`super::bitcoin`] has the steps for that chain.
 
 use std::fmt;
 
@@ -170,14 +170,15 @@ impl Forgery {
 }
 
 impl ChainKind {
-    /// Both.
-    pub const ALL: &[Self] = &[Self::Ledger, Self::Safe];
+    /// All of them.
+    pub const ALL: &[Self] = &[Self::Ledger, Self::Safe, Self::Bitcoin];
 
     /// Its name in a plan's text.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ledger => "ledger",
             Self::Safe => "safe",
+            Self::Bitcoin => "bitcoin",
         }
     }
 }
@@ -446,6 +447,7 @@ impl fmt::Display for ActText<'_> {
             Act::KeysAway { node, for_ms } => self.away(f, "keys", Some(*node), *for_ms),
             Act::Reorganise { depth, drop: false } => write!(f, "reorganise {depth}"),
             Act::Reorganise { depth, drop: true } => write!(f, "reorganise {depth} lost"),
+            Act::Bitcoin(act) => write!(f, "bitcoin {}", act.text(self.nodes)),
             Act::DropWaiting => f.write_str("drop waiting"),
             Act::Fee { attempt } => write!(f, "fee {attempt}"),
             Act::Unexpected => f.write_str("stranger"),

@@ -27,7 +27,7 @@ pub struct Mined {
     /// Sent by somebody else than the nodes, or by operators to cancel; of a Safe, whatever
     /// is no payment of the trustees' multi-send.
     pub foreign: bool,
-    /// Whom a Safe has paid with it.
+    /// Whom a Safe or a Bitcoin account has paid with it.
     pub payee: Option<ChainAddress>,
 }
 

@@ -25,6 +25,8 @@ const LOOK_MS: u64 = 500;
 pub(super) struct Epochs {
     /// Each an [`Act::Rules`]; the first is under way.
     wanted: VecDeque<Act>,
+    /// A new root for Bitcoin, which goes before those changes.
+    pub(super) start: Option<String>,
     looking: bool,
     /// Before this time nobody proposes, or votes on the same try, again.
     patient_until: u64,
@@ -60,7 +62,7 @@ impl World {
 
     /// Whether the trustees still want other rules.
     pub fn wants_rules(&self) -> bool {
-        !self.epochs.wanted.is_empty()
+        !self.epochs.wanted.is_empty() || self.epochs.start.is_some()
     }
 
     /// Whether these members are t of the rules in force, and of each ballot that lacks its proof.
@@ -101,10 +103,17 @@ impl World {
         }
     }
 
-    /// Proposes, or votes, or waits.
-    pub(super) fn pursue_rules(&mut self) {
-        self.epochs.looking = self.wants_rules();
-        let view = self.largest_view();
+    pub(super) fn want_start(&mut self, start: String) {
+        self.epochs.start = Some(start);
+        if !self.epochs.looking {
+            self.pursue_rules();
+        }
+    }
+
+    fn wanted_document(&mut self, view: usize) -> Option<Vec<u8>> {
+        if let Some(start) = &self.epochs.start {
+            return Some(self.cluster.restarted(start));
+        }
         let Some(Act::Rules {
             remove,
             renew,
@@ -112,7 +121,7 @@ impl World {
             settings,
         }) = self.epochs.wanted.front_mut()
         else {
-            return;
+            return None;
         };
         // The trustees do not wait for a member that has never started its node.
         if self.store.views[view].state().protocol() < WITH_SETTINGS {
@@ -121,9 +130,19 @@ impl World {
         let rules = self.cluster.rules();
         let mut settings = settings.unwrap_or(rules.settings());
         settings.call_gas = rules.safe().map_or(0, |_| settings.call_gas);
-        let document = self
-            .cluster
-            .amended_with(remove, renew, *threshold, settings);
+        Some(
+            self.cluster
+                .amended_with(remove, renew, *threshold, settings),
+        )
+    }
+
+    /// Proposes, or votes, or waits.
+    pub(super) fn pursue_rules(&mut self) {
+        self.epochs.looking = self.wants_rules();
+        let view = self.largest_view();
+        let Some(document) = self.wanted_document(view) else {
+            return;
+        };
         self.schedule(LOOK_MS, Due::Rules);
         let Ok(next) = self.cluster.rules().proposed(&document, &FakeVerifier) else {
             self.epochs.wanted.pop_front();
@@ -147,13 +166,13 @@ impl World {
             .filter(|i| self.is_member(*i))
             .collect();
         if let Some(tx) = latest {
+            // The wish for a new root may have come after the proposal.
+            let proposed = state
+                .proposals()
+                .find(|(_, it)| self.bitcoin.is_some() && it.tx_id == tx.id());
+            let digest = proposed.map_or(next.digest(), |(_, it)| it.rules.digest());
             for member in members {
-                self.client(
-                    member,
-                    tx,
-                    rules_value(next.digest()).into(),
-                    Handed::Choice,
-                );
+                self.client(member, tx, rules_value(digest).into(), Handed::Choice);
             }
             return;
         }
@@ -167,8 +186,11 @@ impl World {
 
     /// The trustees learn of new rules from the first branch that enacts them.
     pub(super) fn adopt_rules(&mut self, cluster: Arc<Cluster>) {
+        match cluster.rules().starts_afresh() {
+            true => self.epochs.start = None,
+            false => drop(self.epochs.wanted.pop_front()),
+        }
         self.cluster = cluster;
-        self.epochs.wanted.pop_front();
         self.epochs.patient_until = 0;
         self.schedule(0, Due::Epoch);
     }

@@ -62,6 +62,7 @@ fn quiet_plan(cluster: &Cluster) -> Plan {
         seed: 0,
         chain: match rules.chain().kind() {
             ChainKind::Ethereum => plan::ChainKind::Safe,
+            ChainKind::Bitcoin => plan::ChainKind::Bitcoin,
             _ => plan::ChainKind::Ledger,
         },
         shape: Shape {

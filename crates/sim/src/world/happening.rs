@@ -3,6 +3,7 @@
 use quorate_engine::{Answer, Effect, Event, Reject};
 use quorate_pbft::{Notice, Record};
 use quorate_protocol::Rules;
+use quorate_protocol::attempt::Attempt;
 use quorate_protocol::wire::BoardEntry;
 
 use crate::liars::Lie;
@@ -20,6 +21,13 @@ pub enum Happening<'a> {
         view: usize,
         /// Its new entry.
         entry: &'a BoardEntry,
+    },
+    /// A log of the store has accepted an attempt, which makes no entry.
+    Accepted {
+        /// Which of the store's logs.
+        view: usize,
+        /// The attempt.
+        attempt: &'a Attempt,
     },
     /// An engine is about to be given an event.
     Event {
@@ -101,6 +109,7 @@ impl Happening<'_> {
                 Effect::Believed { .. } => Sort::Believed,
                 _ => Sort::OtherEffect,
             },
+            Self::Accepted { .. } => Sort::Accepted,
             Self::Stepped { .. } => Sort::Stepped,
             Self::Lied { .. } => Sort::Lied,
             Self::Answered { .. } => Sort::Answered,
@@ -149,6 +158,8 @@ macro_rules! sorts {
 sorts! {
     /// [`Happening::Entry`].
     Entry,
+    /// [`Happening::Accepted`].
+    Accepted,
     /// [`Event::Frame`].
     Frame,
     /// [`Event::Head`].

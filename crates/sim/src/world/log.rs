@@ -178,6 +178,14 @@ impl World {
                 }
             }
         }
+        let attempts = self.store.views[index].state.attempts();
+        let earlier = attempts.partition_point(|it| it.segment < number);
+        for attempt in &Vec::from(&attempts[earlier..]) {
+            self.judge(&Happening::Accepted {
+                view: index,
+                attempt,
+            });
+        }
         self.log_news(index);
         Written::Here
     }

@@ -7,6 +7,7 @@
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
 //! without a plan. In some plans, `pbft` takes the place of the store.
 
+pub(crate) mod bitcoin;
 mod blocks;
 mod branches;
 pub mod chain;
@@ -109,6 +110,7 @@ pub struct World {
     pub(super) chain: Chain,
     /// In the ledger's place, where trustees own the paying account.
     pub(super) safe: Option<SafeChain>,
+    bitcoin: Option<bitcoin::BitcoinChain>,
     net: Net,
     faults: Faults,
     pub(super) clients: Vec<Client>,
@@ -158,6 +160,7 @@ impl World {
             store: Store::new(cluster.clone()),
             chain,
             safe: SafeChain::new(cluster.rules(), plan.seed),
+            bitcoin: bitcoin::BitcoinChain::new(cluster.rules(), plan.seed),
             net: Net::default(),
             faults: Faults::new(cluster.n()),
             clients: Vec::new(),
@@ -216,6 +219,7 @@ impl World {
                 self.schedule(1, Due::Dial(a, b));
             }
         }
+        self.bitcoin_block();
         self.schedule(plan.calm_ms, Due::Calm);
     }
 
@@ -301,8 +305,10 @@ impl World {
             return false;
         }
         // What was undone is noticed in the end.
-        let broken_ms = self.safe.as_ref().and_then(SafeChain::broken_ms);
-        if broken_ms.is_some_and(|at| self.now < at + NOTICED_MS) {
+        if self
+            .broken_ms()
+            .is_some_and(|at| self.now < at + NOTICED_MS)
+        {
             return false;
         }
         // A node that could not reach the chain until the faults ended needs one more look.
@@ -318,6 +324,7 @@ impl World {
             && self.unexplained_refusal().is_none()
             && self.pbft_straggler().is_none()
             && !self.holds_votes()
+            && !self.awaits_operators()
             && self.store.views.iter().all(|view| {
                 view.state().ballots().all(|ballot| {
                     let called = ballot.roll_called || ballot.deadline_ms().is_none();
@@ -441,6 +448,7 @@ impl World {
             }
             Due::Reconcile(place) => self.reconcile(place),
             Due::Calm => self.calm_down(),
+            Due::Block => self.bitcoin_block(),
             Due::Rest => {}
         }
     }
@@ -523,7 +531,7 @@ impl World {
         self.places[index].engine = Some(engine);
         self.fingerprint = mix(self.fingerprint, effects.len() as u64);
         for effect in effects {
-            if self.places[index].idles && self.safe.is_none() && delivers(&effect) {
+            if self.places[index].idles && self.safe.is_none() && paying::delivers(&effect) {
                 continue;
             }
             if !self.survives(index) {
@@ -582,14 +590,4 @@ impl World {
 fn mix(digest: u64, number: u64) -> u64 {
     let stirred = (digest ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     stirred ^ (stirred >> 29)
-}
-
-fn delivers(effect: &Effect) -> bool {
-    matches!(
-        effect,
-        Effect::Chain {
-            ask: quorate_engine::ChainAsk::Deliver(_),
-            ..
-        }
-    )
 }

@@ -1,12 +1,22 @@
-//! Dispatches each request to the ledger or to the Safe, whichever the plan uses, so that the rest
-//! of the world can treat both kinds of chain alike.
+//! Dispatches each request to the ledger, the Safe or Bitcoin, whichever the plan uses, so that the
+//! rest of the world can treat all kinds of chain alike.
 
-use quorate_engine::{ChainAnswer, ChainAsk};
+use quorate_engine::{ChainAnswer, ChainAsk, Effect};
 
 use super::World;
 use super::chain::Change;
 use crate::tx::Tx;
 use crate::world::happening::Happening;
+
+pub(super) fn delivers(effect: &Effect) -> bool {
+    matches!(
+        effect,
+        Effect::Chain {
+            ask: ChainAsk::Deliver(_),
+            ..
+        }
+    )
+}
 
 impl World {
     /// The chain goes on to this moment.
@@ -36,6 +46,11 @@ impl World {
             return Some(self.safe_answer(place, ask));
         }
         let unavailable = |why: &str| Some(ChainAnswer::Unavailable(why.into()));
+        if self.bitcoin.is_some() {
+            return self
+                .bitcoin_answer(place, ask)
+                .or_else(|| unavailable("the endpoint or the key is unavailable"));
+        }
         if self.faults.chain_away(self.places[place].member, self.now) {
             return unavailable("the endpoint is unavailable");
         }
@@ -74,14 +89,18 @@ impl World {
         if self.safe.is_some() {
             return self.safe_unexpected();
         }
+        if let Some(bitcoin) = &mut self.bitcoin {
+            bitcoin.spend_anchor(self.cluster.rules());
+            return;
+        }
         let nonce = self.chain.next_nonce();
         let payload = format!("stranger {}", self.now);
         self.chain.transact(nonce, payload.into());
     }
 
-    /// A holder of the ledger's key sends any transaction. A Safe has no such key.
+    /// A holder of the ledger's key sends any transaction. Other chains have no such key.
     pub(super) fn transact(&mut self, place: usize, nonce: u64, payload: Vec<u8>) {
-        if self.safe.is_none() && self.places[place].member < self.plan.shape.submitters {
+        if !self.has_owners() && self.places[place].member < self.plan.shape.submitters {
             self.advance_chain();
             self.chain.transact(nonce, payload);
         }
@@ -90,9 +109,10 @@ impl World {
     /// The chain drops its last blocks.
     pub(super) fn reorganise(&mut self, depth: u32, lost: bool) {
         self.advance_chain();
-        let changes = match &mut self.safe {
-            Some(safe) => safe.reorganise(depth, lost, self.now),
-            None => self.chain.reorganise(depth, lost),
+        let changes = match (&mut self.safe, &mut self.bitcoin) {
+            (Some(safe), _) => safe.reorganise(depth, lost, self.now),
+            (_, Some(bitcoin)) => bitcoin.reorganise(depth, lost, self.now),
+            _ => self.chain.reorganise(depth, lost),
         };
         for change in changes {
             self.tell_change(&change);
@@ -102,27 +122,31 @@ impl World {
     /// The chain forgets what waits for a block.
     pub(super) fn drop_waiting(&mut self) {
         self.advance_chain();
-        match &mut self.safe {
-            Some(safe) => safe.drop_waiting(),
-            None => self.chain.drop_waiting(),
+        match (&mut self.safe, &mut self.bitcoin) {
+            (Some(safe), _) => safe.drop_waiting(),
+            (_, Some(bitcoin)) => bitcoin.drop_waiting(),
+            _ => self.chain.drop_waiting(),
         }
     }
 
     /// Fees rise, unless `attempt` is 0. The ledger has no fees, and drops what waits instead.
     pub(super) fn set_fee(&mut self, attempt: u32) {
         self.advance_chain();
-        match &mut self.safe {
-            Some(safe) => safe.dear = attempt > 0,
-            None => self.chain.drop_waiting(),
+        match (&mut self.safe, &mut self.bitcoin) {
+            (Some(safe), _) => safe.dear = attempt > 0,
+            // Bitcoin's rate stays when the faults end, so nodes must raise their fees.
+            (_, Some(_)) if self.calm => {}
+            (_, Some(bitcoin)) => bitcoin.set_fee(attempt),
+            _ => self.chain.drop_waiting(),
         }
     }
 
     /// t operators give a submission up. Of a ledger they do so in the log, and one of them
-    /// cancels it; of a Safe each does at its own node.
+    /// cancels it; elsewhere each does at its own node.
     pub(super) fn give_up(&mut self, tx: Tx) {
-        match self.safe {
-            Some(_) => self.safe_give_up(tx),
-            None => self.ledger_give_up(tx),
+        match self.has_owners() {
+            true => self.give_up_at_nodes(tx),
+            false => self.ledger_give_up(tx),
         }
     }
 
@@ -132,6 +156,7 @@ impl World {
         self.advance_chain();
         match self.safe {
             Some(_) => self.safe_repair(),
+            None if self.bitcoin.is_some() => {}
             None => {
                 self.cancel();
                 self.ledger_repair();

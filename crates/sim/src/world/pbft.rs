@@ -297,7 +297,7 @@ impl World {
         }
         let news = self.store.views[0].log[entries..].iter();
         let given_up = news.filter_map(|entry| match entry.op.as_ref()?.op.as_ref()? {
-            Op::GiveUp(op) if self.safe.is_none() => quorate_protocol::TxId::new(&op.tx_id).ok(),
+            Op::GiveUp(op) if !self.has_owners() => quorate_protocol::TxId::new(&op.tx_id).ok(),
             _ => None,
         });
         for tx_id in given_up.collect::<Vec<_>>() {

@@ -165,6 +165,9 @@ impl World {
         if let Some(safe) = &mut self.safe {
             safe.die(index, disk);
         }
+        if let Some(bitcoin) = &mut self.bitcoin {
+            bitcoin.followers.remove(&index);
+        }
         self.lose_streams(index);
         self.schedule(down_ms.max(1), Due::Start(index));
     }

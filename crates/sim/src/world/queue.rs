@@ -54,6 +54,8 @@ pub(super) enum Due {
     People,
     /// An epoch has begun.
     Epoch,
+    /// Bitcoin gets its next block.
+    Block,
     /// The faults are over.
     Calm,
     /// Does the world rest?

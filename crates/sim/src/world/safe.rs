@@ -408,7 +408,7 @@ impl World {
     }
 
     /// t operators give a submission up, each at its own node.
-    pub(super) fn safe_give_up(&mut self, tx: Tx) {
+    pub(super) fn give_up_at_nodes(&mut self, tx: Tx) {
         let state = self.store.views[0].state();
         let runs = |place: &&usize| {
             let place = &self.places[**place];

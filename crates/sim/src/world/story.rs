@@ -18,6 +18,7 @@ use crate::world::World;
 use crate::world::chain::Mined;
 use crate::world::happening::Happening;
 
+mod bitcoin;
 mod faults;
 mod pbft;
 mod words;
@@ -122,6 +123,13 @@ impl Story {
         self.catch_up(world);
         match what {
             Happening::Entry { view, entry } => self.entry(world, *view, entry),
+            Happening::Accepted { view, attempt } => {
+                self.line(
+                    world,
+                    ["board", "board/2"][*view],
+                    &bitcoin::accepted(attempt),
+                );
+            }
             Happening::Event { event, .. } => {
                 if let Event::StreamUp { stream, peer, .. } = event {
                     self.peers.insert(*stream, peer.clone());
@@ -254,6 +262,10 @@ impl Story {
                 ask: ChainAsk::Deliver(delivery),
                 ..
             } => format!("hands over nonce {}", delivery.nonce),
+            Effect::Chain {
+                ask: ChainAsk::Sign(attempt),
+                ..
+            } => format!("signs {}", bitcoin::name(attempt)),
             Effect::Close { stream, goodbye } => {
                 let Some(peer) = self.peers.get(stream) else {
                     return;

@@ -59,7 +59,7 @@ impl Draw {
         }
     }
 
-    fn crash(&mut self, shape: &Shape) -> Act {
+    pub(super) fn crash(&mut self, shape: &Shape) -> Act {
         let node = self.node(shape);
         let effects = match self.rng.u32(0..4) {
             0 => 0,

@@ -84,7 +84,7 @@ fn conspire(plan: &mut Plan, rng: &mut Rng, span_ms: u64) {
     let nodes = plan.shape.nodes;
     let most = rng.usize(0..plan.shape.threshold);
     while plan.liars.len() < most {
-        let kind = LiarKind::ALL[rng.usize(0..LiarKind::ALL.len())];
+        let kind = LiarKind::GENERAL[rng.usize(0..LiarKind::GENERAL.len())];
         plan.liars.entry(rng.usize(0..nodes)).or_insert(kind);
     }
     let side = (0..nodes).filter(|_| rng.bool()).collect();

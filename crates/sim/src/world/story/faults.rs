@@ -187,6 +187,7 @@ impl Story {
                 (format!("the chain drops {blocks}{rest}"), None)
             }
             Act::DropWaiting => ("the chain drops all pending transactions".into(), None),
+            Act::Bitcoin(act) => (super::bitcoin::act(world, *act), None),
             Act::Fee { attempt } => {
                 let said = match attempt {
                     0 => "the chain takes the first fee again".into(),

@@ -1,0 +1,153 @@
+//! Turns a plan of any other family into one that pays on Bitcoin. Attempts come seconds after the
+//! votes, so the faults last longer, and more payments arrive meanwhile.
+
+use fastrand::Rng;
+use quorate_protocol::Value;
+use quorate_protocol::attempt::Ceilings;
+
+use super::{Draw, Family, LEAST};
+use crate::liars::LiarKind;
+use crate::plan::bitcoin::{self, BitcoinAct, ROOT_SATOSHIS};
+use crate::plan::{Act, BLOCK_MS, ChainKind, Handed, Plan, TimedAct, Way};
+use crate::tx::Tx;
+
+/// The later payments have this number and the next ones.
+const FIRST: u32 = 30;
+
+/// The time within which the additional steps occur.
+const SPAN_MS: u64 = 16_000;
+
+fn dice(seed: u64) -> Rng {
+    Rng::with_seed(seed ^ 0x6269_7463_6f69_6e01)
+}
+
+/// Whether a seed belongs to this family.
+pub(super) fn has(seed: u64) -> bool {
+    dice(seed).u32(0..10) == 0
+}
+
+/// The family that supplies the other faults.
+pub(super) fn base(seed: u64) -> Family {
+    match dice(!seed).u32(0..20) {
+        0..4 => Family::LyingStore,
+        4..7 => Family::Rules,
+        7..10 => Family::Liars,
+        _ => super::general_family(seed),
+    }
+}
+
+impl Draw {
+    pub(super) fn bitcoin(&mut self, plan: &mut Plan) {
+        (plan.chain, plan.is_latest) = (ChainKind::Bitcoin, true);
+        plan.shape.confirmations = self.rng.u32(2..=4);
+        plan.noise.anybody = self.pick(&[0, 300, 1_000]);
+        for kind in plan.liars.values_mut() {
+            *kind = self.pick(&[*kind, LiarKind::Spoiler, LiarKind::Spoiler]);
+        }
+        self.adapt_faults(plan);
+        for acts in self.bitcoin_acts(plan) {
+            let at_ms = self.rng.u64(0..SPAN_MS);
+            plan.steps
+                .extend(acts.into_iter().map(|act| TimedAct { at_ms, act }));
+        }
+        let are_tight = self.one_in(3);
+        for node in 0..plan.shape.nodes {
+            let factor = if are_tight { 1 } else { 1_000 };
+            let ceilings = Ceilings {
+                max_fee: factor * self.rng.u64(500..4_000),
+                max_daily_fees: factor * self.rng.u64(1_000..6_000),
+            };
+            let percent = self.pick(&[40, 80, 100, 100, 120, 150, 150, 300]);
+            let act = Act::Bitcoin(BitcoinAct::Terms {
+                node,
+                percent,
+                ceilings,
+            });
+            plan.steps.push(TimedAct { at_ms: 0, act });
+        }
+        plan.steps.sort_by_key(|step| step.at_ms);
+        plan.calm_ms = plan.calm_ms.max(SPAN_MS + 2_500);
+    }
+
+    fn one_in(&mut self, count: u32) -> bool {
+        self.rng.u32(0..count) == 0
+    }
+
+    /// Spreads the faults over the longer time. Few schedules lose their anchor or their finality.
+    fn adapt_faults(&mut self, plan: &mut Plan) {
+        let (loses_anchor, breaks_finality) = (self.one_in(3), self.one_in(5));
+        for TimedAct { at_ms, act } in &mut plan.steps {
+            match act {
+                Act::Reorganise { depth, .. } if !breaks_finality => {
+                    *depth = self.rng.u32(1..plan.shape.confirmations)
+                }
+                Act::Reorganise {
+                    depth: depth @ 8.., ..
+                } => *depth /= (bitcoin::BLOCK_MS / BLOCK_MS) as u32,
+                Act::Unexpected if !loses_anchor => *act = Act::DropWaiting,
+                Act::Revert { tx } => *act = Act::GiveUp { tx: *tx },
+                Act::Poor { .. } | Act::AuditAway { .. } => {
+                    *act = Act::Fee {
+                        attempt: self.rng.u32(0..3),
+                    }
+                }
+                // Their times depend on other steps.
+                Act::Crash { .. } | Act::Pause { .. } | Act::Sleep { .. } => continue,
+                _ => {}
+            }
+            if act.is_fault() && *at_ms < SPAN_MS {
+                *at_ms = self.rng.u64(*at_ms..SPAN_MS);
+            }
+        }
+    }
+
+    /// The additional acts. Those of one group happen together.
+    fn bitcoin_acts(&mut self, plan: &Plan) -> Vec<Vec<Act>> {
+        let (shape, mut groups) = (&plan.shape, Vec::new());
+        let pay = |number, amount| {
+            let vote = |node| Act::Vote {
+                node,
+                tx: Tx(FIRST + number),
+                choice: Value::Number(amount).into(),
+                handed: Handed::Choice,
+            };
+            Vec::from_iter((0..shape.nodes).map(vote))
+        };
+        let deposit = |satoshis, times| vec![Act::Bitcoin(BitcoinAct::Deposit { satoshis, times })];
+        for number in 1..4 {
+            groups.push(pay(number, 1));
+            let (node, for_ms) = (self.node(shape), self.pick(&[1_000, 4_000, 10_000]));
+            let astray = |node, way| Act::Astray { node, way, for_ms };
+            let pause = |node| Act::Bitcoin(BitcoinAct::Pause { node, for_ms });
+            groups.push(match self.rng.u32(0..20) {
+                0..6 => vec![astray(node, self.pick(&[Way::Lags, Way::Lies, Way::Idles]))],
+                6 => (0..shape.nodes).map(|it| astray(it, Way::Lies)).collect(),
+                7..10 => self.side(shape).into_iter().map(pause).collect(),
+                10 | 11 => vec![Act::Bitcoin(BitcoinAct::Root {
+                    is_mistyped: self.rng.bool(),
+                })],
+                12 | 13 => (0..LEAST.0 as u32)
+                    .chain(FIRST..FIRST + 4)
+                    .map(|it| Act::GiveUp { tx: Tx(it) })
+                    .collect(),
+                14..17 => vec![self.crash(shape)],
+                _ => deposit(self.pick(&[300, 600, 5_000, 20_000_000]), self.rng.u8(1..3)),
+            });
+        }
+        if self.one_in(8) {
+            // This payment needs deposits, and sometimes more than one transaction can spend.
+            groups.push(pay(0, ROOT_SATOSHIS + 50_000_000));
+            groups.push(if self.one_in(6) {
+                deposit(1_000_000, 55)
+            } else {
+                deposit(30_000_000, 2)
+            });
+        }
+        if self.family == Family::LyingStore {
+            groups.push(vec![Act::Fork {
+                side: self.side(shape),
+            }]);
+        }
+        groups
+    }
+}
