@@ -36,3 +36,4 @@ inputs:
       - quorate.v1.MemberRecord
       - quorate.v1.Payload
       - quorate.v1.EvmCall
+      - quorate.v1.BitcoinPayment

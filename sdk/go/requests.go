@@ -7,6 +7,12 @@ import (
 	pb "github.com/quorate/quorate/sdk/go/quoratev1"
 )
 
+// Replacement repeats a FAILED payment as replace:ID, on a chain without payment markers.
+// Check the failure at an independent endpoint first. If it was faked, both payments are made.
+func Replacement(failedTxID, memo string) *pb.RequestItem {
+	return &pb.RequestItem{What: &pb.RequestItem_Replace{Replace: failedTxID}, Memo: memo}
+}
+
 // Review says what the items would do, with their digests and warnings. Nothing is signed.
 func (c *Client) Review(ctx context.Context, items ...*pb.RequestItem) (*pb.ReviewResponse, error) {
 	return call(ctx, c, c.requests.Review, &pb.ReviewRequest{Items: items})

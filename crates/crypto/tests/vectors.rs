@@ -48,6 +48,8 @@ fn domain(tag: &str) -> Domain {
         Domain::Observation,
         Domain::Report,
         Domain::Request,
+        Domain::Attempt,
+        Domain::AttemptSignature,
         Domain::Accusation,
         Domain::Boot,
         Domain::Hello,

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 242] = messages![
+const MESSAGES: [(&str, Again); 247] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -43,6 +43,8 @@ const MESSAGES: [(&str, Again); 242] = messages![
     Addresses,
     AdvanceOp,
     Announcement,
+    AttemptSignatureStatement,
+    AttemptStatement,
     Ballot,
     BallotCount,
     BanOp,
@@ -53,6 +55,9 @@ const MESSAGES: [(&str, Again); 242] = messages![
     Banned,
     Batch,
     BatchStatement,
+    BitcoinAttempt,
+    BitcoinCoin,
+    BitcoinPayment,
     BoardEntry,
     BoardEvent,
     BoardOp,

@@ -57,7 +57,7 @@ func verifyDecision(proof *pb.DecisionProof, r *rules) (Decision, error) {
 func checkReservation(d Decision, r *rules) error {
 	account := check(d.Reservation.GetAccount() == r.Chain.Account, "the reservation is for another account")
 	if !ids.IsRules(d.TxID) {
-		payload, err := r.payload(d.TxID, d.Value)
+		payload, err := r.settlement.payload(d.TxID, d.Value)
 		return cmp.Or(
 			err,
 			account,
@@ -72,10 +72,10 @@ func checkReservation(d Decision, r *rules) error {
 		return fmt.Errorf("a change must be named %s:TRY", name)
 	case len(digest) != 32:
 		return errors.New("the value of a change of rules must be a digest")
-	case r.safe == nil:
-		return check(d.Reservation == nil, "the change must have no reservation")
-	case !bytes.HasPrefix(d.Reservation.GetPayload(), marker(name, digest)):
-		return errors.New("the handover is missing")
+	case !r.settlement.allowsChange(digest, d.Reservation):
+		return errors.New("the reservation does not fit the change of rules")
+	case d.Reservation == nil:
+		return nil
 	}
 	return account
 }
@@ -99,10 +99,10 @@ func verifyLink(link *pb.RulesLink, previous *rules) (*rules, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case r.safe == nil:
+	case !bytes.Equal(decision.Reservation.GetPayload(), r.settlement.handover()):
+		return nil, errors.New("the handover does not follow from the document")
+	case decision.Reservation == nil:
 		return r, check(len(link.Observations) == 0, "a change without a handover must have no observations")
-	case !bytes.Equal(decision.Reservation.GetPayload(), r.handover):
-		return nil, errors.New("the handover is to other owners")
 	}
 	return r, checkConfirmed(decision, link.Observations, previous)
 }

@@ -11,7 +11,7 @@ type Decision struct {
 	Epoch uint64
 	TxID  string
 	Value *pb.Choice
-	// Reservation is nil for a change of rules that is not on Ethereum.
+	// Reservation is nil for a change of rules without a handover.
 	Reservation *pb.Reservation
 	Voters      []string
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"regexp"
 
-	"google.golang.org/protobuf/proto"
 	"lukechampine.com/blake3"
 
 	pb "github.com/quorate/quorate/sdk/go/quoratev1"
@@ -16,8 +15,6 @@ import (
 var (
 	clusterNameForm = regexp.MustCompile(`^[a-z0-9-]{1,63}$`)
 	nodeIDForm      = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
-	symbolForm      = regexp.MustCompile(`^[A-Z]{1,8}$`)
-	balanceForm     = regexp.MustCompile(`^(0|[1-9][0-9]{0,35})$`)
 )
 
 // rules is the validated document of one epoch.
@@ -26,11 +23,10 @@ type rules struct {
 	link              *pb.RulesLink
 	digest, clusterID []byte
 	members           map[string]*pb.MemberRecord
+	settlement        settlement
 
-	// These are set on Ethereum. The handover is the payload that gave the Safe to these owners.
-	safe     *safe
-	owners   [][]byte
-	handover []byte
+	// The addresses and the compressed forms of the chain keys, in the order of the members.
+	chainAddresses, chainKeys [][]byte
 }
 
 func digestOf(document []byte) []byte {
@@ -44,42 +40,23 @@ func readRules(link *pb.RulesLink, previous *rules) (*rules, error) {
 	if err := decode(link.Document, &r.RulesDocument); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(r.checkSettings(), r.readChain()); err != nil {
+	kind, err := kindOf(r.Chain)
+	if err := cmp.Or(r.checkSettings(), err); err != nil {
 		return nil, err
 	}
-	if err := r.readMembers(); err != nil {
+	if err := cmp.Or(r.readMembers(kind), r.follow(previous)); err != nil {
 		return nil, err
 	}
-	if previous != nil {
-		return r, r.follow(previous)
-	}
-	if r.Epoch != 1 || len(r.Predecessor) > 0 {
-		return nil, errors.New("the first document is not a genesis")
-	}
-	r.clusterID = r.digest
-	if r.safe != nil {
-		return r, r.safe.checkAccount(&r.RulesDocument, r.owners)
-	}
-	return r, nil
-}
-
-// payload returns the bytes that are sent to the chain for a decided value.
-func (r *rules) payload(txID string, value *pb.Choice) ([]byte, error) {
-	if r.safe != nil {
-		return r.safe.payload(txID, value)
-	}
-	return proto.Marshal(&pb.Payload{ClusterId: r.clusterID, TxId: txID, Destination: r.Chain.Destination, Value: value})
+	r.settlement, err = kind.read(r, previous)
+	return r, err
 }
 
 func (r *rules) follow(previous *rules) error {
-	r.clusterID = previous.clusterID
-	if r.safe != nil {
-		if r.Chain.ChainId != previous.Chain.ChainId || r.Chain.Account != previous.Chain.Account {
-			return errors.New("the chain or the account has changed")
-		}
-		calls, owners := r.safe.handover(previous.owners, r.owners, r.Threshold)
-		r.owners, r.handover = owners, append(marker(fmt.Sprint("rules:", r.Epoch), r.digest), calls...)
+	if previous == nil {
+		r.clusterID = r.digest
+		return check(r.Epoch == 1 && len(r.Predecessor) == 0, "the first document is not a genesis")
 	}
+	r.clusterID = previous.clusterID
 	return cmp.Or(
 		check(r.Epoch == previous.Epoch+1, "the document has another epoch"),
 		check(bytes.Equal(r.Predecessor, previous.digest), "the document has another predecessor"),
@@ -103,57 +80,14 @@ func (r *rules) checkSettings() error {
 	)
 }
 
-func checkAssets(chain *pb.ChainTarget) error {
-	assets, seen := chain.GetLedgerAssets(), map[string]bool{}
-	err := within("the number of assets", len(assets), 0, 16)
-	for _, asset := range assets {
-		err = cmp.Or(
-			err,
-			check(chain.Kind == pb.ChainKind_CHAIN_KIND_LEDGER, "only the ledger has assets"),
-			check(!seen[asset.Symbol], "an asset is named twice"),
-			check(symbolForm.MatchString(asset.Symbol), "an asset's symbol is not valid"),
-			check(balanceForm.MatchString(asset.Balance), "a balance is not valid"),
-			within("decimals", asset.Decimals, 0, 18),
-		)
-		seen[asset.Symbol] = true
-	}
-	return err
-}
-
-func (r *rules) readChain() (err error) {
-	chain := r.Chain
-	if err = checkAssets(chain); err != nil {
-		return err
-	}
-	switch chain.GetKind() {
-	case pb.ChainKind_CHAIN_KIND_ETHEREUM:
-		r.safe, err = newSafe(chain)
-		return err
-	case pb.ChainKind_CHAIN_KIND_LEDGER:
-		err = within("confirmations", chain.Confirmations, 1, 1000)
-	case pb.ChainKind_CHAIN_KIND_NONE:
-		err = within("confirmations", chain.Confirmations, 0, 0)
-	default:
-		return errors.New("the kind of chain is unknown")
-	}
-	return cmp.Or(
-		err,
-		check(chain.Encoding == pb.PayloadEncoding_PAYLOAD_ENCODING_QUORATE_V1, "the encoding is not valid"),
-		check(chain.CallGas == 0 && chain.Function == "", "the chain has settings of Ethereum"),
-		within("the length of chain_id", len(chain.ChainId), 1, 64),
-		within("the length of account", len(chain.Account), 1, 128),
-		within("the length of destination", len(chain.Destination), 0, 128),
-	)
-}
-
-func (r *rules) readMembers() error {
+func (r *rules) readMembers(kind chainKind) error {
 	keys, last := map[string]bool{}, ""
 	for _, signed := range r.Members {
 		member := &pb.MemberRecord{}
 		if err := decode(signed.Record, member); err != nil {
 			return err
 		}
-		if err := cmp.Or(check(member.NodeId > last, "it is out of order"), r.checkMember(member, signed)); err != nil {
+		if err := cmp.Or(check(member.NodeId > last, "it is out of order"), r.readMember(member, signed, kind)); err != nil {
 			return fmt.Errorf("member %q: %w", member.NodeId, err)
 		}
 		for _, key := range [][]byte{member.VoteKey, member.NodeKey, member.ChainAddress} {
@@ -163,12 +97,11 @@ func (r *rules) readMembers() error {
 			keys[string(key)] = true
 		}
 		last, r.members[member.NodeId] = member.NodeId, member
-		r.owners = append(r.owners, member.ChainAddress)
 	}
 	return nil
 }
 
-func (r *rules) checkMember(member *pb.MemberRecord, signed *pb.SignedMemberRecord) error {
+func (r *rules) readMember(member *pb.MemberRecord, signed *pb.SignedMemberRecord, kind chainKind) error {
 	message := tagged("member", signed.Record)
 	switch {
 	case !nodeIDForm.MatchString(member.NodeId):
@@ -179,8 +112,10 @@ func (r *rules) checkMember(member *pb.MemberRecord, signed *pb.SignedMemberReco
 		return errors.New("a key is weak or malformed")
 	case !verifies(member.VoteKey, message, signed.VoteSignature) || !verifies(member.NodeKey, message, signed.NodeSignature):
 		return errors.New("a key has not signed its record")
-	case r.safe != nil:
-		return check(approves(member.ChainAddress, message, signed.ChainSignature), "the chain key has not signed its record")
+	case kind.hasChainKeys:
+		key := approvingKey(member.ChainAddress, message, signed.ChainSignature)
+		r.chainAddresses, r.chainKeys = append(r.chainAddresses, member.ChainAddress), append(r.chainKeys, key)
+		return check(key != nil, "the chain key has not signed its record")
 	}
 	return check(len(member.ChainAddress) == 0 && len(signed.ChainSignature) == 0, "it has a chain key")
 }

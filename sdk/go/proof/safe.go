@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -43,9 +44,14 @@ type safe struct {
 	chain   *pb.ChainTarget
 	chainID uint64
 	account []byte
+	epoch   uint64
+	// The owners in the order of the Safe's own list, and the payload that made them its owners.
+	owners     [][]byte
+	handedOver []byte
 }
 
-func newSafe(chain *pb.ChainTarget) (*safe, error) {
+func readSafe(r, previous *rules) (settlement, error) {
+	chain := r.Chain
 	id, err := strconv.ParseUint(chain.ChainId, 10, 64)
 	isCall := chain.Encoding == pb.PayloadEncoding_PAYLOAD_ENCODING_EVM_CALL &&
 		chain.Destination == "" && chain.Function == ""
@@ -60,7 +66,27 @@ func newSafe(chain *pb.ChainTarget) (*safe, error) {
 	); err != nil {
 		return nil, err
 	}
-	return &safe{chain, id, unhex(chain.Account[2:])}, nil
+	s := &safe{chain: chain, chainID: id, account: unhex(chain.Account[2:]), epoch: r.Epoch, owners: r.chainAddresses}
+	if previous == nil {
+		return s, s.checkAccount(&r.RulesDocument, s.owners)
+	}
+	if chain.ChainId != previous.Chain.ChainId || chain.Account != previous.Chain.Account {
+		return nil, errors.New("the chain or the account has changed")
+	}
+	calls, owners := s.takeOver(previous.settlement.(*safe).owners, s.owners, r.Threshold)
+	s.owners, s.handedOver = owners, append(marker(fmt.Sprint("rules:", r.Epoch), r.digest), calls...)
+	return s, nil
+}
+
+func (s *safe) handover() []byte { return s.handedOver }
+
+func (s *safe) allowsChange(digest []byte, reservation *pb.Reservation) bool {
+	return bytes.HasPrefix(reservation.GetPayload(), marker(fmt.Sprint("rules:", s.epoch+1), digest))
+}
+
+func (s *safe) checkValue(value *pb.Choice) error {
+	_, err := s.call(value)
+	return err
 }
 
 // call returns the call that a value stands for.
@@ -91,8 +117,8 @@ func (s *safe) payload(txID string, value *pb.Choice) ([]byte, error) {
 	return append(marker(cmp.Or(call.Again, txID), ids.Keccak(hashText(txID), packed)), packed...), nil
 }
 
-// handover returns the calls that change the owners, and the Safe's list of owners after them.
-func (s *safe) handover(owners, wanted [][]byte, threshold uint32) (calls []byte, after [][]byte) {
+// takeOver returns the calls that change the owners, and the Safe's list of owners after them.
+func (s *safe) takeOver(owners, wanted [][]byte, threshold uint32) (calls []byte, after [][]byte) {
 	add := func(function string, args ...[]byte) {
 		calls = append(calls, pack(s.account, nil, abi(function, args...))...)
 	}

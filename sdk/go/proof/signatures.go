@@ -49,15 +49,19 @@ func verifies(key, message, signature []byte) bool {
 		mldsa87.Verify(&second, message, nil, signature[64:])
 }
 
-// approves accepts only r || s || v with a low s, so that a signature has one form.
-func approves(address, message, signature []byte) bool {
+// approvingKey returns the compressed key of the address if it has signed, and otherwise nil.
+// It accepts only r || s || v with a low s, so that a signature has one form.
+func approvingKey(address, message, signature []byte) []byte {
 	if len(signature) != 65 || (signature[64] != 27 && signature[64] != 28) {
-		return false
+		return nil
 	}
 	var s secp256k1.ModNScalar
 	if overflows := s.SetByteSlice(signature[32:64]); overflows || s.IsOverHalfOrder() {
-		return false
+		return nil
 	}
 	key, _, err := ecdsa.RecoverCompact(append([]byte{signature[64]}, signature[:64]...), ids.Keccak(message))
-	return err == nil && bytes.Equal(ids.Keccak(key.SerializeUncompressed()[1:])[12:], address)
+	if err != nil || !bytes.Equal(ids.Keccak(key.SerializeUncompressed()[1:])[12:], address) {
+		return nil
+	}
+	return key.SerializeCompressed()
 }

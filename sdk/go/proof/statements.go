@@ -70,8 +70,8 @@ func checkStatement(body statement, signed *pb.SignedStatement, r *rules) error 
 	key := member.NodeKey
 	if vote, ok := body.(*pb.VoteStatement); ok {
 		key = member.VoteKey
-		if r.safe != nil && isValue(vote.Choice) && !ids.IsRules(vote.TxId) {
-			if _, err := r.safe.call(vote.Choice); err != nil {
+		if isValue(vote.Choice) && !ids.IsRules(vote.TxId) {
+			if err := r.settlement.checkValue(vote.Choice); err != nil {
 				return err
 			}
 		}
@@ -79,9 +79,10 @@ func checkStatement(body statement, signed *pb.SignedStatement, r *rules) error 
 	if !verifies(key, tagged(domain, signed.Statement), signed.Signature) {
 		return errors.New("it has an invalid signature")
 	}
-	if decision, ok := body.(*pb.DecisionStatement); ok && r.safe != nil {
-		message := r.safe.approval(decision.Reservation)
-		return check(approves(member.ChainAddress, message, signed.Approval), "it has no valid chain approval")
+	if decision, ok := body.(*pb.DecisionStatement); ok {
+		if message := r.settlement.approval(decision.Reservation); message != nil {
+			return check(approvingKey(member.ChainAddress, message, signed.Approval) != nil, "it has no valid chain approval")
+		}
 	}
 	return check(len(signed.Approval) == 0, "it must not have a chain approval")
 }

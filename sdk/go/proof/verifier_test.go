@@ -1,6 +1,7 @@
 package proof_test
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/sdk/go/internal/vectors"
 	"github.com/quorate/quorate/sdk/go/proof"
+	pb "github.com/quorate/quorate/sdk/go/quoratev1"
 )
 
 type vector struct {
@@ -40,6 +42,18 @@ func TestVectors(t *testing.T) {
 			_, err := verifier.VerifyCertificate(v.Proof, "inv-1")
 			require.Equal(t, decision.TxID == "inv-1", err == nil, v.Case)
 		}
+	}
+}
+
+func TestBitcoinValues(t *testing.T) {
+	for _, v := range vectors.Read[struct{ Case, Expected, Value string }](t, "bitcoin_values.json") {
+		data, err := hex.DecodeString(v.Value)
+		require.NoError(t, err)
+		got := "REFUSED"
+		if it, err := proof.ReadBitcoinTransfer(&pb.Choice{Kind: &pb.Choice_Data{Data: data}}); err == nil {
+			got = fmt.Sprintf("%s %s %d", it.Network, it.Payee, it.Satoshis)
+		}
+		require.Equal(t, v.Expected, got, v.Case)
 	}
 }
 

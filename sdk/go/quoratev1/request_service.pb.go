@@ -156,6 +156,7 @@ type RequestItem struct {
 	//
 	//	*RequestItem_Value
 	//	*RequestItem_Order
+	//	*RequestItem_Replace
 	What isRequestItem_What `protobuf_oneof:"what"`
 	// A description for the other trustees: one line of at most 256 bytes.
 	Memo          string `protobuf:"bytes,4,opt,name=memo,proto3" json:"memo,omitempty"`
@@ -225,6 +226,15 @@ func (x *RequestItem) GetOrder() *PaymentOrder {
 	return nil
 }
 
+func (x *RequestItem) GetReplace() string {
+	if x != nil {
+		if x, ok := x.What.(*RequestItem_Replace); ok {
+			return x.Replace
+		}
+	}
+	return ""
+}
+
 func (x *RequestItem) GetMemo() string {
 	if x != nil {
 		return x.Memo
@@ -242,13 +252,22 @@ type RequestItem_Value struct {
 }
 
 type RequestItem_Order struct {
-	// A payment on Ethereum, which the node encodes with its trustee's address book.
+	// A payment, which the node encodes with its trustee's address book.
 	Order *PaymentOrder `protobuf:"bytes,3,opt,name=order,proto3,oneof"`
+}
+
+type RequestItem_Replace struct {
+	// The id of a FAILED payment to replace, on a chain without payment markers such as Bitcoin.
+	// Leave tx_id empty. The request gets the same value and the id `replace:ID`, and no policy
+	// approves it by itself. If the failure was faked, both payments are made.
+	Replace string `protobuf:"bytes,5,opt,name=replace,proto3,oneof"`
 }
 
 func (*RequestItem_Value) isRequestItem_What() {}
 
 func (*RequestItem_Order) isRequestItem_What() {}
+
+func (*RequestItem_Replace) isRequestItem_What() {}
 
 // A payment as a person writes it.
 type PaymentOrder struct {
@@ -260,7 +279,7 @@ type PaymentOrder struct {
 	// amount such as "1,250" is refused, because it means different things in different
 	// countries. The point in "1.250" is a decimal point, and gets the warning AMBIGUOUS_AMOUNT.
 	Amount string `protobuf:"bytes,2,opt,name=amount,proto3" json:"amount,omitempty"`
-	// ETH, or the symbol or address of a token in the address book.
+	// ETH, BTC or sat, or the symbol or address of a token in the address book.
 	Asset         string `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -366,8 +385,8 @@ type Payment struct {
 	OpenedMs uint64 `protobuf:"varint,18,opt,name=opened_ms,json=openedMs,proto3" json:"opened_ms,omitempty"`
 	// When its ballot ended, in milliseconds since the Unix epoch. It is 0 until then.
 	EndedMs uint64 `protobuf:"varint,19,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
-	// The hash of the transaction on the chain, as 0x and hexadecimal digits. On Ethereum it is
-	// set only with chain details, and is the hash that block explorers know.
+	// The hash of the transaction on the chain, as block explorers write it: in hexadecimal digits,
+	// which follow 0x except on Bitcoin. It is set only with chain details.
 	TransactionHash string `protobuf:"bytes,20,opt,name=transaction_hash,json=transactionHash,proto3" json:"transaction_hash,omitempty"`
 	// The number of the block that contains the transaction. It is 0 until it is known.
 	BlockNumber uint64 `protobuf:"varint,21,opt,name=block_number,json=blockNumber,proto3" json:"block_number,omitempty"`
@@ -884,7 +903,10 @@ type Total struct {
 	// or submitted.
 	Committed string `protobuf:"bytes,6,opt,name=committed,proto3" json:"committed,omitempty"`
 	// What the reviewed payments add to each rolling limit of this asset.
-	Limits        []*LimitShare `protobuf:"bytes,7,rep,name=limits,proto3" json:"limits,omitempty"`
+	Limits []*LimitShare `protobuf:"bytes,7,rep,name=limits,proto3" json:"limits,omitempty"`
+	// The estimated fee for these payments, if the account pays it in this asset. It is not part
+	// of the amount, and rolling limits do not count it.
+	Fee           string `protobuf:"bytes,8,opt,name=fee,proto3" json:"fee,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -966,6 +988,13 @@ func (x *Total) GetLimits() []*LimitShare {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *Total) GetFee() string {
+	if x != nil {
+		return x.Fee
+	}
+	return ""
 }
 
 // What some payments add to a rolling limit.
@@ -2045,7 +2074,7 @@ type GetAddressBookResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The payees, sorted by name.
 	Payees []*Payee `protobuf:"bytes,1,rep,name=payees,proto3" json:"payees,omitempty"`
-	// Ether and the tokens. The list is empty unless the cluster votes on Ethereum calls.
+	// The native asset and the tokens. The list is empty unless the cluster votes on payments.
 	Assets []*Asset `protobuf:"bytes,2,rep,name=assets,proto3" json:"assets,omitempty"`
 	// The path of the file on the node's machine.
 	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
@@ -2264,11 +2293,12 @@ var File_quorate_v1_request_service_proto protoreflect.FileDescriptor
 const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\n" +
 	" quorate/v1/request_service.proto\x12\n" +
-	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\x9c\x01\n" +
+	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xb8\x01\n" +
 	"\vRequestItem\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.quorate.v1.ChoiceH\x00R\x05value\x120\n" +
-	"\x05order\x18\x03 \x01(\v2\x18.quorate.v1.PaymentOrderH\x00R\x05order\x12\x12\n" +
+	"\x05order\x18\x03 \x01(\v2\x18.quorate.v1.PaymentOrderH\x00R\x05order\x12\x1a\n" +
+	"\areplace\x18\x05 \x01(\tH\x00R\areplace\x12\x12\n" +
 	"\x04memo\x18\x04 \x01(\tR\x04memoB\x06\n" +
 	"\x04what\"R\n" +
 	"\fPaymentOrder\x12\x14\n" +
@@ -2322,7 +2352,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\tItemError\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xc9\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xdb\x01\n" +
 	"\x05Total\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
@@ -2330,7 +2360,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x04 \x01(\tR\x06amount\x12\x18\n" +
 	"\abalance\x18\x05 \x01(\tR\abalance\x12\x1c\n" +
 	"\tcommitted\x18\x06 \x01(\tR\tcommitted\x12.\n" +
-	"\x06limits\x18\a \x03(\v2\x16.quorate.v1.LimitShareR\x06limits\"P\n" +
+	"\x06limits\x18\a \x03(\v2\x16.quorate.v1.LimitShareR\x06limits\x12\x10\n" +
+	"\x03fee\x18\b \x01(\tR\x03fee\"P\n" +
 	"\n" +
 	"LimitShare\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -2566,6 +2597,7 @@ func file_quorate_v1_request_service_proto_init() {
 	file_quorate_v1_request_service_proto_msgTypes[0].OneofWrappers = []any{
 		(*RequestItem_Value)(nil),
 		(*RequestItem_Order)(nil),
+		(*RequestItem_Replace)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -200,6 +200,10 @@ const (
 	// No chain. A ballot is CONFIRMED as soon as it has its decision certificate. The
 	// reservation's nonce is a sequence number, and its payload is that of the ledger.
 	ChainKind_CHAIN_KIND_NONE ChainKind = 3
+	// Bitcoin. The paying account is wsh(sortedmulti(t, keys)) of at most 20 members, so it
+	// changes with the members and with t. Each public key is recovered from the chain_signature
+	// of a member record. The chain_id is "bitcoin", "testnet4", "signet" or "regtest".
+	ChainKind_CHAIN_KIND_BITCOIN ChainKind = 4
 )
 
 // Enum value maps for ChainKind.
@@ -209,12 +213,14 @@ var (
 		1: "CHAIN_KIND_LEDGER",
 		2: "CHAIN_KIND_ETHEREUM",
 		3: "CHAIN_KIND_NONE",
+		4: "CHAIN_KIND_BITCOIN",
 	}
 	ChainKind_value = map[string]int32{
 		"CHAIN_KIND_UNSPECIFIED": 0,
 		"CHAIN_KIND_LEDGER":      1,
 		"CHAIN_KIND_ETHEREUM":    2,
 		"CHAIN_KIND_NONE":        3,
+		"CHAIN_KIND_BITCOIN":     4,
 	}
 )
 
@@ -258,6 +264,10 @@ const (
 	PayloadEncoding_PAYLOAD_ENCODING_EVM_CALL PayloadEncoding = 2
 	// The value is a number, which is passed to the contract function that the rules name.
 	PayloadEncoding_PAYLOAD_ENCODING_EVM_TEMPLATE PayloadEncoding = 3
+	// The value is the canonical bytes of a BitcoinPayment, and the payload is a Payload message.
+	// The Payload of a handover has no tx_id. It has the new account as its destination, and the
+	// digest of the new rules as its value.
+	PayloadEncoding_PAYLOAD_ENCODING_BITCOIN_PAYMENT PayloadEncoding = 4
 )
 
 // Enum value maps for PayloadEncoding.
@@ -267,12 +277,14 @@ var (
 		1: "PAYLOAD_ENCODING_QUORATE_V1",
 		2: "PAYLOAD_ENCODING_EVM_CALL",
 		3: "PAYLOAD_ENCODING_EVM_TEMPLATE",
+		4: "PAYLOAD_ENCODING_BITCOIN_PAYMENT",
 	}
 	PayloadEncoding_value = map[string]int32{
-		"PAYLOAD_ENCODING_UNSPECIFIED":  0,
-		"PAYLOAD_ENCODING_QUORATE_V1":   1,
-		"PAYLOAD_ENCODING_EVM_CALL":     2,
-		"PAYLOAD_ENCODING_EVM_TEMPLATE": 3,
+		"PAYLOAD_ENCODING_UNSPECIFIED":     0,
+		"PAYLOAD_ENCODING_QUORATE_V1":      1,
+		"PAYLOAD_ENCODING_EVM_CALL":        2,
+		"PAYLOAD_ENCODING_EVM_TEMPLATE":    3,
+		"PAYLOAD_ENCODING_BITCOIN_PAYMENT": 4,
 	}
 )
 
@@ -317,8 +329,8 @@ type MemberRecord struct {
 	// The public key for all other statements of the trustee's node. An Ed25519 key has 32
 	// bytes.
 	NodeKey []byte `protobuf:"bytes,5,opt,name=node_key,json=nodeKey,proto3" json:"node_key,omitempty"`
-	// On Ethereum, the address of the key that approves payments (20 bytes). It is absent on
-	// the ledger.
+	// The address of the key that approves payments, in Ethereum's form (20 bytes). It is absent
+	// on the ledger.
 	ChainAddress  []byte `protobuf:"bytes,6,opt,name=chain_address,json=chainAddress,proto3" json:"chain_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -620,6 +632,70 @@ func (x *EvmCall) GetAgain() string {
 	return ""
 }
 
+// A payment of bitcoin. Trustees vote for its canonical bytes.
+type BitcoinPayment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The payee's output script, which must be P2PKH, P2SH, P2WPKH, P2WSH or P2TR.
+	Script []byte `protobuf:"bytes,1,opt,name=script,proto3" json:"script,omitempty"`
+	// The amount, from 546 satoshis to 21 million bitcoin.
+	Satoshis uint64 `protobuf:"varint,2,opt,name=satoshis,proto3" json:"satoshis,omitempty"`
+	// The chain_id of the rules.
+	Network       string `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BitcoinPayment) Reset() {
+	*x = BitcoinPayment{}
+	mi := &file_quorate_v1_rules_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BitcoinPayment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BitcoinPayment) ProtoMessage() {}
+
+func (x *BitcoinPayment) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_rules_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BitcoinPayment.ProtoReflect.Descriptor instead.
+func (*BitcoinPayment) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BitcoinPayment) GetScript() []byte {
+	if x != nil {
+		return x.Script
+	}
+	return nil
+}
+
+func (x *BitcoinPayment) GetSatoshis() uint64 {
+	if x != nil {
+		return x.Satoshis
+	}
+	return 0
+}
+
+func (x *BitcoinPayment) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
 // The chain and account that decided values are submitted to.
 type ChainTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -647,14 +723,20 @@ type ChainTarget struct {
 	Function string `protobuf:"bytes,9,opt,name=function,proto3" json:"function,omitempty"`
 	// On the development ledger, up to 16 assets that the account can pay. The first is the native
 	// asset. Without assets, the ledger records only plain numbers and bytes.
-	LedgerAssets  []*LedgerAsset `protobuf:"bytes,10,rep,name=ledger_assets,json=ledgerAssets,proto3" json:"ledger_assets,omitempty"`
+	LedgerAssets []*LedgerAsset `protobuf:"bytes,10,rep,name=ledger_assets,json=ledgerAssets,proto3" json:"ledger_assets,omitempty"`
+	// On a chain with attempts, the starting point of the account's transactions. On Bitcoin
+	// this is the root coin as TXID:VOUT in lower case. Nothing is paid while it is empty. Rules
+	// that name a new starting point take effect without a handover.
+	Start string `protobuf:"bytes,11,opt,name=start,proto3" json:"start,omitempty"`
+	// On a chain with attempts, the height from which nodes search blocks for deposits.
+	FirstBlock    uint64 `protobuf:"varint,12,opt,name=first_block,json=firstBlock,proto3" json:"first_block,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChainTarget) Reset() {
 	*x = ChainTarget{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[4]
+	mi := &file_quorate_v1_rules_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +748,7 @@ func (x *ChainTarget) String() string {
 func (*ChainTarget) ProtoMessage() {}
 
 func (x *ChainTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[4]
+	mi := &file_quorate_v1_rules_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +761,7 @@ func (x *ChainTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainTarget.ProtoReflect.Descriptor instead.
 func (*ChainTarget) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChainTarget) GetKind() ChainKind {
@@ -752,6 +834,20 @@ func (x *ChainTarget) GetLedgerAssets() []*LedgerAsset {
 	return nil
 }
 
+func (x *ChainTarget) GetStart() string {
+	if x != nil {
+		return x.Start
+	}
+	return ""
+}
+
+func (x *ChainTarget) GetFirstBlock() uint64 {
+	if x != nil {
+		return x.FirstBlock
+	}
+	return 0
+}
+
 // An asset of the development ledger.
 type LedgerAsset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -768,7 +864,7 @@ type LedgerAsset struct {
 
 func (x *LedgerAsset) Reset() {
 	*x = LedgerAsset{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	mi := &file_quorate_v1_rules_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +876,7 @@ func (x *LedgerAsset) String() string {
 func (*LedgerAsset) ProtoMessage() {}
 
 func (x *LedgerAsset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	mi := &file_quorate_v1_rules_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +889,7 @@ func (x *LedgerAsset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerAsset.ProtoReflect.Descriptor instead.
 func (*LedgerAsset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LedgerAsset) GetSymbol() string {
@@ -856,7 +952,7 @@ type RulesDocument struct {
 
 func (x *RulesDocument) Reset() {
 	*x = RulesDocument{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[6]
+	mi := &file_quorate_v1_rules_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +964,7 @@ func (x *RulesDocument) String() string {
 func (*RulesDocument) ProtoMessage() {}
 
 func (x *RulesDocument) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[6]
+	mi := &file_quorate_v1_rules_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +977,7 @@ func (x *RulesDocument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulesDocument.ProtoReflect.Descriptor instead.
 func (*RulesDocument) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RulesDocument) GetClusterName() string {
@@ -996,7 +1092,11 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\fR\x02to\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\fR\x06amount\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05again\x18\x04 \x01(\tR\x05again\"\x84\x03\n" +
+	"\x05again\x18\x04 \x01(\tR\x05again\"^\n" +
+	"\x0eBitcoinPayment\x12\x16\n" +
+	"\x06script\x18\x01 \x01(\fR\x06script\x12\x1a\n" +
+	"\bsatoshis\x18\x02 \x01(\x04R\bsatoshis\x12\x18\n" +
+	"\anetwork\x18\x03 \x01(\tR\anetwork\"\xbb\x03\n" +
 	"\vChainTarget\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ChainKindR\x04kind\x12\x19\n" +
 	"\bchain_id\x18\x02 \x01(\tR\achainId\x12\x18\n" +
@@ -1009,7 +1109,10 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\bcall_gas\x18\b \x01(\x04R\acallGas\x12\x1a\n" +
 	"\bfunction\x18\t \x01(\tR\bfunction\x12<\n" +
 	"\rledger_assets\x18\n" +
-	" \x03(\v2\x17.quorate.v1.LedgerAssetR\fledgerAssets\"[\n" +
+	" \x03(\v2\x17.quorate.v1.LedgerAssetR\fledgerAssets\x12\x14\n" +
+	"\x05start\x18\v \x01(\tR\x05start\x12\x1f\n" +
+	"\vfirst_block\x18\f \x01(\x04R\n" +
+	"firstBlock\"[\n" +
 	"\vLedgerAsset\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
 	"\bdecimals\x18\x02 \x01(\rR\bdecimals\x12\x18\n" +
@@ -1039,17 +1142,19 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\rSilencePolicy\x12\x1e\n" +
 	"\x1aSILENCE_POLICY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13SILENCE_POLICY_MARK\x10\x01\x12\x16\n" +
-	"\x12SILENCE_POLICY_BAN\x10\x02*l\n" +
+	"\x12SILENCE_POLICY_BAN\x10\x02*\x84\x01\n" +
 	"\tChainKind\x12\x1a\n" +
 	"\x16CHAIN_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11CHAIN_KIND_LEDGER\x10\x01\x12\x17\n" +
 	"\x13CHAIN_KIND_ETHEREUM\x10\x02\x12\x13\n" +
-	"\x0fCHAIN_KIND_NONE\x10\x03*\x96\x01\n" +
+	"\x0fCHAIN_KIND_NONE\x10\x03\x12\x16\n" +
+	"\x12CHAIN_KIND_BITCOIN\x10\x04*\xbc\x01\n" +
 	"\x0fPayloadEncoding\x12 \n" +
 	"\x1cPAYLOAD_ENCODING_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bPAYLOAD_ENCODING_QUORATE_V1\x10\x01\x12\x1d\n" +
 	"\x19PAYLOAD_ENCODING_EVM_CALL\x10\x02\x12!\n" +
-	"\x1dPAYLOAD_ENCODING_EVM_TEMPLATE\x10\x03B\x92\x01\n" +
+	"\x1dPAYLOAD_ENCODING_EVM_TEMPLATE\x10\x03\x12$\n" +
+	" PAYLOAD_ENCODING_BITCOIN_PAYMENT\x10\x04B\x92\x01\n" +
 	"\x0ecom.quorate.v1B\n" +
 	"RulesProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
@@ -1068,7 +1173,7 @@ func file_quorate_v1_rules_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_rules_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_quorate_v1_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_quorate_v1_rules_proto_goTypes = []any{
 	(SignatureScheme)(0),       // 0: quorate.v1.SignatureScheme
 	(DissentPolicy)(0),         // 1: quorate.v1.DissentPolicy
@@ -1079,21 +1184,22 @@ var file_quorate_v1_rules_proto_goTypes = []any{
 	(*SignedMemberRecord)(nil), // 6: quorate.v1.SignedMemberRecord
 	(*Payload)(nil),            // 7: quorate.v1.Payload
 	(*EvmCall)(nil),            // 8: quorate.v1.EvmCall
-	(*ChainTarget)(nil),        // 9: quorate.v1.ChainTarget
-	(*LedgerAsset)(nil),        // 10: quorate.v1.LedgerAsset
-	(*RulesDocument)(nil),      // 11: quorate.v1.RulesDocument
-	(*Choice)(nil),             // 12: quorate.v1.Choice
+	(*BitcoinPayment)(nil),     // 9: quorate.v1.BitcoinPayment
+	(*ChainTarget)(nil),        // 10: quorate.v1.ChainTarget
+	(*LedgerAsset)(nil),        // 11: quorate.v1.LedgerAsset
+	(*RulesDocument)(nil),      // 12: quorate.v1.RulesDocument
+	(*Choice)(nil),             // 13: quorate.v1.Choice
 }
 var file_quorate_v1_rules_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.MemberRecord.scheme:type_name -> quorate.v1.SignatureScheme
-	12, // 1: quorate.v1.Payload.value:type_name -> quorate.v1.Choice
+	13, // 1: quorate.v1.Payload.value:type_name -> quorate.v1.Choice
 	3,  // 2: quorate.v1.ChainTarget.kind:type_name -> quorate.v1.ChainKind
 	4,  // 3: quorate.v1.ChainTarget.encoding:type_name -> quorate.v1.PayloadEncoding
-	10, // 4: quorate.v1.ChainTarget.ledger_assets:type_name -> quorate.v1.LedgerAsset
+	11, // 4: quorate.v1.ChainTarget.ledger_assets:type_name -> quorate.v1.LedgerAsset
 	6,  // 5: quorate.v1.RulesDocument.members:type_name -> quorate.v1.SignedMemberRecord
 	1,  // 6: quorate.v1.RulesDocument.dissent:type_name -> quorate.v1.DissentPolicy
 	2,  // 7: quorate.v1.RulesDocument.silence:type_name -> quorate.v1.SilencePolicy
-	9,  // 8: quorate.v1.RulesDocument.chain:type_name -> quorate.v1.ChainTarget
+	10, // 8: quorate.v1.RulesDocument.chain:type_name -> quorate.v1.ChainTarget
 	9,  // [9:9] is the sub-list for method output_type
 	9,  // [9:9] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
@@ -1113,7 +1219,7 @@ func file_quorate_v1_rules_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_rules_proto_rawDesc), len(file_quorate_v1_rules_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

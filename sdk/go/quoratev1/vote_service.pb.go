@@ -1330,7 +1330,7 @@ type Submission struct {
 	TxHash []byte `protobuf:"bytes,2,opt,name=tx_hash,json=txHash,proto3" json:"tx_hash,omitempty"`
 	// The number of the block that contains the transaction. It is 0 until it is known.
 	BlockNumber uint64 `protobuf:"varint,3,opt,name=block_number,json=blockNumber,proto3" json:"block_number,omitempty"`
-	// How many times this node has sent the transaction.
+	// How many times this node has sent the transaction. It is 0 on a chain with attempt_ids.
 	Attempts uint32 `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// True once the decision certificate is in the replicated log.
 	Certified bool `protobuf:"varint,5,opt,name=certified,proto3" json:"certified,omitempty"`
@@ -1339,13 +1339,18 @@ type Submission struct {
 	GivenUp bool `protobuf:"varint,6,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
 	// The latest outcome that t members have observed on the chain.
 	Outcome ChainOutcome `protobuf:"varint,7,opt,name=outcome,proto3,enum=quorate.v1.ChainOutcome" json:"outcome,omitempty"`
-	// The hash of the Ethereum transaction that carried the payment in block_number. This node
+	// The hash of the chain's transaction that carried the payment in block_number. This node
 	// read it from its own endpoints, and nobody signs it. Only Status and Submit fill it in. It
 	// is empty until the ballot has ended on the chain and an endpoint has shown the transaction.
 	ChainTxHash []byte `protobuf:"bytes,8,opt,name=chain_tx_hash,json=chainTxHash,proto3" json:"chain_tx_hash,omitempty"`
 	// The URL of that transaction in a block explorer. It is set only if the node has the
 	// setting chain.explorer_url.
-	ExplorerUrl   string `protobuf:"bytes,9,opt,name=explorer_url,json=explorerUrl,proto3" json:"explorer_url,omitempty"`
+	ExplorerUrl string `protobuf:"bytes,9,opt,name=explorer_url,json=explorerUrl,proto3" json:"explorer_url,omitempty"`
+	// The chain_tx_hash as block explorers write it.
+	TransactionHash string `protobuf:"bytes,10,opt,name=transaction_hash,json=transactionHash,proto3" json:"transaction_hash,omitempty"`
+	// On a chain with attempts, the ids of the transactions for this nonce that t members have
+	// signed, oldest first. The chain executes at most one. They are listed for at least a day.
+	AttemptIds    [][]byte `protobuf:"bytes,11,rep,name=attempt_ids,json=attemptIds,proto3" json:"attempt_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1441,6 +1446,20 @@ func (x *Submission) GetExplorerUrl() string {
 		return x.ExplorerUrl
 	}
 	return ""
+}
+
+func (x *Submission) GetTransactionHash() string {
+	if x != nil {
+		return x.TransactionHash
+	}
+	return ""
+}
+
+func (x *Submission) GetAttemptIds() [][]byte {
+	if x != nil {
+		return x.AttemptIds
+	}
+	return nil
 }
 
 // Selects what to simulate. The simulation runs at the latest block.
@@ -2497,7 +2516,7 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\x06choice\x18\x03 \x01(\v2\x12.quorate.v1.ChoiceR\x06choice\x12\x17\n" +
 	"\atime_ms\x18\x04 \x01(\x04R\x06timeMs\x12\x17\n" +
 	"\apeer_id\x18\x05 \x01(\fR\x06peerId\x12\x16\n" +
-	"\x06banned\x18\x06 \x01(\bR\x06banned\"\xd3\x02\n" +
+	"\x06banned\x18\x06 \x01(\bR\x06banned\"\x9f\x03\n" +
 	"\n" +
 	"Submission\x129\n" +
 	"\vreservation\x18\x01 \x01(\v2\x17.quorate.v1.ReservationR\vreservation\x12\x17\n" +
@@ -2508,7 +2527,11 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\bgiven_up\x18\x06 \x01(\bR\agivenUp\x122\n" +
 	"\aoutcome\x18\a \x01(\x0e2\x18.quorate.v1.ChainOutcomeR\aoutcome\x12\"\n" +
 	"\rchain_tx_hash\x18\b \x01(\fR\vchainTxHash\x12!\n" +
-	"\fexplorer_url\x18\t \x01(\tR\vexplorerUrl\"\x7f\n" +
+	"\fexplorer_url\x18\t \x01(\tR\vexplorerUrl\x12)\n" +
+	"\x10transaction_hash\x18\n" +
+	" \x01(\tR\x0ftransactionHash\x12\x1f\n" +
+	"\vattempt_ids\x18\v \x03(\fR\n" +
+	"attemptIds\"\x7f\n" +
 	"\x0fSimulateRequest\x12*\n" +
 	"\x05value\x18\x01 \x01(\v2\x12.quorate.v1.ChoiceH\x00R\x05value\x125\n" +
 	"\texecution\x18\x02 \x01(\v2\x15.quorate.v1.ExecutionH\x00R\texecutionB\t\n" +

@@ -68,6 +68,17 @@ def test_calls(directory: str) -> None:
         assert built(case) == case["expected"], case["case"]
 
 
+@pytest.mark.parametrize("directory", DIRECTORIES)
+def test_bitcoin_values(directory: str) -> None:
+    for case in read(directory, "bitcoin_values.json"):
+        try:
+            it = quorate.read_bitcoin_transfer(bytes.fromhex(case["value"]))
+            found = f"{it.network} {it.payee} {it.satoshis}"
+        except quorate.InputError:
+            found = "REFUSED"
+        assert found == case["expected"], case["case"]
+
+
 @pytest.mark.parametrize(
     ("name", "tx_id"), [("a certificate", "inv-2"), ("an abort proof", "inv-1")]
 )

@@ -21,7 +21,7 @@ import type { SignedStatement } from "./gen/quorate/v1/statement_pb.js";
 import { VoteService, WatchRequestSchema } from "./gen/quorate/v1/vote_service_pb.js";
 import type { Ballot, GetRulesResponse, SubmitRequest } from "./gen/quorate/v1/vote_service_pb.js";
 import { encodeChoice, encodeItem, encodeVote } from "./messages.js";
-import type { Choice, RequestItem, Vote, Wait } from "./messages.js";
+import type { Choice, Replacement, RequestItem, Vote, Wait } from "./messages.js";
 import { parseClusterId } from "./names.js";
 import { Operation } from "./operation.js";
 import { type Signer, signVote } from "./signer.js";
@@ -198,13 +198,16 @@ export class Client {
   }
 
   /** Says what the items would do, with their digests and warnings. Nothing is signed. */
-  async review(items: RequestItem[], options?: CallOptions): Promise<ReviewResponse> {
+  async review(
+    items: (RequestItem | Replacement)[],
+    options?: CallOptions,
+  ): Promise<ReviewResponse> {
     return this.call(requests.review, { items: items.map(encodeItem) }, options);
   }
 
   /** Asks the trustees to approve up to 1,000 items, by default within 7 days. */
   async request(
-    items: RequestItem[],
+    items: (RequestItem | Replacement)[],
     { lifetimeMs = 0, ...options }: CallOptions & { lifetimeMs?: number } = {},
   ): Promise<Payment[]> {
     if (!Number.isSafeInteger(lifetimeMs) || lifetimeMs < 0) {

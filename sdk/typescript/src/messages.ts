@@ -25,6 +25,12 @@ export type RequestItem = { txId: string; memo?: string } & (
   { value: Value } | { order: { payee: string; amount: string; asset: string } }
 );
 
+/**
+ * Repeats the FAILED payment with this id as `replace:ID`, on a chain without payment markers.
+ * Check the failure at an independent endpoint first. If it was faked, both payments are made.
+ */
+export type Replacement = { replace: string; memo?: string };
+
 const WAITS = {
   recorded: WaitFor.RECORDED,
   decided: WaitFor.DECIDED,
@@ -57,7 +63,11 @@ export function encodeVote(txId: string, vote: Vote, wait: Wait = "recorded"): S
   });
 }
 
-export function encodeItem(item: RequestItem): requests.RequestItem {
+export function encodeItem(item: RequestItem | Replacement): requests.RequestItem {
+  if ("replace" in item) {
+    const what = { case: "replace", value: item.replace } as const;
+    return create(requests.RequestItemSchema, { what, memo: item.memo });
+  }
   return create(requests.RequestItemSchema, {
     txId: item.txId,
     memo: item.memo,

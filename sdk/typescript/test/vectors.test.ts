@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { bytesToHex, hexToBytes } from "@noble/hashes/utils.js";
 import * as evm from "../src/evm.js";
-import { type Fact, InputError, ProofError, Verifier } from "../src/index.js";
+import { type Fact, InputError, ProofError, readBitcoinTransfer, Verifier } from "../src/index.js";
 
 type ProofCase = { cluster_id: string; min_epoch: number; proof: string };
 type CallCase = Record<"to" | "amount" | "again" | "function", string> & { args: evm.Argument[] };
@@ -72,6 +72,16 @@ test(`${calls.length} calls`, () => {
     const got = verdict(() => {
       const data = it.function ? evm.encodeFunction(it.function, ...it.args) : undefined;
       return bytesToHex(evm.call({ ...it, data, wei: evm.parseAmount(it.amount) }));
+    });
+    assert.equal(got, it.expected, `${it.case}: ${got}`);
+  }
+});
+
+test("Bitcoin values", () => {
+  for (const it of read<{ value: string }>("bitcoin_values.json")) {
+    const got = verdict(() => {
+      const { network, payee, satoshis } = readBitcoinTransfer(hexToBytes(it.value));
+      return `${network} ${payee} ${satoshis}`;
     });
     assert.equal(got, it.expected, `${it.case}: ${got}`);
   }

@@ -84,6 +84,15 @@ pub(crate) fn member(
     }
 }
 
+pub(crate) fn has_owners(kind: ChainKind) -> bool {
+    !matches!(kind, ChainKind::Ledger | ChainKind::None)
+}
+
+/// An output of a Bitcoin transaction.
+pub(crate) fn coin(vout: &str) -> String {
+    format!("{}:{vout}", "ab".repeat(32))
+}
+
 pub(crate) fn target(document: &mut RulesDocument) -> &mut wire::ChainTarget {
     document.chain.get_or_insert_default()
 }
@@ -102,7 +111,7 @@ pub(crate) fn payment(to: ChainAddress, again: Option<&str>) -> Value {
 impl Cluster {
     /// Alice, Bob and Carol with t = 2, unless `change` says otherwise.
     pub(crate) fn new(kind: ChainKind, change: impl FnOnce(&mut RulesDocument)) -> Self {
-        let owns = kind == ChainKind::Ethereum;
+        let owns = has_owners(kind);
         let mut document = RulesDocument {
             first_protocol: 0,
             cluster_name: "vectors".into(),
@@ -120,7 +129,11 @@ impl Cluster {
         let chain = target(&mut document);
         chain.set_kind(kind);
         chain.chain_id = "31337".into();
-        if owns {
+        if kind == ChainKind::Bitcoin {
+            chain.set_encoding(PayloadEncoding::BitcoinPayment);
+            (chain.chain_id, chain.start) = ("regtest".into(), coin("0"));
+            (chain.confirmations, chain.first_block) = (6, 100);
+        } else if owns {
             chain.set_encoding(PayloadEncoding::EvmCall);
             chain.call_gas = 100_000;
         } else {
@@ -185,16 +198,22 @@ impl Cluster {
 
     /// Decides the next epoch's document, whether or not that document is valid.
     pub(crate) fn amended(&self, change: impl FnOnce(&mut RulesDocument)) -> Self {
+        self.amended_with(change, Rules::handover)
+    }
+
+    /// Like [`Self::amended`], with any payload as the handover to a valid document.
+    pub(crate) fn amended_with(
+        &self,
+        change: impl FnOnce(&mut RulesDocument),
+        handover: impl FnOnce(&Rules) -> Option<Vec<u8>>,
+    ) -> Self {
         let (mut document, epoch) = (self.document().to_vec(), self.rules().epoch() + 1);
         edit(&mut document, |next: &mut RulesDocument| {
             (next.epoch, next.predecessor) = (epoch, self.rules().digest().0.into());
             change(next);
         });
         let rules = self.rules().successor(&document, &Ed25519Verifier).ok();
-        let (tx_id, handover) = (
-            TxId::rules(epoch, 1),
-            rules.as_ref().and_then(Rules::handover),
-        );
+        let (tx_id, handover) = (TxId::rules(epoch, 1), rules.as_ref().and_then(handover));
         let observations = handover
             .iter()
             .flat_map(|_| self.observations(&tx_id))

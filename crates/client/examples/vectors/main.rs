@@ -1,8 +1,10 @@
 //! Writes the conformance vectors that `proto/vectors/README.md` describes.
 //!
 //! `vectors DIR` writes the fixed cases, and fails if Rust's verdict on one is not the intended one.
-//! `vectors DIR SEED` writes 10,000 mutated proofs and 1,000 random calls, with Rust's verdicts.
+//! `vectors DIR SEED` writes 10,000 mutated proofs, 1,000 random calls and 1,000 mutated Bitcoin
+//! values, with Rust's verdicts.
 
+mod bitcoin;
 mod calls;
 mod case;
 mod cluster;
@@ -25,16 +27,19 @@ fn main() -> Result<()> {
         signatures::cases(),
         rules::assets(),
         rules::protocols(),
+        rules::foreign(),
+        bitcoin::cases(),
     ]
     .concat();
-    let (dir, proofs, calls) = match args.as_slice() {
-        [dir] => (dir, fixed, calls::fixed()),
+    let (dir, proofs, calls, values) = match args.as_slice() {
+        [dir] => (dir, fixed, calls::fixed(), bitcoin::fixed_values()),
         [dir, seed] => {
             let mut rng = Rng::with_seed(seed.parse()?);
             (
                 dir,
                 mutations::cases(&fixed, &mut rng, 10_000),
                 calls::random(&mut rng, 1_000),
+                mutations::bitcoin_values(&mut rng, 1_000),
             )
         }
         _ => bail!("usage: vectors DIR [SEED]"),
@@ -42,6 +47,10 @@ fn main() -> Result<()> {
     std::fs::create_dir_all(dir)?;
     let proofs: Vec<_> = proofs.iter().map(case::Case::to_json).collect();
     write(&Path::new(dir).join("proofs.json"), &proofs)?;
+    write(
+        &Path::new(dir).join("bitcoin_values.json"),
+        &bitcoin::readings(&values),
+    )?;
     write(&Path::new(dir).join("calls.json"), &calls)
 }
 

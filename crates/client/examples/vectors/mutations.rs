@@ -6,11 +6,12 @@
 use fastrand::Rng;
 use prost::encoding::{decode_varint, encode_varint};
 use quorate_ethereum_rules::ChainAddress;
-use quorate_protocol::wire::{ChainKind, PbftPhase, Proof, RulesDocument};
+use quorate_protocol::wire::{BitcoinPayment, ChainKind, PbftPhase, Proof, RulesDocument};
 use quorate_protocol::{Domain, Value};
 
+use crate::bitcoin;
 use crate::case::Case;
-use crate::cluster::{Cluster, member, payment, target};
+use crate::cluster::{Cluster, has_owners, member, payment, target};
 
 pub(crate) fn cases(fixed: &[Case], rng: &mut Rng, count: usize) -> Vec<Case> {
     let valid: Vec<_> = fixed.iter().filter(|it| it.is_valid()).collect();
@@ -18,7 +19,8 @@ pub(crate) fn cases(fixed: &[Case], rng: &mut Rng, count: usize) -> Vec<Case> {
         .iter()
         .filter(|it| it.name.contains("recorded"))
         .collect();
-    let clusters = [ChainKind::Ledger, ChainKind::Ethereum].map(|kind| Cluster::new(kind, |_| {}));
+    let clusters = [ChainKind::Ledger, ChainKind::Ethereum, ChainKind::Bitcoin]
+        .map(|kind| Cluster::new(kind, |_| {}));
     let one = |i| {
         let mut case = match i % 20 {
             0 => Case::new("a genesis", &genesis(rng).abort()),
@@ -36,13 +38,39 @@ pub(crate) fn cases(fixed: &[Case], rng: &mut Rng, count: usize) -> Vec<Case> {
     (0..count).map(one).collect()
 }
 
+pub(crate) fn bitcoin_values(rng: &mut Rng, count: usize) -> Vec<(String, Value)> {
+    let one = |i: usize| {
+        (
+            format!("mutation {i}"),
+            bitcoin_value(bitcoin::NETWORKS[i % 4], rng),
+        )
+    };
+    (0..count).map(one).collect()
+}
+
+fn bitcoin_value(network: &str, rng: &mut Rng) -> Value {
+    let payment = BitcoinPayment {
+        script: bitcoin::script(bitcoin::SCRIPTS[rng.usize(..5)].1, rng.u8(..)),
+        satoshis: [546, 5_000_000, bitcoin::MAX_MONEY][rng.usize(..3)],
+        network: network.into(),
+    };
+    let mut bytes = prost::Message::encode_to_vec(&payment);
+    mutate(&mut bytes, rng);
+    Value::Data(bytes.into())
+}
+
 fn genesis(rng: &mut Rng) -> Cluster {
-    let kind = [ChainKind::Ledger, ChainKind::Ethereum, ChainKind::None][rng.usize(..3)];
+    let kind = [
+        ChainKind::Ledger,
+        ChainKind::Ethereum,
+        ChainKind::None,
+        ChainKind::Bitcoin,
+    ][rng.usize(..4)];
     let cluster = Cluster::new(kind, |it| {
         it.members.truncate(1);
         it.threshold = 1;
         match rng.u8(..3) {
-            0 => it.members[0] = member("alice", kind == ChainKind::Ethereum, |it| mutate(it, rng)),
+            0 => it.members[0] = member("alice", has_owners(kind), |it| mutate(it, rng)),
             1 => mutate_message(target(it), rng),
             _ => mutate_message::<RulesDocument>(it, rng),
         }
@@ -50,7 +78,7 @@ fn genesis(rng: &mut Rng) -> Cluster {
     cluster.by(&["alice"])
 }
 
-fn signed_lie([ledger, safe]: &[Cluster; 2], rng: &mut Rng) -> Proof {
+fn signed_lie([ledger, safe, multisig]: &[Cluster; 3], rng: &mut Rng) -> Proof {
     let (seed, everybody) = (rng.u64(..), rng.bool());
     let lying = |cluster: &Cluster, kind| {
         cluster.lying(move |domain, name, bytes| {
@@ -68,7 +96,7 @@ fn signed_lie([ledger, safe]: &[Cluster; 2], rng: &mut Rng) -> Proof {
         Value::Number(43),
         payment(ChainAddress([0xab; 20]), Some("inv-0")),
     );
-    match rng.u8(..32) {
+    match rng.u8(..40) {
         0 => lying(safe, Domain::Observation).amended(|_| {}).abort(),
         1 => lying(safe, either).amended(|_| {}).abort(),
         2 => lying(ledger, either).amended(|_| {}).abort(),
@@ -78,6 +106,17 @@ fn signed_lie([ledger, safe]: &[Cluster; 2], rng: &mut Rng) -> Proof {
         18..22 => lying(ledger, Domain::Accusation).accusation("carol"),
         22..26 => lying(ledger, Domain::Pbft).equivocation(PbftPhase::Prepare, [1, 2]),
         26..29 => lying(ledger, Domain::Vote).dissent("carol", &number.into()),
+        29 => lying(multisig, Domain::Observation)
+            .amended(bitcoin::replace_carol)
+            .abort(),
+        30 => lying(multisig, either)
+            .amended(bitcoin::replace_carol)
+            .abort(),
+        31 => multisig
+            .amended(|it| mutate_message(target(it), rng))
+            .abort(),
+        32..34 => lying(multisig, either).certificate(&bitcoin::payment(|_| {})),
+        34..37 => multisig.certificate(&bitcoin_value("regtest", rng)),
         _ => lying(ledger, Domain::Vote).double_vote("carol", &number.into(), 1_200),
     }
 }

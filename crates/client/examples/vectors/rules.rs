@@ -10,13 +10,13 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Domain, TxId, Value, proof};
 
 use crate::case::{Case, case};
-use crate::cluster::{Cluster, edit, member, payment, target};
+use crate::cluster::{Cluster, coin, edit, member, payment, target};
 
 pub(crate) fn cases() -> Vec<Case> {
     [ledger(), ethereum(), settings(), ballots(), successors()].concat()
 }
 
-fn bad(name: &str, cluster: Cluster) -> Case {
+pub(crate) fn bad(name: &str, cluster: Cluster) -> Case {
     case(name, "BAD_RULES", cluster.abort())
 }
 
@@ -353,4 +353,45 @@ pub(crate) fn protocols() -> Vec<Case> {
             Cluster::of(unnamed),
         ),
     ]
+}
+
+/// Kinds of chain that no verifier knows, and the fields of chains with attempts on other chains.
+pub(crate) fn foreign() -> Vec<Case> {
+    let on = |(kind, name): (ChainKind, &str)| {
+        let with = |what: &str, change: fn(&mut RulesDocument)| {
+            bad(&format!("{what} {name}"), Cluster::new(kind, change))
+        };
+        [
+            with("a starting point", |it| target(it).start = coin("0")),
+            with("a first block", |it| target(it).first_block = 1),
+            with("Bitcoin's encoding", |it| {
+                target(it).set_encoding(PayloadEncoding::BitcoinPayment)
+            }),
+        ]
+    };
+    let unknown = |(like, kind): (ChainKind, i32)| {
+        let mut document = Cluster::new(like, |_| {}).document().to_vec();
+        edit(&mut document, |it: &mut RulesDocument| {
+            target(it).kind = kind
+        });
+        bad(
+            &format!("the unknown kind of chain {kind}"),
+            Cluster::of(document),
+        )
+    };
+    let chains = [
+        (ChainKind::Ledger, "on the ledger"),
+        (ChainKind::Ethereum, "on Ethereum"),
+        (ChainKind::None, "without a chain"),
+    ];
+    let kinds = [
+        (ChainKind::None, 0),
+        (ChainKind::Ledger, -1),
+        (ChainKind::Bitcoin, 99),
+    ];
+    chains
+        .into_iter()
+        .flat_map(on)
+        .chain(kinds.map(unknown))
+        .collect()
 }

@@ -12,13 +12,15 @@ use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
 use crate::kit::{cluster, record, say_as};
 
-const DOMAINS: [Domain; 14] = [
+const DOMAINS: [Domain; 16] = [
     Domain::Vote,
     Domain::Decision,
     Domain::Abort,
     Domain::Observation,
     Domain::Report,
     Domain::Request,
+    Domain::Attempt,
+    Domain::AttemptSignature,
     Domain::Accusation,
     Domain::Boot,
     Domain::Hello,

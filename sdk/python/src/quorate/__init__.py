@@ -13,8 +13,9 @@ from quorate._errors import (
     QuorateError,
     Reason,
 )
-from quorate._messages import ABSTAIN, Vote, Wait, request_item
+from quorate._messages import ABSTAIN, Vote, Wait, replacement_item, request_item
 from quorate._signer import KeySigner, Signer
+from quorate._verify.bitcoin import BitcoinTransfer, read_bitcoin_transfer
 from quorate._verify.facts import Abort, Accusation, Decision, Fact, Misbehaviour
 from quorate._verify.verifier import Verifier
 from quorate.v1.board_pb2 import BallotState, BoardEvent
@@ -28,6 +29,7 @@ __all__ = [
     "AsyncClient",
     "Ballot",
     "BallotState",
+    "BitcoinTransfer",
     "BoardEvent",
     "Client",
     "Config",
@@ -49,5 +51,7 @@ __all__ = [
     "Vote",
     "Wait",
     "evm",
+    "read_bitcoin_transfer",
+    "replacement_item",
     "request_item",
 ]

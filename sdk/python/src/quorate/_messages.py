@@ -34,6 +34,14 @@ def request_item(
     return requests.RequestItem(tx_id=tx_id, value=choice(what), memo=memo)
 
 
+def replacement_item(failed_tx_id: str, memo: str = "") -> requests.RequestItem:
+    """Repeats a FAILED payment as `replace:ID`, on a chain without payment markers.
+
+    Check the failure at an independent endpoint first. If it was faked, both payments are made.
+    """
+    return requests.RequestItem(replace=failed_tx_id, memo=memo)
+
+
 def choice(vote: int | bytes | Abstention) -> Choice:
     if isinstance(vote, Abstention):
         return Choice(abstention=vote)

@@ -2,10 +2,9 @@ import { equalBytes } from "@noble/curves/utils.js";
 import type { AbortProof, DecisionProof, RulesLink } from "../gen/quorate/v1/proof_pb.js";
 import * as wire from "../gen/quorate/v1/statement_pb.js";
 import { isRules } from "../names.js";
-import { check, startsWith } from "./checks.js";
+import { check } from "./checks.js";
 import type { Abort, Decision } from "./facts.js";
 import { digestOf, Rules } from "./rules.js";
-import { marker } from "./safe.js";
 import { isSameChoice, openQuorum, openUnanimous, valueOf } from "./statements.js";
 
 export function verifyAbort(proof: AbortProof, rules: Rules): Abort {
@@ -43,13 +42,15 @@ export function verifyLink(link: RulesLink, previous?: Rules): Rules {
   check(isRules(txId) && typeof value === "object", `${txId} is not a change of rules`);
   check(equalBytes(value, digestOf(link.document)), "the trustees decided on another document");
   const rules = new Rules(link.document, previous);
-  if (!rules.handover) {
+  const { handover } = rules.settlement;
+  if (!handover) {
+    check(!reservation, "a change without a handover must have no reservation");
     check(!link.observations.length, "a change without a handover must have no observations");
     return rules;
   }
   check(
-    reservation && equalBytes(reservation.payload, rules.handover),
-    "the handover is to other owners",
+    reservation && equalBytes(reservation.payload, handover),
+    "the handover does not follow from the document",
   );
   // A handover that failed on the chain also has a certificate, so t members must have seen it.
   const seen = openUnanimous(wire.ObservationStatementSchema, link.observations, previous);
@@ -64,14 +65,14 @@ function checkReservation({ txId, value, reservation }: Decision, rules: Rules):
     const attempt = new RegExp(`^${name}:(0|[1-9]\\d*)$`).exec(txId)?.[1];
     check(attempt && BigInt(attempt) < 1n << 64n, `a change must be named ${name}:TRY`);
     check(typeof value === "object" && value.length === 32, "the value must be a digest");
-    if (!rules.safe) return check(!reservation, "the change must have no reservation");
     check(
-      reservation && startsWith(reservation.payload, marker(name, value)),
-      "the handover is missing",
+      rules.settlement.allowsChange(value, reservation),
+      "the reservation does not fit the change of rules",
     );
+    if (!reservation) return;
   } else {
     check(reservation, "the reservation is missing");
-    const payload = rules.payload(txId, value);
+    const payload = rules.settlement.payload(txId, value);
     check(equalBytes(reservation.payload, payload), "the payload does not follow from the value");
     check(reservation.nonce >= rules.chain.firstNonce, "the nonce is below the first nonce");
   }

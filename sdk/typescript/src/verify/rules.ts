@@ -1,68 +1,63 @@
-import { create, toBinary } from "@bufbuild/protobuf";
 import { equalBytes } from "@noble/curves/utils.js";
 import { blake3 } from "@noble/hashes/blake3.js";
-import { bytesToHex, concatBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { bytesToHex } from "@noble/hashes/utils.js";
 import * as wire from "../gen/quorate/v1/rules_pb.js";
-import { encodeChoice, type Value } from "../messages.js";
+import { Bitcoin } from "./bitcoin.js";
 import { ascending, check, decode, within } from "./checks.js";
-import { marker, Safe } from "./safe.js";
-import { approves, isSoundKey, tagged, verifies } from "./signatures.js";
+import { Ledger } from "./ledger.js";
+import { Safe } from "./safe.js";
+import type { Chain, Epoch, Settlement } from "./settlement.js";
+import { approvingKey, isSoundKey, tagged, verifies } from "./signatures.js";
+
+const CHAINS: Partial<Record<wire.ChainKind, Chain>> = {
+  [wire.ChainKind.NONE]: Ledger,
+  [wire.ChainKind.LEDGER]: Ledger,
+  [wire.ChainKind.ETHEREUM]: Safe,
+  [wire.ChainKind.BITCOIN]: Bitcoin,
+};
 
 export function digestOf(document: Uint8Array): Uint8Array {
   return blake3(tagged("rules", document));
 }
 
 /** The validated rules of one epoch. `verifyLink` checks that the previous epoch decided them. */
-export class Rules {
+export class Rules implements Epoch {
   readonly document: wire.RulesDocument;
   readonly chain: wire.ChainTarget;
   readonly digest: Uint8Array;
   readonly clusterId: Uint8Array;
   readonly members: Map<string, wire.MemberRecord>;
-  readonly safe?: Safe;
-  /** The payload that gave the Safe to these members. */
-  readonly handover?: Uint8Array;
+  readonly chainKeys: Uint8Array[];
+  readonly settlement: Settlement;
 
   constructor(encoded: Uint8Array, previous?: Rules) {
     check(encoded.length <= 256 * 1024, "the document is too large");
     const document = decode(wire.RulesDocumentSchema, encoded);
     check(document.chain, "the chain is missing");
     checkSettings(document);
-    const members = readMembers(document);
+    const kind = kindOf(document.chain);
+    const members = readMembers(document, kind);
     this.document = document;
     this.chain = document.chain;
     this.digest = digestOf(encoded);
     this.clusterId = previous?.clusterId ?? this.digest;
     this.members = new Map(members.map((it) => [it.nodeId, it]));
-    if (this.chain.kind === wire.ChainKind.ETHEREUM) this.safe = new Safe(this.chain, members);
-    else checkPlainChain(this.chain);
-    checkAssets(this.chain);
+    this.chainKeys = members.flatMap((it) => it.chainKey ?? []);
+    if (previous) this.#follow(previous);
+    else check(this.epoch === 1n && !document.predecessor.length, "the document is not a genesis");
+    this.settlement = new kind(this, previous?.settlement);
+  }
 
-    if (!previous) {
-      check(this.epoch === 1n && !document.predecessor.length, "the document is not a genesis");
-      this.safe?.checkAccount(document);
-      return;
-    }
+  #follow(previous: Rules): void {
+    const { document } = this;
     check(this.epoch === previous.epoch + 1n, "the document has another epoch");
     check(equalBytes(document.predecessor, previous.digest), "the predecessor is another one");
     check(document.clusterName === previous.document.clusterName, "the cluster's name has changed");
     check(this.chain.kind === previous.chain.kind, "the kind of chain has changed");
-    if (this.safe && previous.safe) {
-      const calls = this.safe.takeOver(previous.safe, document.threshold);
-      this.handover = concatBytes(marker(`rules:${this.epoch}`, this.digest), calls);
-    }
   }
 
   get epoch(): bigint {
     return this.document.epoch;
-  }
-
-  /** Returns the bytes that are sent to the chain for a decided value. */
-  payload(txId: string, value: Value): Uint8Array {
-    if (this.safe) return this.safe.payload(txId, value);
-    const { destination } = this.chain;
-    const payload = { clusterId: this.clusterId, txId, destination, value: encodeChoice(value) };
-    return toBinary(wire.PayloadSchema, create(wire.PayloadSchema, payload));
   }
 }
 
@@ -79,32 +74,24 @@ function checkSettings(document: wire.RulesDocument): void {
   check(first === 0 || first >= 9, "first_protocol must be absent or at least 9");
 }
 
-function checkAssets({ kind, ledgerAssets: assets }: wire.ChainTarget): void {
-  within("the number of assets", assets.length, 0, kind === wire.ChainKind.LEDGER ? 16 : 0);
-  check(new Set(assets.map((it) => it.symbol)).size === assets.length, "an asset is named twice");
-  for (const asset of assets) {
-    check(/^[A-Z]{1,8}$/.test(asset.symbol), "an asset's symbol is not valid");
-    check(/^(0|[1-9][0-9]{0,35})$/.test(asset.balance), "a balance is not valid");
-    within("decimals", asset.decimals, 0, 18);
-  }
+function kindOf(chain: wire.ChainTarget): Chain {
+  const kind = CHAINS[chain.kind];
+  check(kind, "the kind of chain is unknown");
+  check(
+    chain.kind === wire.ChainKind.LEDGER || !chain.ledgerAssets.length,
+    "only the ledger has assets",
+  );
+  check(
+    kind.hasAttempts || !(chain.start || chain.firstBlock),
+    "this chain has no start or first_block",
+  );
+  return kind;
 }
 
-function checkPlainChain(chain: wire.ChainTarget): void {
-  if (chain.kind === wire.ChainKind.LEDGER) {
-    within("confirmations", chain.confirmations, 1, 1000);
-  } else {
-    check(chain.kind === wire.ChainKind.NONE, "the kind of chain is unknown");
-    within("confirmations", chain.confirmations, 0, 0);
-  }
-  check(chain.encoding === wire.PayloadEncoding.QUORATE_V1, "the encoding is not valid");
-  check(!chain.callGas && !chain.function, "the chain has settings of Ethereum");
-  within("the length of chain_id", utf8ToBytes(chain.chainId).length, 1, 64);
-  within("the length of account", utf8ToBytes(chain.account).length, 1, 128);
-  within("the length of destination", utf8ToBytes(chain.destination).length, 0, 128);
-}
+type Member = wire.MemberRecord & { chainKey?: Uint8Array };
 
-function readMembers(document: wire.RulesDocument): wire.MemberRecord[] {
-  const members = document.members.map((signed) => readMember(signed, document));
+function readMembers(document: wire.RulesDocument, kind: Chain): Member[] {
+  const members = document.members.map((signed) => readMember(signed, document, kind));
   ascending(members);
   const keys = members
     .flatMap((it) => [it.voteKey, it.nodeKey, it.chainAddress])
@@ -117,7 +104,8 @@ function readMembers(document: wire.RulesDocument): wire.MemberRecord[] {
 function readMember(
   signed: wire.SignedMemberRecord,
   document: wire.RulesDocument,
-): wire.MemberRecord {
+  kind: Chain,
+): Member {
   const member = decode(wire.MemberRecordSchema, signed.record);
   const { nodeId, chainAddress } = member;
   const message = tagged("member", signed.record);
@@ -129,11 +117,11 @@ function readMember(
   check(member.clusterName === document.clusterName, `${nodeId} belongs to another cluster`);
   checkKey(member.voteKey, signed.voteSignature);
   checkKey(member.nodeKey, signed.nodeSignature);
-  if (document.chain?.kind === wire.ChainKind.ETHEREUM) {
-    const isOwner = approves(chainAddress, message, signed.chainSignature);
-    check(isOwner, `the chain key of ${nodeId} has not signed its record`);
-  } else {
-    check(!chainAddress.length && !signed.chainSignature.length, `${nodeId} has a chain key`);
+  if (kind.hasChainKeys) {
+    const chainKey = approvingKey(chainAddress, message, signed.chainSignature);
+    check(chainKey, `the chain key of ${nodeId} has not signed its record`);
+    return { ...member, chainKey };
   }
+  check(!chainAddress.length && !signed.chainSignature.length, `${nodeId} has a chain key`);
   return member;
 }

@@ -9,6 +9,7 @@ import type { Reservation } from "../gen/quorate/v1/statement_pb.js";
 import type { Value } from "../messages.js";
 import { isRules, isTxId } from "../names.js";
 import { check, decode, startsWith, within } from "./checks.js";
+import type { Epoch, Settlement } from "./settlement.js";
 
 const COURIER = hexToBytes("1b636a92dae1a1e6ec2017cda357222b73a12774");
 const FACTORY = hexToBytes("4e1dcf7ad4e460cfd30791ccc4f9c8a4f820ec67");
@@ -30,13 +31,17 @@ const MARKER_GAS = 50_000;
 const HANDOVER_GAS_PER_BYTE = 400;
 
 /** Derives what the owners of the paying account sign on Ethereum. */
-export class Safe {
+export class Safe implements Settlement {
+  static readonly hasChainKeys = true;
+  static readonly hasAttempts = false;
+  readonly handover?: Uint8Array;
+  readonly #epoch: bigint;
   readonly #chain: wire.ChainTarget;
   readonly #account: Uint8Array;
   /** The owners, in the order of the Safe's own list. */
   #owners: string[];
 
-  constructor(chain: wire.ChainTarget, members: wire.MemberRecord[]) {
+  constructor({ document, chain, digest, members }: Epoch, previous?: Settlement) {
     const isNumber = /^[1-9]\d{0,19}$/.test(chain.chainId);
     check(isNumber && BigInt(chain.chainId) < 1n << 64n, "the chain id is not valid");
     check(/^0x[0-9a-f]{40}$/.test(chain.account), "the account is not valid");
@@ -51,11 +56,27 @@ export class Safe {
     }
     this.#chain = chain;
     this.#account = hexToBytes(chain.account.slice(2));
-    this.#owners = members.map((it) => checksum(`0x${bytesToHex(it.chainAddress)}`));
+    this.#owners = [...members.values()].map((it) => checksum(`0x${bytesToHex(it.chainAddress)}`));
+    this.#epoch = document.epoch;
+    if (previous instanceof Safe) {
+      const calls = this.#takeOver(previous, document.threshold);
+      this.handover = concatBytes(marker(`rules:${this.#epoch}`, digest), calls);
+    } else {
+      this.#checkAccount(document);
+    }
+  }
+
+  checkValue(value: Value): void {
+    this.call(value);
+  }
+
+  allowsChange(digest: Uint8Array, reservation?: Reservation): boolean {
+    const first = marker(`rules:${this.#epoch + 1n}`, digest);
+    return reservation !== undefined && startsWith(reservation.payload, first);
   }
 
   /** Requires the CREATE2 address of the Safe that has these owners and no hidden ones. */
-  checkAccount(genesis: wire.RulesDocument): void {
+  #checkAccount(genesis: wire.RulesDocument): void {
     const unnamed = { ...genesis, chain: { ...this.#chain, account: "" } };
     const unused = [ZERO, new Uint8Array(), FALLBACK, ZERO, 0n, ZERO];
     const setup = encodeFunction(SETUP, this.#owners, BigInt(genesis.threshold), ...unused);
@@ -65,7 +86,7 @@ export class Safe {
   }
 
   /** Returns the calls that replace the previous owners, and adopts the order that they leave. */
-  takeOver(previous: Safe, threshold: number): Uint8Array {
+  #takeOver(previous: Safe, threshold: number): Uint8Array {
     check(this.#chain.chainId === previous.#chain.chainId, "the chain has changed");
     check(this.#chain.account === previous.#chain.account, "the account has changed");
     const added = this.#owners.filter((it) => !previous.#owners.includes(it));
@@ -122,7 +143,7 @@ export class Safe {
 }
 
 /** Returns the call that stores a payment marker, with which every payload begins. */
-export function marker(name: string, digest: Uint8Array): Uint8Array {
+function marker(name: string, digest: Uint8Array): Uint8Array {
   return pack(COURIER, 0, concatBytes(keccak(name), digest.subarray(0, 24), new Uint8Array(8)));
 }
 

@@ -35,15 +35,23 @@ export function verifies(key: Uint8Array, message: Uint8Array, signature: Uint8A
   );
 }
 
-/** Accepts only `r || s || v` with a low s, so that a signature has one form. */
-export function approves(address: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean {
+/**
+ * Returns the compressed key of the address if it has signed.
+ * Accepts only `r || s || v` with a low s, so that a signature has one form.
+ */
+export function approvingKey(
+  address: Uint8Array,
+  message: Uint8Array,
+  signature: Uint8Array,
+): Uint8Array | undefined {
   const v = signature[64];
-  if (signature.length !== 65 || (v !== 27 && v !== 28)) return false;
+  if (signature.length !== 65 || (v !== 27 && v !== 28)) return undefined;
   try {
     const parsed = secp256k1.Signature.fromBytes(signature.subarray(0, 64)).addRecoveryBit(v - 27);
-    const key = parsed.recoverPublicKey(keccak_256(message)).toBytes(false);
-    return !parsed.hasHighS() && equalBytes(keccak_256(key.subarray(1)).subarray(12), address);
+    const key = parsed.recoverPublicKey(keccak_256(message));
+    const signer = keccak_256(key.toBytes(false).subarray(1)).subarray(12);
+    return !parsed.hasHighS() && equalBytes(signer, address) ? key.toBytes(true) : undefined;
   } catch {
-    return false;
+    return undefined;
   }
 }

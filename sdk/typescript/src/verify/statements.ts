@@ -7,7 +7,7 @@ import type { Value } from "../messages.js";
 import { isRules, isTxId } from "../names.js";
 import { ascending, check, decode } from "./checks.js";
 import type { Rules } from "./rules.js";
-import { approves, tagged, verifies } from "./signatures.js";
+import { approvingKey, tagged, verifies } from "./signatures.js";
 
 type Statement =
   | wire.VoteStatement
@@ -77,14 +77,18 @@ function checkStatement(body: Statement, signed: wire.SignedStatement, rules: Ru
   if (body.$typeName === "quorate.v1.VoteStatement") {
     key = member.voteKey;
     const value = valueOf(body.choice);
-    if (value !== undefined && !isRules(body.txId)) rules.safe?.call(value);
+    if (value !== undefined && !isRules(body.txId)) rules.settlement.checkValue(value);
   }
   const isSigned = verifies(key, tagged(domain, signed.statement), signed.signature);
   check(isSigned, `${what} has an invalid signature`);
-  if (rules.safe && body.$typeName === "quorate.v1.DecisionStatement" && body.reservation) {
-    const message = rules.safe.approval(body.reservation);
+  if (
+    rules.settlement.approval &&
+    body.$typeName === "quorate.v1.DecisionStatement" &&
+    body.reservation
+  ) {
+    const message = rules.settlement.approval(body.reservation);
     check(
-      approves(member.chainAddress, message, signed.approval),
+      approvingKey(member.chainAddress, message, signed.approval),
       `${what} has no valid chain approval`,
     );
   } else {

@@ -39,3 +39,7 @@ def same(what: str, values: Iterable[_T]) -> _T:
 def ascending(names: Iterable[str]) -> None:
     for before, after in pairwise(names):
         require(before < after, f"members must be in ascending order, but {after} follows {before}")
+
+
+def within(name: str, value: int, least: int, most: int) -> None:
+    require(least <= value <= most, f"{name} must be {least} to {most}, not {value}")

@@ -6,7 +6,6 @@ from quorate._names import is_rules
 from quorate._verify.checks import require, same
 from quorate._verify.facts import Abort, Decision
 from quorate._verify.rules import Rules, digest_of
-from quorate._verify.safe import marker
 from quorate._verify.statements import open_quorum
 from quorate.v1 import statement_pb2 as wire
 from quorate.v1.proof_pb2 import AbortProof, DecisionProof, RulesLink
@@ -40,10 +39,11 @@ def verify_link(link: RulesLink, previous: Rules | None) -> Rules:
     require(is_rules(decision.tx_id), f"{decision.tx_id} is not a change of rules")
     require(decision.value == digest_of(link.document), "the trustees decided on another document")
     rules = Rules(link.document, previous)
+    handover = decision.reservation.payload if decision.reservation else None
+    require(handover == rules.settlement.handover, "the handover does not follow from the document")
     if decision.reservation is None:
         require(not link.observations, "a change without a handover must have no observations")
         return rules
-    require(decision.reservation.payload == rules.handover, "the handover is to other owners")
     # A handover that failed on the chain also has a certificate, so t members must have seen it.
     observations = open_quorum(wire.ObservationStatement, link.observations, previous)
     for observation in observations:
@@ -61,12 +61,15 @@ def _check_reservation(decision: wire.DecisionStatement, rules: Rules) -> None:
         attempt = re.fullmatch(f"{name}:(0|[1-9][0-9]*)", decision.tx_id)
         require(attempt and int(attempt[1]) < 2**64, f"a change must be named {name}:TRY")
         require(len(digest) == 32, "the value of a change of rules must be a digest")
-        if not rules.safe:
-            require(not decision.HasField("reservation"), "the change must have no reservation")
+        handover = reservation if decision.HasField("reservation") else None
+        require(
+            rules.settlement.allows_change(digest, handover),
+            "the reservation does not fit the change of rules",
+        )
+        if handover is None:
             return
-        require(reservation.payload.startswith(marker(name, digest)), "the handover is missing")
     else:
-        payload = rules.payload(decision.tx_id, decision.value)
+        payload = rules.settlement.payload(decision.tx_id, decision.value)
         require(reservation.payload == payload, "the payload does not follow from the value")
         require(reservation.nonce >= chain.first_nonce, "the nonce is below the first nonce")
     require(reservation.account == chain.account, "the reservation is for another account")

@@ -9,6 +9,7 @@ from eth_utils.address import to_checksum_address
 
 from quorate._names import TX_ID, is_rules
 from quorate._verify.checks import decode, require
+from quorate._verify.settlement import Epoch, Settlement
 from quorate.v1 import rules_pb2 as wire
 from quorate.v1.statement_pb2 import Choice, Reservation
 
@@ -32,10 +33,14 @@ _MARKER_GAS = 50_000
 _HANDOVER_GAS_PER_BYTE = 400
 
 
-class Safe:
+class Safe(Settlement):
     """A validated chain target of the kind Ethereum."""
 
-    def __init__(self, chain: wire.ChainTarget) -> None:
+    has_chain_keys = True
+    has_attempts = False
+
+    def __init__(self, epoch: Epoch, previous: "Safe | None") -> None:
+        document, chain = epoch.document, epoch.document.chain
         is_number = re.fullmatch(r"[1-9][0-9]{0,19}", chain.chain_id)
         require(is_number and int(chain.chain_id) < 2**64, "the chain id is not valid")
         require(re.fullmatch(r"0x[0-9a-f]{40}", chain.account), "the account is not valid")
@@ -47,8 +52,28 @@ class Safe:
         else:
             require(chain.encoding == wire.PAYLOAD_ENCODING_EVM_CALL, "the encoding is not valid")
             require(not chain.destination and not chain.function, "calls need no template")
-        self._chain = chain
+        self._chain: wire.ChainTarget = chain
         self.account = bytes.fromhex(chain.account[2:])
+        self._epoch = document.epoch
+        # The owners, in the order of the Safe's own list.
+        self._owners: list[bytes] = list(epoch.chain_keys)
+        if previous:
+            require(chain.chain_id == previous._chain.chain_id, "the chain has changed")
+            require(chain.account == previous._chain.account, "the account has changed")
+            calls, self._owners = self._take_over(
+                previous._owners, self._owners, document.threshold
+            )
+            self.handover = marker(f"rules:{self._epoch}", epoch.digest) + calls
+        else:
+            derived = derive_account(document, self._owners)
+            require(self.account == derived, "the account is not derived from the genesis")
+
+    def check_value(self, value: Choice) -> None:
+        self.call(value)
+
+    def allows_change(self, digest: bytes, reservation: Reservation | None) -> bool:
+        first = marker(f"rules:{self._epoch + 1}", digest)
+        return reservation is not None and reservation.payload.startswith(first)
 
     def call(self, value: Choice) -> wire.EvmCall:
         """Returns the call that a value stands for."""
@@ -70,7 +95,7 @@ class Safe:
         packed = _pack(call.to, call.data, call.amount)
         return marker(call.again or tx_id, keccak(keccak(tx_id.encode()) + packed)) + packed
 
-    def handover(
+    def _take_over(
         self, owners: list[bytes], wanted: list[bytes], threshold: int
     ) -> tuple[bytes, list[bytes]]:
         """Returns the calls that change the owners, and the Safe's list of owners after them."""

@@ -39,15 +39,18 @@ def verifies(key: bytes, message: bytes, signature: bytes) -> bool:
     return bool(ed25519_zebra.ed_verify(signature[:64], message, key[:32]))
 
 
-def approves(address: bytes, message: bytes, signature: bytes) -> bool:
-    """Accepts only `r || s || v` with a low s, so that a signature has one form."""
+def approving_key(address: bytes, message: bytes, signature: bytes) -> bytes:
+    """Returns the compressed key of the address if it has signed, and otherwise no bytes.
+
+    Accepts only `r || s || v` with a low s, so that a signature has one form.
+    """
     if len(signature) != 65 or signature[64] not in (27, 28):
-        return False
+        return b""
     if int.from_bytes(signature[32:64], "big") > _SECP256K1_ORDER // 2:
-        return False
+        return b""
     recoverable = signature[:64] + bytes([signature[64] - 27])
     try:
         key = Signature(recoverable).recover_public_key_from_msg_hash(keccak(message))
     except BadSignature:
-        return False
-    return key.to_canonical_address() == address
+        return b""
+    return key.to_compressed_bytes() if key.to_canonical_address() == address else b""

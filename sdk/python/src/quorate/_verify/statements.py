@@ -6,7 +6,7 @@ from typing import TypeVar
 from quorate._names import TX_ID, is_rules
 from quorate._verify.checks import ascending, decode, require
 from quorate._verify.rules import Rules
-from quorate._verify.signatures import approves, tagged, verifies
+from quorate._verify.signatures import approving_key, tagged, verifies
 from quorate.v1 import statement_pb2 as wire
 from quorate.v1.pbft_pb2 import PbftVoteStatement
 
@@ -61,14 +61,15 @@ def _check(body: _Statement, signed: wire.SignedStatement, rules: Rules) -> None
     key = member.node_key
     if isinstance(body, wire.VoteStatement):
         key = member.vote_key
-        if rules.safe and is_value(body.choice) and not is_rules(body.tx_id):
-            rules.safe.call(body.choice)
+        if is_value(body.choice) and not is_rules(body.tx_id):
+            rules.settlement.check_value(body.choice)
     is_signed = verifies(key, tagged(domain, signed.statement), signed.signature)
     require(is_signed, f"{what} has an invalid signature")
-    if rules.safe and isinstance(body, wire.DecisionStatement):
-        message = rules.safe.approval(body.reservation)
+    if isinstance(body, wire.DecisionStatement) and (
+        message := rules.settlement.approval(body.reservation)
+    ):
         require(
-            approves(member.chain_address, message, signed.approval),
+            approving_key(member.chain_address, message, signed.approval),
             f"{what} has no valid chain approval",
         )
     else:

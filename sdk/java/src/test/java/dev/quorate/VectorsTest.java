@@ -8,9 +8,11 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import com.google.gson.JsonPrimitive;
+import com.google.protobuf.ByteString;
 import dev.quorate.evm.Abi;
 import dev.quorate.evm.Call;
 import dev.quorate.internal.Ids;
+import dev.quorate.proof.Bitcoin;
 import dev.quorate.proof.Fact;
 import dev.quorate.proof.ProofException;
 import dev.quorate.proof.Verifier;
@@ -61,6 +63,21 @@ class VectorsTest {
       } else {
         assertEquals(text(it, "expected"), HEX.formatHex(build(it).toValue()), text(it, "case"));
       }
+    }
+  }
+
+  @Test
+  void bitcoinValues() throws Exception {
+    for (JsonObject it : read("bitcoin_values.json")) {
+      Choice value = Choice.newBuilder().setData(ByteString.fromHex(text(it, "value"))).build();
+      String found;
+      try {
+        Bitcoin.Transfer paid = Bitcoin.readTransfer(value);
+        found = paid.getNetwork() + " " + paid.getPayee() + " " + paid.getSatoshis();
+      } catch (IllegalArgumentException e) {
+        found = "REFUSED";
+      }
+      assertEquals(text(it, "expected"), found, text(it, "case"));
     }
   }
 

@@ -64,12 +64,15 @@ final class Decisions {
         decision.getValue().getData().equals(Rules.digestOf(link)),
         "the trustees decided on another document");
     var rules = new Rules(link, previous);
-    if (rules.safe == null) {
+    Reservation reservation = decision.getReservation();
+    ByteString handover = rules.settlement.handover();
+    require(
+        reservation.getPayload().equals(handover),
+        "the handover does not follow from the document");
+    if (handover.isEmpty()) {
       require(link.getObservationsCount() == 0, "only a handover has observations");
       return rules;
     }
-    Reservation reservation = decision.getReservation();
-    require(reservation.getPayload().equals(rules.handover), "the handover is to other owners");
     // A handover that failed on the chain also has a certificate, so t members must have seen it.
     var observations = Statements.OBSERVATIONS.openQuorum(link.getObservationsList(), previous);
     var seen = same("outcome", observations, it -> it.toBuilder().clearNodeId().build());
@@ -92,16 +95,15 @@ final class Decisions {
           "a change must be named " + name + ":TRY");
       ByteString digest = decided.getValue().getData();
       require(digest.size() == 32, "the value of a change of rules must be a digest");
-      if (rules.safe == null) {
-        require(!decided.hasReservation(), "the change must have no reservation");
+      require(
+          rules.settlement.allowsChange(digest, decided.hasReservation() ? reservation : null),
+          "the reservation does not fit the change of rules");
+      if (!decided.hasReservation()) {
         return;
       }
-      require(
-          reservation.getPayload().startsWith(Safe.marker(name, digest)),
-          "the handover is missing");
     } else {
       require(
-          reservation.getPayload().equals(rules.payload(txId, decided.getValue())),
+          reservation.getPayload().equals(rules.settlement.payload(txId, decided.getValue())),
           "the payload does not follow from the value");
       require(
           Long.compareUnsigned(reservation.getNonce(), rules.chain.getFirstNonce()) >= 0,

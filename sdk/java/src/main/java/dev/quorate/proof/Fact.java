@@ -23,7 +23,7 @@ public abstract class Fact {
 
   /**
    * The trustees decided on a value. This does not say that the chain has executed it. Numbers are
-   * unsigned, and the reservation is empty for a change of rules that is not on Ethereum.
+   * unsigned, and the reservation is empty for a change of rules without a handover.
    */
   public static final class Decision extends Fact {
     private final String txId;

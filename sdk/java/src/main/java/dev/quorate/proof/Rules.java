@@ -6,19 +6,18 @@ import static dev.quorate.proof.Checks.within;
 
 import com.google.protobuf.ByteString;
 import dev.quorate.internal.Ids;
-import dev.quorate.v1.ChainKind;
 import dev.quorate.v1.ChainTarget;
 import dev.quorate.v1.Choice;
 import dev.quorate.v1.DissentPolicy;
-import dev.quorate.v1.LedgerAsset;
 import dev.quorate.v1.MemberRecord;
 import dev.quorate.v1.Payload;
-import dev.quorate.v1.PayloadEncoding;
 import dev.quorate.v1.RulesDocument;
 import dev.quorate.v1.RulesLink;
 import dev.quorate.v1.SignedMemberRecord;
 import dev.quorate.v1.SilencePolicy;
+import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Set;
 import java.util.TreeMap;
 import org.bouncycastle.crypto.digests.Blake3Digest;
@@ -35,10 +34,10 @@ final class Rules {
   final ByteString digest;
   final ByteString clusterId;
   final TreeMap<String, MemberRecord> members = new TreeMap<>();
-  final @Nullable Safe safe;
+  final Settlement settlement;
 
-  /** The payload that gave the Safe to these members. It is empty if there was no handover. */
-  final ByteString handover;
+  /** The members' compressed chain keys. */
+  final List<ByteString> chainKeys = new ArrayList<>();
 
   Rules(RulesLink link, @Nullable Rules previous) {
     require(link.getDocument().size() <= 256 * 1024, "the document is too large");
@@ -49,12 +48,14 @@ final class Rules {
     digest = digestOf(link);
     clusterId = previous == null ? digest : previous.clusterId;
     checkSettings();
-    readMembers();
-    safe = readChain();
+    Chain kind = Chain.of(chain);
+    readMembers(kind);
     if (previous == null) {
-      checkGenesis();
+      require(epoch == 1 && document.getPredecessor().isEmpty(), "the document is not a genesis");
+    } else {
+      follow(previous);
     }
-    handover = previous == null ? ByteString.EMPTY : follow(previous);
+    settlement = kind.reader.apply(this, previous);
   }
 
   static ByteString digestOf(RulesLink link) {
@@ -62,39 +63,23 @@ final class Rules {
         Signatures.hash(new Blake3Digest(), Ids.tagged("rules", link.getDocument())));
   }
 
-  /** Returns the bytes that are sent to the chain for a decided value. */
-  ByteString payload(String txId, Choice value) {
-    if (safe != null) {
-      return safe.payload(txId, value);
-    }
+  ByteString encodePayload(String txId, String destination, Choice value) {
     return Payload.newBuilder()
         .setClusterId(clusterId)
         .setTxId(txId)
-        .setDestination(chain.getDestination())
+        .setDestination(destination)
         .setValue(value)
         .build()
         .toByteString();
   }
 
-  private void checkGenesis() {
-    require(epoch == 1 && document.getPredecessor().isEmpty(), "the document is not a genesis");
-    if (safe != null) {
-      safe.checkAccount(document);
-    }
-  }
-
-  private ByteString follow(Rules previous) {
+  private void follow(Rules previous) {
     require(epoch == previous.epoch + 1, "the document has another epoch");
     require(document.getPredecessor().equals(previous.digest), "the predecessor is another one");
     require(
         document.getClusterName().equals(previous.document.getClusterName()),
         "the cluster's name has changed");
     require(chain.getKind() == previous.chain.getKind(), "the kind of chain has changed");
-    if (safe == null || previous.safe == null) {
-      return ByteString.EMPTY;
-    }
-    return Safe.marker("rules:" + epoch, digest)
-        .concat(safe.takeOver(previous.safe, document.getThreshold()));
   }
 
   private void checkSettings() {
@@ -110,42 +95,7 @@ final class Rules {
     require(first == 0 || first >= 9, "first_protocol must be absent or at least 9");
   }
 
-  private void checkAssets() {
-    int most = chain.getKind() == ChainKind.CHAIN_KIND_LEDGER ? 16 : 0;
-    within("the number of assets", chain.getLedgerAssetsCount(), 0, most);
-    Set<String> symbols = new HashSet<>();
-    for (LedgerAsset asset : chain.getLedgerAssetsList()) {
-      require(symbols.add(asset.getSymbol()), "an asset is named twice");
-      require(asset.getSymbol().matches("[A-Z]{1,8}"), "an asset's symbol is not valid");
-      require(asset.getBalance().matches("0|[1-9][0-9]{0,35}"), "a balance is not valid");
-      within("decimals", asset.getDecimals(), 0, 18);
-    }
-  }
-
-  private @Nullable Safe readChain() {
-    checkAssets();
-    if (chain.getKind() == ChainKind.CHAIN_KIND_ETHEREUM) {
-      return new Safe(chain, members.values());
-    }
-    if (chain.getKind() == ChainKind.CHAIN_KIND_LEDGER) {
-      within("confirmations", chain.getConfirmations(), 1, 1000);
-    } else {
-      require(chain.getKind() == ChainKind.CHAIN_KIND_NONE, "the kind of chain is unknown");
-      within("confirmations", chain.getConfirmations(), 0, 0);
-    }
-    require(
-        chain.getEncoding() == PayloadEncoding.PAYLOAD_ENCODING_QUORATE_V1,
-        "the encoding is not valid");
-    require(
-        chain.getCallGas() == 0 && chain.getFunction().isEmpty(),
-        "the chain has settings of Ethereum");
-    within("the length of chain_id", chain.getChainIdBytes().size(), 1, 64);
-    within("the length of account", chain.getAccountBytes().size(), 1, 128);
-    within("the length of destination", chain.getDestinationBytes().size(), 0, 128);
-    return null;
-  }
-
-  private void readMembers() {
+  private void readMembers(Chain kind) {
     Set<ByteString> keys = new HashSet<>();
     for (SignedMemberRecord signed : document.getMembersList()) {
       MemberRecord member = decode(MemberRecord.parser(), signed.getRecord());
@@ -160,11 +110,11 @@ final class Rules {
       checkKey(member, member.getVoteKey(), message, signed.getVoteSignature());
       checkKey(member, member.getNodeKey(), message, signed.getNodeSignature());
       ByteString address = member.getChainAddress();
-      if (chain.getKind() == ChainKind.CHAIN_KIND_ETHEREUM) {
+      if (kind.hasChainKeys) {
         require(keys.add(address), "a chain key occurs twice");
-        require(
-            Signatures.approves(address, message, signed.getChainSignature()),
-            "the chain key of " + name + " has not signed its record");
+        ByteString key = Signatures.approvingKey(address, message, signed.getChainSignature());
+        require(key != null, "the chain key of " + name + " has not signed its record");
+        chainKeys.add(key);
       } else {
         require(
             address.isEmpty() && signed.getChainSignature().isEmpty(), name + " has a chain key");

@@ -14,7 +14,6 @@ import dev.quorate.internal.Ids;
 import dev.quorate.v1.ChainTarget;
 import dev.quorate.v1.Choice;
 import dev.quorate.v1.EvmCall;
-import dev.quorate.v1.MemberRecord;
 import dev.quorate.v1.PayloadEncoding;
 import dev.quorate.v1.Reservation;
 import dev.quorate.v1.RulesDocument;
@@ -22,12 +21,12 @@ import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collection;
 import java.util.List;
 import java.util.Locale;
+import org.jspecify.annotations.Nullable;
 
 /** Derives what the owners of the paying account sign on Ethereum. */
-final class Safe {
+final class Safe extends Settlement {
   private static final ByteString COURIER = fromHex("1b636a92dae1a1e6ec2017cda357222b73a12774");
   private static final ByteString FACTORY = fromHex("4e1dcf7ad4e460cfd30791ccc4f9c8a4f820ec67");
   private static final ByteString MULTI_SEND = fromHex("9641d764fc13c8b624c04430c7356c1c7c8102e2");
@@ -56,11 +55,15 @@ final class Safe {
 
   private final ChainTarget chain;
   private final ByteString account;
+  private final long epoch;
+  private final ByteString handover;
 
   /** The owners, in the order of the Safe's own list. */
   private List<String> owners;
 
-  Safe(ChainTarget chain, Collection<MemberRecord> members) {
+  Safe(Rules rules, @Nullable Rules previous) {
+    chain = rules.chain;
+    epoch = rules.epoch;
     String id = chain.getChainId();
     require(
         id.matches("[1-9][0-9]{0,19}") && new BigInteger(id).bitLength() <= 64,
@@ -80,16 +83,38 @@ final class Safe {
           chain.getDestination().isEmpty() && chain.getFunction().isEmpty(),
           "calls need no template");
     }
-    this.chain = chain;
     this.account = fromHex(chain.getAccount().substring(2));
     this.owners =
-        members.stream()
+        rules.members.values().stream()
             .map(it -> Address.toChecksumAddress("0x" + Ids.hex(it.getChainAddress())))
             .collect(toList());
+    if (previous == null) {
+      checkAccount(rules.document);
+      handover = ByteString.EMPTY;
+    } else {
+      ByteString calls = takeOver((Safe) previous.settlement, rules.document.getThreshold());
+      handover = marker("rules:" + epoch, rules.digest).concat(calls);
+    }
+  }
+
+  @Override
+  ByteString handover() {
+    return handover;
+  }
+
+  @Override
+  boolean allowsChange(ByteString digest, @Nullable Reservation reservation) {
+    return reservation != null
+        && reservation.getPayload().startsWith(marker("rules:" + (epoch + 1), digest));
+  }
+
+  @Override
+  void checkValue(Choice value) {
+    call(value);
   }
 
   /** Requires the CREATE2 address of the Safe that has these owners and no hidden ones. */
-  void checkAccount(RulesDocument genesis) {
+  private void checkAccount(RulesDocument genesis) {
     RulesDocument unnamed = genesis.toBuilder().setChain(chain.toBuilder().clearAccount()).build();
     ByteString setup =
         abi(SETUP, owners, genesis.getThreshold(), ZERO, new byte[0], FALLBACK, ZERO, 0, ZERO);
@@ -99,7 +124,7 @@ final class Safe {
   }
 
   /** Returns the calls that replace the previous owners, and adopts the order that they leave. */
-  ByteString takeOver(Safe previous, int threshold) {
+  private ByteString takeOver(Safe previous, int threshold) {
     require(chain.getChainId().equals(previous.chain.getChainId()), "the chain has changed");
     require(account.equals(previous.account), "the account has changed");
     List<ByteString> calls = new ArrayList<>();
@@ -125,7 +150,7 @@ final class Safe {
   }
 
   /** Returns the call that a value stands for. */
-  EvmCall call(Choice value) {
+  private EvmCall call(Choice value) {
     EvmCall call;
     if (chain.getFunction().isEmpty()) {
       call = decode(EvmCall.parser(), value.getData());
@@ -150,6 +175,7 @@ final class Safe {
     return call;
   }
 
+  @Override
   ByteString payload(String txId, Choice value) {
     EvmCall call = call(value);
     ByteString packed = pack(call.getTo(), call.getAmount(), call.getData());
@@ -158,6 +184,7 @@ final class Safe {
   }
 
   /** Returns the EIP-712 message that an owner signs for a reservation. */
+  @Override
   byte[] approval(Reservation reservation) {
     ByteString payload = reservation.getPayload();
     ByteString calls = payload.substring(Math.min(MARKER_LENGTH + 1, payload.size()));
@@ -181,7 +208,7 @@ final class Safe {
   }
 
   /** Returns the call that stores a payment marker, with which every payload begins. */
-  static ByteString marker(String name, ByteString digest) {
+  private static ByteString marker(String name, ByteString digest) {
     return pack(
         COURIER, ByteString.EMPTY, hashText(name).concat(digest.substring(0, 24)).concat(zeros(8)));
   }

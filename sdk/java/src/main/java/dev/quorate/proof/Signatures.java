@@ -21,6 +21,7 @@ import org.bouncycastle.crypto.signers.MLDSASigner;
 import org.bouncycastle.math.ec.ECAlgorithms;
 import org.bouncycastle.math.ec.ECPoint;
 import org.bouncycastle.math.ec.rfc8032.Ed25519;
+import org.jspecify.annotations.Nullable;
 
 /** Verifies Ed25519 by ZIP-215, its hybrid with ML-DSA-87, and Ethereum's ECDSA. */
 final class Signatures {
@@ -44,10 +45,14 @@ final class Signatures {
         && (!isHybrid || mlDsa(key.substring(32), message, signature.substring(64)));
   }
 
-  /** Accepts only r, s and v with a low s, and recovers the key by SEC 1, section 4.1.6. */
-  static boolean approves(ByteString address, byte[] message, ByteString signature) {
+  /**
+   * Returns the compressed key of the address if it has signed. Accepts only r, s and v with a low
+   * s, and recovers the key by SEC 1, section 4.1.6.
+   */
+  static @Nullable ByteString approvingKey(
+      ByteString address, byte[] message, ByteString signature) {
     if (signature.size() != 65) {
-      return false;
+      return null;
     }
     byte[] x = signature.substring(0, 32).toByteArray();
     BigInteger n = SECP256K1.getN();
@@ -57,13 +62,13 @@ final class Signatures {
     boolean isInRange =
         r.signum() > 0 && r.compareTo(n) < 0 && s.signum() > 0 && s.compareTo(n.shiftRight(1)) <= 0;
     if (!isInRange || (v != 27 && v != 28)) {
-      return false;
+      return null;
     }
     ECPoint point;
     try {
       point = SECP256K1.getCurve().decodePoint(concatenate(new byte[] {(byte) (v - 27 + 2)}, x));
     } catch (IllegalArgumentException notOnCurve) {
-      return false;
+      return null;
     }
     BigInteger inverse = r.modInverse(n);
     BigInteger hash = new BigInteger(1, keccak(ByteString.copyFrom(message)).toByteArray());
@@ -74,7 +79,9 @@ final class Signatures {
             point,
             s.multiply(inverse).mod(n));
     ByteString coordinates = ByteString.copyFrom(key.getEncoded(false)).substring(1);
-    return !key.isInfinity() && keccak(coordinates).substring(12).equals(address);
+    return !key.isInfinity() && keccak(coordinates).substring(12).equals(address)
+        ? ByteString.copyFrom(key.getEncoded(true))
+        : null;
   }
 
   static ByteString keccak(ByteString... parts) {

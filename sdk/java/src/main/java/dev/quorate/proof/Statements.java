@@ -113,17 +113,20 @@ final class Statements<M extends Message> {
     if (body instanceof VoteStatement) {
       var vote = (VoteStatement) body;
       key = member.getVoteKey();
-      if (rules.safe != null && isValue(vote.getChoice()) && !Ids.isRules(vote.getTxId())) {
-        rules.safe.call(vote.getChoice());
+      if (isValue(vote.getChoice()) && !Ids.isRules(vote.getTxId())) {
+        rules.settlement.checkValue(vote.getChoice());
       }
     }
     require(
         Signatures.verifies(key, Ids.tagged(domain, signed.getStatement()), signed.getSignature()),
         what + " has an invalid signature");
-    if (rules.safe != null && body instanceof DecisionStatement) {
-      byte[] message = rules.safe.approval(((DecisionStatement) body).getReservation());
+    byte[] message =
+        body instanceof DecisionStatement
+            ? rules.settlement.approval(((DecisionStatement) body).getReservation())
+            : null;
+    if (message != null) {
       require(
-          Signatures.approves(member.getChainAddress(), message, signed.getApproval()),
+          Signatures.approvingKey(member.getChainAddress(), message, signed.getApproval()) != null,
           what + " has no valid chain approval");
     } else {
       require(signed.getApproval().isEmpty(), what + " must not have a chain approval");

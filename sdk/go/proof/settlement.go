@@ -1,0 +1,57 @@
+package proof
+
+import (
+	"cmp"
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/quorate/quorate/sdk/go/quoratev1"
+)
+
+// A chainKind is everything in which the proofs of two kinds of chain differ.
+type chainKind struct {
+	// read validates the chain target of rules whose members are verified, and how it differs from
+	// the previous one. The previous rules are of the same kind, or nil for a genesis.
+	read         func(r, previous *rules) (settlement, error)
+	hasChainKeys bool
+	// Only a chain with attempts can have start and first_block.
+	hasAttempts bool
+}
+
+var chainKinds = map[pb.ChainKind]chainKind{
+	pb.ChainKind_CHAIN_KIND_NONE:     {read: readLedger},
+	pb.ChainKind_CHAIN_KIND_LEDGER:   {read: readLedger},
+	pb.ChainKind_CHAIN_KIND_ETHEREUM: {read: readSafe, hasChainKeys: true},
+	pb.ChainKind_CHAIN_KIND_BITCOIN:  {read: readBitcoin, hasChainKeys: true, hasAttempts: true},
+}
+
+// A settlement says how the decided values of one epoch take effect.
+type settlement interface {
+	// checkValue requires a value that the chain can use.
+	checkValue(value *pb.Choice) error
+	// payload returns the bytes that are reserved for a decided value.
+	payload(txID string, value *pb.Choice) ([]byte, error)
+	// approval returns the message that a chain key signs together with a decision, or nil.
+	approval(reservation *pb.Reservation) []byte
+	// allowsChange checks the payload of a change of rules, as far as the new document's digest
+	// allows. The reservation can be nil.
+	allowsChange(digest []byte, reservation *pb.Reservation) bool
+	// handover returns the payload that gave the account to this epoch's members, or nil.
+	handover() []byte
+}
+
+func kindOf(chain *pb.ChainTarget) (chainKind, error) {
+	kind, ok := chainKinds[chain.GetKind()]
+	if !ok {
+		return kind, errors.New("the kind of chain is unknown")
+	}
+	return kind, cmp.Or(
+		check(chain.Kind == pb.ChainKind_CHAIN_KIND_LEDGER || len(chain.LedgerAssets) == 0, "only the ledger has assets"),
+		check(kind.hasAttempts || (chain.Start == "" && chain.FirstBlock == 0), "this chain has no start or first_block"),
+	)
+}
+
+func (r *rules) encodePayload(txID, destination string, value *pb.Choice) ([]byte, error) {
+	return proto.Marshal(&pb.Payload{ClusterId: r.clusterID, TxId: txID, Destination: destination, Value: value})
+}

@@ -1,0 +1,48 @@
+import { create, toBinary } from "@bufbuild/protobuf";
+import * as wire from "../gen/quorate/v1/rules_pb.js";
+import type { Reservation } from "../gen/quorate/v1/statement_pb.js";
+import { encodeChoice, type Value } from "../messages.js";
+
+/** A document whose members are verified. */
+export interface Epoch {
+  readonly document: wire.RulesDocument;
+  readonly chain: wire.ChainTarget;
+  readonly digest: Uint8Array;
+  readonly clusterId: Uint8Array;
+  readonly members: Map<string, wire.MemberRecord>;
+  /** The members' compressed chain keys. */
+  readonly chainKeys: Uint8Array[];
+}
+
+/** One kind of chain. `rules.ts` lists them. */
+export interface Chain {
+  readonly hasChainKeys: boolean;
+  /** Only a chain with attempts can have `start` and `first_block`. */
+  readonly hasAttempts: boolean;
+  /** Validates the chain target, and how it differs from the previous one of the same kind. */
+  new (epoch: Epoch, previous?: Settlement): Settlement;
+}
+
+/** How the decided values of one epoch take effect. */
+export interface Settlement {
+  /** The payload that gave the account to this epoch's members, if that took a transaction. */
+  readonly handover?: Uint8Array;
+  /** Requires a value that the chain can use. */
+  checkValue(value: Value): void;
+  /** Returns the bytes that are reserved for a decided value. */
+  payload(txId: string, value: Value): Uint8Array;
+  /** Checks the payload of a change of rules, as far as the new document's digest allows. */
+  allowsChange(digest: Uint8Array, reservation?: Reservation): boolean;
+  /** Returns the message that a chain key signs together with a decision, if the chain has one. */
+  approval?(reservation: Reservation): Uint8Array;
+}
+
+export function encodePayload(
+  { clusterId }: Epoch,
+  txId: string,
+  destination: string,
+  value: Value,
+): Uint8Array {
+  const payload = { clusterId, txId, destination, value: encodeChoice(value) };
+  return toBinary(wire.PayloadSchema, create(wire.PayloadSchema, payload));
+}
