@@ -100,6 +100,15 @@ pub struct Report {
     pub requests: BTreeMap<String, u64>,
 }
 
+/// What the account needs beside the amounts of some payments, in the smallest native unit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cost {
+    /// The estimated fee.
+    pub fee: u128,
+    /// What must stay in the account.
+    pub reserve: u128,
+}
+
 /// A reason not to vote for a call, found by simulating it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
@@ -160,6 +169,10 @@ pub enum TroubleKind {
     WalletLow,
     /// Something else sends from the wallet.
     WalletShared,
+    /// The trustees have money that no payment will use, such as at an earlier epoch's address.
+    MoneyLeftBehind,
+    /// No endpoint estimates fees, so transactions start at the lowest rate.
+    NoFeeEstimate,
 }
 
 /// A chain, through one endpoint. Every handle may be used by many tasks at once.
@@ -209,6 +222,22 @@ pub trait Chain: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// A transaction's hash as the chain's own tools write it.
+    fn hash_text(&self, hash: &[u8]) -> String {
+        format!("0x{}", hex::encode(hash))
+    }
+
+    /// What so many payments would cost now, if the account pays its own fees. No endpoint is asked.
+    fn cost(&self, _payments: usize) -> Option<Cost> {
+        None
+    }
+
+    /// The ids of recent transactions that have spent the account's money, and that no
+    /// [`ChainAsk::Plan`] has named.
+    fn unknown_spends(&self) -> Vec<[u8; 32]> {
+        Vec::new()
+    }
+
     /// Simulates a value, and returns what speaks against it. A local chain finds nothing.
     ///
     /// # Errors
@@ -253,7 +282,7 @@ pub trait Chain: Send + Sync + 'static {
     /// Says who must own the paying account from now on.
     fn expect_owners(&self, _owners: Ownership) {}
 
-    /// Which kind this is: "ledger", "ethereum", "none".
+    /// Which kind this is, such as "ledger", "ethereum" or "none".
     fn kind(&self) -> &'static str;
 }
 

@@ -11,13 +11,15 @@ pub mod faults;
 mod none;
 mod provider;
 pub mod recovery;
+mod remote;
 pub mod source;
 #[cfg(feature = "suite")]
 pub mod suite;
 
 pub use api::{
-    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report,
+    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report,
     Trouble, TroubleKind, Wallet,
 };
 pub use none::NoChain;
 pub use provider::{ChainClient, ChainProvider, Finding, KeySources, Setup, check_keys};
+pub use remote::Remote;

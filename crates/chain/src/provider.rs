@@ -19,7 +19,8 @@ type Read = fn(&Settings) -> Result<Arc<dyn ChainProvider>, ConfigError>;
 pub struct ChainClient {
     /// The configuration keys that it owns. Two chains may own the same key.
     pub keys: &'static [Key],
-    /// A node can submit payments if one of these keys is set.
+    /// A node can submit payments if one of these keys is set. The list is empty if the account
+    /// pays its own fees, so that every node can submit.
     pub payer_keys: &'static [&'static str],
     /// What an error says about one of its keys if the rules name another chain.
     pub purpose: &'static str,
@@ -82,6 +83,15 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
         let place = setup.rules.settlement().place();
         Err(ChainError::Settings(format!(
             "this cluster pays {place}, and has no account on a network"
+        )))
+    }
+
+    /// Checks that the account of proposed rules can pay from their starting point. The error is
+    /// for an endpoint that cannot tell.
+    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        let place = proposed.settlement().place();
+        Err(ChainError::Settings(format!(
+            "this cluster pays {place}, and needs no starting point"
         )))
     }
 

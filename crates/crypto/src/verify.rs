@@ -60,6 +60,11 @@ impl Verifier for Ed25519Verifier {
 /// Recovers the address that signed the Keccak-256 of a message. Returns `None` unless the
 /// signature is r, s and v, with s in the lower half and v 27 or 28.
 pub fn signer_of(message: &[u8], signature: &[u8]) -> Option<ChainAddress> {
+    signer_of_digest(&keccak(&[message]), signature)
+}
+
+/// Like [`signer_of`], for a digest of any hash function.
+pub fn signer_of_digest(digest: &[u8; 32], signature: &[u8]) -> Option<ChainAddress> {
     let (rs, &[v @ (27 | 28)]) = signature.split_first_chunk::<64>()? else {
         return None;
     };
@@ -68,8 +73,7 @@ pub fn signer_of(message: &[u8], signature: &[u8]) -> Option<ChainAddress> {
         return None;
     }
     let id = k256::ecdsa::RecoveryId::from_byte(v - 27)?;
-    let hash = keccak(&[message]);
-    let key = k256::ecdsa::VerifyingKey::recover_from_prehash(&hash, &signature, id).ok()?;
+    let key = k256::ecdsa::VerifyingKey::recover_from_prehash(digest, &signature, id).ok()?;
     Some(address_of(&key))
 }
 

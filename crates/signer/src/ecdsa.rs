@@ -1,7 +1,7 @@
 //! Converts the secp256k1 keys and signatures of general-purpose signers into Ethereum's forms.
 
 use k256::ecdsa::{Signature, VerifyingKey};
-use quorate_crypto::verify::{address_of, signer_of};
+use quorate_crypto::verify::{address_of, signer_of_digest};
 use quorate_protocol::chain_key::ChainAddress;
 
 /// The address of the uncompressed point at the end of `encoded`. Signers wrap the point in
@@ -12,8 +12,8 @@ pub(crate) fn address_in(encoded: &[u8]) -> Option<ChainAddress> {
 }
 
 /// Turns r and s into the signature that Ethereum accepts, which has the low s and a recovery id.
-/// Returns `None` unless `address` has signed `message`.
-pub(crate) fn complete(address: ChainAddress, message: &[u8], rs: &[u8]) -> Option<[u8; 65]> {
+/// Returns `None` unless `address` has signed `digest`.
+pub(crate) fn complete(address: ChainAddress, digest: &[u8; 32], rs: &[u8]) -> Option<[u8; 65]> {
     // PKCS#11 lets a token leave out the leading zeros that r and s have in common.
     let (r, s) = rs.split_at(rs.len() / 2);
     let zeros = vec![0; 32_usize.checked_sub(r.len())?];
@@ -23,6 +23,6 @@ pub(crate) fn complete(address: ChainAddress, message: &[u8], rs: &[u8]) -> Opti
     [27, 28].into_iter().find_map(|v| {
         let mut signature = [v; 65];
         signature[..64].copy_from_slice(&low.to_bytes());
-        (signer_of(message, &signature) == Some(address)).then_some(signature)
+        (signer_of_digest(digest, &signature) == Some(address)).then_some(signature)
     })
 }

@@ -34,6 +34,10 @@ const PROBE_FAILING: Duration = Duration::from_secs(2);
 /// has no other use.
 const PROBE: &[u8] = b"\0probe";
 
+/// Why a Web3Signer cannot hold the key for a chain with another hash function.
+pub const ONLY_KECCAK: &str = "Web3Signer signs only Keccak-256 hashes, which this chain does not \
+     use: keep the chain key in a file, a PKCS#11 token, AWS KMS or Azure Key Vault";
+
 /// How a signer has worked lately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -126,7 +130,9 @@ impl Key {
             Identity::Key(key) => Ed25519Verifier
                 .verify(key, Domain::Member, PROBE, &signature)
                 .then_some(()),
-            Identity::Address(address) => ecdsa::complete(*address, &message, &signature).map(drop),
+            Identity::Address(address) => {
+                ecdsa::complete(*address, &keccak(&[&message]), &signature).map(drop)
+            }
         };
         self.sign(&message, verify).await
     }
@@ -160,13 +166,21 @@ impl Key {
         message: &[u8],
         verify: impl FnOnce(Vec<u8>) -> Option<T>,
     ) -> Result<T, SignError> {
-        let began = Instant::now();
-        let invalid =
-            || SignError::WrongKey(format!("its signature is not valid for {}", self.identity));
         let is_hashed =
             matches!(self.identity, Identity::Address(_)) && !self.signer.hashes_by_itself();
         let digest = is_hashed.then(|| keccak(&[message]));
         let input = digest.as_ref().map_or(message, |it| it);
+        self.sign_input(input, verify).await
+    }
+
+    async fn sign_input<T>(
+        &self,
+        input: &[u8],
+        verify: impl FnOnce(Vec<u8>) -> Option<T>,
+    ) -> Result<T, SignError> {
+        let began = Instant::now();
+        let invalid =
+            || SignError::WrongKey(format!("its signature is not valid for {}", self.identity));
         let verified = async { verify(self.signer.sign(input).await?).ok_or_else(invalid) };
         let result = answer_of(&*self.signer, verified).await;
         let mut lately = self.lately();
@@ -294,7 +308,26 @@ impl AccountKey {
     pub async fn sign(&self, message: &[u8]) -> Result<[u8; 65], SignError> {
         let _turn = self.key.turn().await?;
         self.key
-            .sign(message, |rs| ecdsa::complete(self.address, message, &rs))
+            .sign(message, |rs| {
+                ecdsa::complete(self.address, &keccak(&[message]), &rs)
+            })
             .await
+    }
+
+    /// Signs a digest of any hash function, and verifies the result. It consists of r and the low s.
+    ///
+    /// # Errors
+    /// [`SignError`]. A Web3Signer always fails.
+    pub async fn sign_digest(&self, digest: &[u8; 32]) -> Result<[u8; 64], SignError> {
+        if self.key.signer.hashes_by_itself() {
+            return Err(SignError::WrongKey(ONLY_KECCAK.into()).of(&self.key.place()));
+        }
+        let _turn = self.key.turn().await?;
+        let verify = |rs: Vec<u8>| {
+            ecdsa::complete(self.address, digest, &rs)?
+                .first_chunk()
+                .copied()
+        };
+        self.key.sign_input(digest, verify).await
     }
 }

@@ -20,7 +20,7 @@ mod web3signer;
 
 pub use api::{Curve, Identity, KEY_FILE, SignError, Signer};
 pub use azure::{AzureLogin, KeyVault, VaultUri};
-pub use key::{AccountKey, Condition, Key, StatementKey};
+pub use key::{AccountKey, Condition, Key, ONLY_KECCAK, StatementKey};
 pub use kms::{Kms, KmsUri};
 pub use pkcs11::{Token, TokenUri};
 pub use source::{KeySource, KeyUri, OpenError};

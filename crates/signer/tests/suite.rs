@@ -1,7 +1,7 @@
 //! What every signer must do.
 
 use futures_util::future::join_all;
-use quorate_crypto::verify::signer_of;
+use quorate_crypto::verify::{signer_of, signer_of_digest};
 use quorate_crypto::{Ed25519Verifier, EthereumKey};
 use quorate_protocol::statement::MAX_STATEMENT_LEN;
 use quorate_protocol::{Domain, Verifier as _};
@@ -31,6 +31,17 @@ pub(crate) async fn statements_up_to(key: &StatementKey, longest: usize) {
 }
 
 pub(crate) async fn payments(key: &AccountKey) {
+    keccak_payments(key).await;
+    join_all((0..16).map(async |byte| {
+        let signature = key.sign_digest(&[byte; 32]).await.unwrap();
+        let signers =
+            [27, 28].map(|v| signer_of_digest(&[byte; 32], &[&signature[..], &[v]].concat()));
+        assert!(signers.contains(&Some(key.address())));
+    }))
+    .await;
+}
+
+pub(crate) async fn keccak_payments(key: &AccountKey) {
     assert_eq!(key.key().check().await, Ok(()));
     join_all(messages(MAX_STATEMENT_LEN).map(async |it| {
         assert_eq!(

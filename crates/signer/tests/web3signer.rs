@@ -94,7 +94,9 @@ async fn web3signer_passes_the_suite_only_with_its_client_certificate() {
             .unwrap()
     };
     let at = serve(&ca, own).await;
-    suite::payments(&open(at.clone(), own())).await;
+    suite::keccak_payments(&open(at.clone(), own())).await;
+    let refused = open(at.clone(), own()).sign_digest(&[7; 32]).await;
+    assert!(refused.unwrap_err().to_string().contains("Web3Signer"));
     suite::impostor(&open(at.clone(), suite::stranger())).await;
     suite::impostor(&open(serve(&ca, suite::stranger).await, own())).await;
     for client in [None, client_of(&other)] {

@@ -42,7 +42,7 @@ register! {
     LedgerRules::NoChain => None,
     LedgerRules::Ledger => Some(&quorate_chain_ledger::CLIENT),
     EthereumRules => Some(&quorate_chain_ethereum::CLIENT),
-    BitcoinRules => None,
+    BitcoinRules => Some(&quorate_chain_bitcoin::CLIENT),
 }
 
 /// The notation in which a policy names functions and events.

@@ -18,11 +18,15 @@ pub(super) fn chains() -> impl Iterator<Item = &'static ChainClient> {
     quorate_chains::clients().map(|(_, client)| client)
 }
 
+fn client(rules: &Rules) -> Option<&'static ChainClient> {
+    quorate_chains::clients().find_map(|(kind, it)| (kind == rules.chain().kind()).then_some(it))
+}
+
 /// `[chain]`: whether and when this node submits decided values.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ChainSection {
-    /// Whether this node submits decided values. Submitting needs a key.
-    pub submit: bool,
+    /// See [`ChainSection::submits`]. The default depends on the chain.
+    pub(super) submit: bool,
     /// See [`ChainSection::audits_first`]. The default depends on the chain.
     audit_first: Option<bool>,
     /// All settings, with their locations.
@@ -53,13 +57,16 @@ impl ChainSection {
     }
 
     pub(super) fn read(mut settings: Settings) -> Result<Self, ConfigError> {
-        let providers = quorate_chains::clients()
+        let providers: BTreeMap<_, _> = quorate_chains::clients()
             .map(|(kind, it)| Ok((kind, (it.read)(&settings)?)))
             .collect::<Result<_, ConfigError>>()?;
         let can_pay = chains().any(|it| it.payer_keys.iter().any(|key| settings.is_set(key)));
         settings.set_default("chain.submit", can_pay);
         let read: Self = settings.section(KEYS, "chain")?;
-        if read.submit && !can_pay {
+        let may_need_no_payer = quorate_chains::clients().any(|(kind, it)| {
+            it.payer_keys.is_empty() && providers[&kind].keys().approver.is_some()
+        });
+        if read.submit && !can_pay && !may_need_no_payer {
             // The rules are not known yet, so the error is for the chain with the most keys set.
             let set = |keys: &[Key]| keys.iter().filter(|key| settings.is_set(key.name)).count();
             let meant = chains().min_by_key(|chain| Reverse(set(chain.keys)));
@@ -80,6 +87,12 @@ impl ChainSection {
         found.map_or(&NoChain, |it| &**it)
     }
 
+    /// Whether this node submits decided values. By default it does if it can pay the fees.
+    pub fn submits(&self, rules: &Rules) -> bool {
+        let needs_no_payer = client(rules).is_some_and(|it| it.payer_keys.is_empty());
+        self.submit || needs_no_payer && !self.settings.is_set("chain.submit")
+    }
+
     /// Whether a payment waits until the audit store has its row.
     pub(crate) fn audits_first(&self, rules: &Rules) -> bool {
         self.audit_first
@@ -89,9 +102,8 @@ impl ChainSection {
     /// Fails if a chain's key is set that the chain of the rules does not own too, or if
     /// that chain lacks a key.
     pub(super) fn check(&self, rules: &Rules) -> Result<(), ConfigError> {
-        let ruled = quorate_chains::clients().find(|(kind, _)| *kind == rules.chain().kind());
-        let (own, advice) = ruled
-            .map(|(_, it)| (it.keys, it.advice))
+        let (own, payers, advice) = client(rules)
+            .map(|it| (it.keys, it.payer_keys, it.advice))
             .unwrap_or_default();
         let is_foreign = |name| self.settings.is_set(name) && own.iter().all(|it| it.name != name);
         for chain in chains() {
@@ -102,6 +114,56 @@ impl ChainSection {
                 return Err(self.settings.invalid(key.name, reason));
             }
         }
+        if let Some(key) = payers.first()
+            && self.submit
+            && !payers.iter().any(|it| self.settings.is_set(it))
+        {
+            return Err(ConfigError::missing(key));
+        }
         self.provider(rules).check_complete()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_testkit::{Cluster, Options};
+
+    use super::*;
+
+    #[test]
+    fn a_node_submits_without_a_wallet_only_if_the_account_pays_its_fees() {
+        let submits = |line: &str, options| {
+            let text = format!(
+                "keys.chain_key_path = 'k'\nchain.endpoints = ['http://127.0.0.1:1']\n{line}"
+            );
+            let keys = Vec::from_iter(super::super::keys());
+            let settings = Settings::merge(&keys, Some(("n", &text)), &BTreeMap::new(), &[]);
+            let (section, cluster) = (
+                ChainSection::read(settings.unwrap()).unwrap(),
+                Cluster::with(1, 1, options),
+            );
+            section
+                .check(cluster.rules())
+                .ok()
+                .map(|()| section.submits(cluster.rules()))
+        };
+        for (line, on_bitcoin, on_ethereum) in [
+            ("", Some(true), Some(false)),
+            ("chain.submit = false", Some(false), Some(false)),
+            ("chain.submit = true", Some(true), None),
+            ("chain.wallet_key_path = 'w'", None, Some(true)),
+            ("chain.gather_ms = 0", Some(true), None),
+        ] {
+            assert_eq!(
+                submits(line, Options::default().bitcoin()),
+                on_bitcoin,
+                "{line}"
+            );
+            assert_eq!(
+                submits(line, Options::default().ethereum()),
+                on_ethereum,
+                "{line}"
+            );
+        }
     }
 }

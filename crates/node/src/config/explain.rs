@@ -60,7 +60,7 @@ impl Explained {
     }
 
     fn of(config: Config) -> Self {
-        // The node chooses these two defaults only when it starts.
+        // The node chooses these defaults only when it starts.
         let mut settings = config.chain.settings.clone();
         if let Some(address) = default_address(config.node.listen_addr) {
             settings.set_default("node.advertise_addr", address.to_string());
@@ -68,15 +68,20 @@ impl Explained {
         if config.storage.etcd.is_ok() {
             settings.set_default("storage.etcd_prefix", "/quorate/<cluster name>/");
         }
+        if let Ok(rules) = quorate_chains::genesis::read_rules(&config.consensus.rules_path) {
+            settings.set_default("chain.submit", config.chain.submits(&rules));
+        }
         let settings = keys().map(|key| explain(&key, &settings)).collect();
         Self { config, settings }
     }
 
     /// Returns the files that the configuration names, each with its key. Files that the node
-    /// creates itself are not included.
+    /// creates itself are not included, and neither is a cookie file, which belongs to an endpoint.
     pub fn files(&self) -> Vec<(String, PathBuf)> {
         let written = self.settings.iter().filter(|setting| {
-            setting.key.ends_with("_path") && matches!(setting.origin, Origin::Written(_))
+            setting.key.ends_with("_path")
+                && setting.key != "cookie_path"
+                && matches!(setting.origin, Origin::Written(_))
         });
         let file = |setting: &Setting| {
             let path = setting.value.as_ref()?;

@@ -467,15 +467,26 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
     ]);
     let config = config.unwrap();
     let chain = &EthereumSettings::read(&config.chain.settings).unwrap();
-    let hosts: Vec<_> = chain.endpoints.iter().map(|e| e.to_string()).collect();
+    let hosts: Vec<_> = chain
+        .remote
+        .endpoints
+        .iter()
+        .map(|e| e.to_string())
+        .collect();
     assert_eq!(hosts, ["rpc.example", "127.0.0.1:8545"]);
-    assert_eq!(chain.ca_path.as_deref(), Some(Path::new("rpc-ca.crt")));
+    assert_eq!(
+        chain.remote.ca_path.as_deref(),
+        Some(Path::new("rpc-ca.crt"))
+    );
     assert_eq!((config.chain.submit, chain.max_fee_gwei), (true, 30));
     assert_eq!(
         (chain.requests().max_per_day, chain.requests().idle_per_day),
         (Some(30_000), 2_000)
     );
-    assert_eq!(chain.explorer_url.as_deref(), Some("https://basescan.org"));
+    assert_eq!(
+        chain.remote.explorer_url.as_deref(),
+        Some("https://basescan.org")
+    );
     for bad in [
         ("QUORATE_CHAIN_EXPLORER_URL", "javascript:alert(1)"),
         ("QUORATE_CHAIN_MAX_REQUESTS_PER_DAY", "5"),
@@ -487,7 +498,7 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
         password: Some(format!("{name}.pass").into()),
     };
     assert_eq!(chain.wallet, Some(keystore("gas")));
-    assert_eq!(chain.chain_key, Some(keystore("chain")));
+    assert_eq!(chain.remote.chain_key, Some(keystore("chain")));
     assert!(!format!("{config:?}").contains("S3CRET"));
 
     for (text, why) in [
@@ -522,6 +533,7 @@ fn two_ways_to_say_the_same_are_one_too_many() {
     assert!(
         EthereumSettings::read(&signers.chain.settings)
             .unwrap()
+            .remote
             .chain_key
             .is_some()
             && signers.chain.submit

@@ -1,16 +1,17 @@
 //! Declares and reads the settings for payments on Ethereum.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
-use quorate_chain::{Chain, ChainClient, ChainError, ChainProvider, Finding, KeySources, Setup};
+use quorate_chain::{
+    Chain, ChainClient, ChainError, ChainProvider, Finding, KeySources, Remote, Setup,
+};
 use quorate_ethereum_rules::ChainAddress;
-use quorate_http::Endpoint;
-use quorate_settings::{ConfigError, Key, Kind, Settings, de, lists};
+use quorate_settings::{ConfigError, Key, Kind, Settings, de};
 use quorate_signer::KeySource;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 use crate::recovery::SafeRecovery;
 use crate::{Endpoints, Ethereum, Options, Requests, check_chain, follower};
@@ -31,14 +32,9 @@ const PER_DAY: Kind = Kind::Number(1_000, u64::MAX);
 /// The settings of a node whose cluster pays on Ethereum.
 #[derive(Clone, Debug, Deserialize)]
 pub struct EthereumSettings {
-    /// The key that approves payments.
+    /// The chain key and the endpoints.
     #[serde(skip)]
-    pub chain_key: Option<KeySource>,
-    /// The endpoints, in order of preference. Messages show only their hosts.
-    #[serde(default, deserialize_with = "listed_endpoints")]
-    pub endpoints: Vec<Endpoint>,
-    /// The CA certificates of endpoints and signers. The default is the system's.
-    pub ca_path: Option<PathBuf>,
+    pub remote: Remote,
     /// The key of the wallet that pays for gas. Without it, this node delivers no payments.
     #[serde(skip)]
     pub wallet: Option<KeySource>,
@@ -49,24 +45,11 @@ pub struct EthereumSettings {
     pub max_fee_gwei: u64,
     max_requests_per_day: Option<u64>,
     idle_requests_per_day: u64,
-    /// The block explorer that responses link to, without a trailing slash.
-    #[serde(default, deserialize_with = "explorer")]
-    pub explorer_url: Option<String>,
 }
 
 impl EthereumSettings {
     /// The keys that Ethereum owns.
-    const KEYS: &[Key] = &[
-        Key::text("keys.chain_key_path"),
-        Key::text("keys.chain_key_uri"),
-        Key::text("keys.chain_password_path"),
-        Key::new("keys.chain_signer_url", Kind::Url),
-        Key::text("keys.signer_ca_path"),
-        Key::text("keys.signer_cert_path"),
-        Key::text("keys.signer_key_path"),
-        Key::new("chain.endpoints", Kind::Urls).secret(),
-        Key::text("chain.endpoints_path"),
-        Key::text("chain.ca_path"),
+    const KEYS: &[Key] = &Remote::keys_with::<19>(&[
         Key::text("chain.wallet_key_path"),
         Key::text("chain.wallet_key_uri"),
         Key::text("chain.wallet_password_path"),
@@ -75,8 +58,7 @@ impl EthereumSettings {
         Key::new("chain.max_fee_gwei", Kind::Number(1, 1_000_000)).or("100"),
         Key::new("chain.max_requests_per_day", PER_DAY),
         Key::new("chain.idle_requests_per_day", PER_DAY).or("8640"),
-        Key::text("chain.explorer_url"),
-    ];
+    ]);
     /// A node can submit payments if one of these keys is set.
     const PAYER_KEYS: [&str; 3] = [
         "chain.wallet_key_path",
@@ -89,26 +71,15 @@ impl EthereumSettings {
     /// # Errors
     /// [`ConfigError`] if a value is not valid, or if the values do not fit together.
     pub fn read(settings: &Settings) -> Result<Self, ConfigError> {
-        let source = |keys, password| KeySource::account_from_settings(settings, keys, password);
-        let chain_key = [
-            "keys.chain_key_path",
-            "keys.chain_key_uri",
-            "keys.chain_signer_url",
-        ];
-        let mut read = Self {
-            chain_key: source(chain_key, "keys.chain_password_path")?,
-            wallet: source(Self::PAYER_KEYS, "chain.wallet_password_path")?,
+        let read = Self {
+            remote: Remote::read(settings)?,
+            wallet: KeySource::account_from_settings(
+                settings,
+                Self::PAYER_KEYS,
+                "chain.wallet_password_path",
+            )?,
             ..settings.section(Self::KEYS, "chain")?
         };
-        if let Some(text) = settings.secret("chain.endpoints")? {
-            let invalid = |why| settings.invalid("chain.endpoints_path", why);
-            read.endpoints = endpoints(&lists::endpoints(&text)).map_err(invalid)?;
-            if read.endpoints.is_empty() {
-                let path = settings.text("chain.endpoints_path").unwrap_or_default();
-                let why = format!("names {path}, which holds no URL: write one URL on each line");
-                return Err(invalid(why));
-            }
-        }
         let is_remote = read.wallet.as_ref().is_some_and(|it| it.path().is_none());
         match (is_remote, read.wallet_address) {
             (true, None) => Err(ConfigError::missing("chain.wallet")),
@@ -130,8 +101,8 @@ impl EthereumSettings {
         Options {
             rules: setup.rules.clone(),
             node_id: setup.node_id.clone(),
-            endpoints: self.endpoints.clone(),
-            ca_path: self.ca_path.clone(),
+            endpoints: self.remote.endpoints.clone(),
+            ca_path: self.remote.ca_path.clone(),
             data_dir: setup.data_dir.map(Path::to_owned),
             approver: setup.approver,
             wallet: setup.wallet,
@@ -151,12 +122,16 @@ impl ChainProvider for EthereumSettings {
     }
 
     fn rehearse(&self, _: bool) -> Result<(), ChainError> {
-        Endpoints::new(self.endpoints.clone(), self.ca_path.as_deref()).map(drop)
+        Endpoints::new(
+            self.remote.endpoints.clone(),
+            self.remote.ca_path.as_deref(),
+        )
+        .map(drop)
     }
 
     fn keys(&self) -> KeySources<'_> {
         KeySources {
-            approver: self.chain_key.as_ref(),
+            approver: self.remote.chain_key.as_ref(),
             wallet: self.wallet.as_ref(),
             wallet_address: self.wallet_address,
             own_file: None,
@@ -164,11 +139,7 @@ impl ChainProvider for EthereumSettings {
     }
 
     fn check_complete(&self) -> Result<(), ConfigError> {
-        match (&self.endpoints[..], &self.chain_key) {
-            ([], _) => Err(ConfigError::missing("chain.endpoints")),
-            (_, None) => Err(ConfigError::missing("keys.chain_key_path")),
-            _ => Ok(()),
-        }
+        self.remote.check_complete()
     }
 
     async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
@@ -177,40 +148,17 @@ impl ChainProvider for EthereumSettings {
 
     fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
         Some(Box::new(SafeRecovery {
-            endpoints: &self.endpoints,
-            ca_path: self.ca_path.as_deref(),
+            endpoints: &self.remote.endpoints,
+            ca_path: self.remote.ca_path.as_deref(),
             max_fee_gwei: self.max_fee_gwei,
         }))
     }
 
     fn explorer_url(&self) -> Option<String> {
-        self.explorer_url.clone()
+        self.remote.explorer_url.clone()
     }
 
     fn forget_final_block(&self, data_dir: &Path) -> std::io::Result<()> {
         follower::forget_final_block(data_dir)
     }
-}
-
-/// Errors never repeat a URL, because URLs contain API keys.
-fn endpoints(urls: &[impl AsRef<str>]) -> Result<Vec<Endpoint>, String> {
-    let read = (1..).zip(urls).map(|(number, url)| {
-        let endpoint = url.as_ref().parse::<Endpoint>();
-        endpoint.map_err(|why| format!("has an invalid URL as entry number {number}: {why}"))
-    });
-    read.collect()
-}
-
-fn listed_endpoints<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Endpoint>, D::Error> {
-    endpoints(&Vec::<String>::deserialize(from)?).map_err(serde::de::Error::custom)
-}
-
-/// Accepts a URL if appending `/tx/0x…` to it gives a link that is safe to follow.
-fn explorer<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    let is_web = |uri: http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
-    de::checked(from, |url| {
-        (url.parse().is_ok_and(is_web) && !url.contains(['?', '#', '@']))
-            .then(|| Some(url.trim_end_matches('/').to_owned()))
-            .ok_or("must be the address of a block explorer, such as https://sepolia.etherscan.io")
-    })
 }

@@ -1,0 +1,365 @@
+//! Answers the engine and the node from what the follower has seen.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bitcoin::consensus::deserialize;
+use bitcoin::hashes::Hash as _;
+use bitcoin::{BlockHash, Transaction};
+use futures_util::future::try_join_all;
+use quorate_bitcoin_rules::{MAX_DEPOSITS, Outcome, Payments, Planner, Terms, digests, id_of};
+use quorate_chain::{
+    Block, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report, Setup, TroubleKind,
+};
+use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
+use quorate_protocol::Value;
+use quorate_protocol::attempt::{Attempt, AttemptId, Ceilings, Plan, Work};
+use quorate_protocol::payment::Token;
+use quorate_protocol::wire::ChainOutcome;
+use quorate_signer::AccountKey;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::follower::{Demand, Follower, Seen, final_height};
+use crate::rpc::{Rpc, RpcError};
+use crate::settings::BitcoinSettings;
+use crate::standing::Standing;
+use crate::{locked, trouble};
+
+/// How long a node's question waits for the first poll under new rules.
+const SETTLING: Duration = Duration::from_secs(2);
+
+const BLOCK_SECONDS: f64 = 600.0;
+
+/// How many signatures are remembered.
+const SIGNATURES: usize = 100 * MAX_DEPOSITS;
+
+/// The chain, as one node reads it and pays on it.
+pub(crate) struct Bitcoin {
+    rpc: Arc<Rpc>,
+    settings: BitcoinSettings,
+    key: Option<AccountKey>,
+    /// A command waits for the scan, whereas a node asks again later.
+    is_command: bool,
+    demand: watch::Sender<Demand>,
+    seen: watch::Receiver<Seen>,
+    planner: Mutex<Planner>,
+    /// The signatures by their digests. A slow signer needs several requests for a large attempt.
+    signatures: Mutex<BTreeMap<[u8; 32], [u8; 64]>>,
+    /// Why no endpoint has accepted the attempts that should be sent.
+    refusals: Mutex<BTreeMap<AttemptId, String>>,
+    /// The heights of the transactions that [`Chain::take_transactions`] has yet to return.
+    found: Mutex<BTreeMap<AttemptId, u64>>,
+    /// The follower ends when this is dropped.
+    _tasks: JoinSet<()>,
+}
+
+/// A block's hash in the byte order that block explorers show.
+fn shown(hash: BlockHash) -> Vec<u8> {
+    hash.to_byte_array().into_iter().rev().collect()
+}
+
+impl Bitcoin {
+    pub(crate) async fn open(
+        settings: &BitcoinSettings,
+        setup: Setup<'_>,
+    ) -> Result<Self, ChainError> {
+        let follower = Follower::open(settings, setup.rules, setup.data_dir).await?;
+        let is_command = setup.data_dir.is_none();
+        let owners = Ownership {
+            is_current: is_command,
+            ..setup.rules.clone().into()
+        };
+        let (demand, demands) = watch::channel(Demand {
+            owners,
+            work: None,
+            version: 0,
+        });
+        Ok(Self {
+            rpc: follower.rpc.clone(),
+            settings: settings.clone(),
+            key: setup.approver,
+            is_command,
+            demand,
+            seen: follower.seen.subscribe(),
+            planner: Mutex::default(),
+            signatures: Mutex::default(),
+            refusals: Mutex::default(),
+            found: Mutex::default(),
+            _tasks: JoinSet::from_iter([follower.run(demands)]),
+        })
+    }
+
+    /// Changes the demand, and starts a poll if `change` returns true.
+    fn demand(&self, change: impl FnOnce(&mut Demand) -> bool) {
+        self.demand.send_if_modified(|it| {
+            let is_due = change(it) && (it.owners.is_current || it.version > 0);
+            it.version += u64::from(is_due);
+            is_due
+        });
+    }
+
+    fn standing(&self) -> Standing {
+        let seen = self.seen.borrow().clone();
+        Standing {
+            seen,
+            demand: self.demand.borrow().clone(),
+        }
+    }
+
+    /// The standing, if conclusions may be drawn from it.
+    async fn settled(&self) -> Result<Standing, String> {
+        let mut seen = self.seen.clone();
+        if self.is_command {
+            self.demand(|it| it.version == 0);
+            let version = self.demand.borrow().version;
+            // The follower ends only after it has published the reason.
+            let _ = seen.wait_for(|it| it.version >= version).await;
+        } else {
+            let digest = Some(self.standing().rules().digest());
+            let polled = seen.wait_for(|it| it.unsure.is_some() || it.checked == digest);
+            let _ = tokio::time::timeout(SETTLING, polled).await;
+        }
+        let now = self.standing();
+        match &now.seen.unsure {
+            Some(why) => Err(why.detail.clone()),
+            None if now.is_checked() || self.is_command && now.demand.work.is_none() => Ok(now),
+            None => Err(now.unread().into()),
+        }
+    }
+
+    async fn plan(&self, work: Arc<Work>) -> Result<Plan, String> {
+        let gist = |it: &Work| {
+            (
+                it.rules.digest(),
+                it.items.is_empty(),
+                it.attempts.last().map(|it| it.built.id),
+            )
+        };
+        self.demand(|it| {
+            if it.owners.rules.find(&work.rules.digest()).is_none() {
+                it.owners.rules = work.rules.clone();
+            }
+            let before = it.work.replace(work.clone());
+            self.is_command || before.as_deref().map(gist) != Some(gist(&work))
+        });
+        let now = self.settled().await?;
+        let BitcoinSettings {
+            max_fee,
+            max_daily_fees,
+            gather_ms,
+            ..
+        } = self.settings;
+        let terms = Terms {
+            rate: now.rate(),
+            gather_ms,
+            ceilings: Ceilings {
+                max_fee,
+                max_daily_fees,
+            },
+        };
+        let plan = locked(&self.planner).plan(&work, &now.seen.scan.view, terms);
+        locked(&self.refusals).retain(|id, _| plan.send.contains(id));
+        Ok(plan)
+    }
+
+    async fn sign(&self, attempt: &Attempt) -> Result<Vec<u8>, String> {
+        let key = self
+            .key
+            .as_ref()
+            .ok_or("this node has no chain key: set keys.chain_key_path")?;
+        let digests = digests(attempt).ok_or("the attempt is not a Bitcoin transaction")?;
+        let all = digests.into_iter().map(|digest| async move {
+            if let Some(known) = locked(&self.signatures).get(&digest) {
+                return Ok(*known);
+            }
+            key.sign_digest(&digest).await.inspect(|signature| {
+                let mut known = locked(&self.signatures);
+                if known.len() >= SIGNATURES {
+                    known.clear();
+                }
+                known.insert(digest, *signature);
+            })
+        });
+        let all = try_join_all(all)
+            .await
+            .map_err(|why| format!("the chain key does not sign: {why}"))?;
+        Ok(all.concat())
+    }
+
+    /// A refusal counts as a delivery, so that the engine tries again only after the next block.
+    async fn deliver(&self, bytes: &[u8]) -> Result<(), String> {
+        let txid = deserialize::<Transaction>(bytes)
+            .map_err(|it| it.to_string())?
+            .compute_txid();
+        match self.rpc.send(bytes).await {
+            Ok(()) => locked(&self.refusals).remove(&id_of(txid)),
+            Err(RpcError::Refused(why)) => {
+                let why = format!(
+                    "transaction {txid} was not accepted ({why}). It is sent again after each \
+                     block and may still be mined, so do not pay it in another way"
+                );
+                // The usual reason is a block that this node has not read yet.
+                self.demand(|_| true);
+                locked(&self.refusals).insert(id_of(txid), why)
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        Ok(())
+    }
+
+    async fn look(&self, nonce: u64, is_concluded: bool) -> Result<Sighting, String> {
+        let Standing { demand, seen } = self.settled().await?;
+        let outcome = demand
+            .work
+            .map(|it| seen.scan.view.outcome(&it, nonce, is_concluded));
+        let (outcome, found) = match outcome.unwrap_or(Outcome::Unknown) {
+            Outcome::Paid(id, mined) => (ChainOutcome::Confirmed, Some((id, mined))),
+            Outcome::Cancelled(id, mined) => (ChainOutcome::Cancelled, Some((id, mined))),
+            Outcome::Taken => (ChainOutcome::NonceTaken, None),
+            Outcome::Unused(final_block) => return Ok(Sighting::Unused { final_block }),
+            Outcome::Unknown => {
+                return Err(format!(
+                    "the known attempts and the blocks from {} on do not show what became of \
+                     nonce {nonce}",
+                    seen.scan.from
+                ));
+            }
+        };
+        locked(&self.found).extend(
+            found
+                .filter(|_| !is_concluded)
+                .map(|(id, it)| (id, it.height)),
+        );
+        let (tx_hash, block_number, block_hash) = found
+            .map(|(id, it)| (id.to_vec(), it.height, shown(it.hash)))
+            .unwrap_or_default();
+        Ok(Sighting::Final {
+            outcome,
+            tx_hash,
+            block_number,
+            block_hash,
+        })
+    }
+}
+
+#[async_trait]
+impl Chain for Bitcoin {
+    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
+        let answer = match ask {
+            ChainAsk::Plan(work) => self.plan(work).await.map(ChainAnswer::Planned),
+            ChainAsk::Sign(attempt) => self.sign(&attempt).await.map(ChainAnswer::Signed),
+            ChainAsk::Deliver(it) => self
+                .deliver(&it.call)
+                .await
+                .map(|()| ChainAnswer::Delivered),
+            ChainAsk::Look { reservation, hint } => self
+                .look(reservation.nonce, hint.concluded.is_some())
+                .await
+                .map(ChainAnswer::Seen),
+        };
+        answer.unwrap_or_else(ChainAnswer::Unavailable)
+    }
+
+    /// The latest block, without its transactions.
+    async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
+        let seen = self.settled().await.map_err(ChainError::Unavailable)?.seen;
+        let latest = seen.latest.map(|it| Block {
+            number: seen.scan.view.height,
+            hash: shown(it.block_hash()),
+            parent: shown(it.prev_blockhash),
+            transactions: Vec::new(),
+        });
+        Ok(latest.into_iter().take(limit).collect())
+    }
+
+    fn report(&self) -> Option<Report> {
+        let now = self.standing();
+        let (mut troubles, latest_block) = (now.troubles(), now.seen.scan.view.height);
+        troubles.extend(
+            locked(&self.refusals)
+                .values()
+                .map(|why| trouble(TroubleKind::Refused, why)),
+        );
+        if now.seen.unsure.is_none() {
+            troubles.extend(
+                self.rpc
+                    .left_out()
+                    .iter()
+                    .map(|why| trouble(TroubleKind::EndpointLeftOut, why)),
+            );
+        }
+        troubles.sort_by_key(|it| it.kind);
+        Some(Report {
+            latest_block,
+            latest_seconds: now.seen.latest.map_or(0, |it| it.time.into()),
+            final_block: final_height(now.rules(), latest_block),
+            next_nonce: now.trail().map_or(0, |it| it.nonce),
+            balance: now.is_checked().then(|| now.balance().into()),
+            block_seconds: BLOCK_SECONDS,
+            finality_seconds: BLOCK_SECONDS * f64::from(now.rules().chain().confirmations),
+            troubles,
+            requests: self.rpc.requests(),
+            ..Report::default()
+        })
+    }
+
+    async fn transaction(&self, tx_hash: &[u8; 32], _: u64) -> Option<[u8; 32]> {
+        Some(*tx_hash)
+    }
+
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        let found = std::mem::take(&mut *locked(&self.found)).into_iter();
+        found
+            .map(|(tx_hash, block_number)| ChainTransaction {
+                tx_hash,
+                chain_tx_hash: tx_hash,
+                block_number,
+            })
+            .collect()
+    }
+
+    fn hash_text(&self, hash: &[u8]) -> String {
+        hex::encode(hash)
+    }
+
+    fn cost(&self, payments: usize) -> Option<Cost> {
+        self.standing().cost(payments)
+    }
+
+    fn unknown_spends(&self) -> Vec<[u8; 32]> {
+        self.standing().unknown_spends()
+    }
+
+    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+        let now = self.settled().await.map_err(ChainError::Unavailable)?;
+        let payment = Payments::on(&now.rules().chain().chain_id).map(|it| it.output(value));
+        Ok(payment
+            .transpose()
+            .map_err(ChainError::Settings)?
+            .and_then(|it| now.doubt(&it)))
+    }
+
+    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
+        if token.is_some() {
+            return Err(ChainError::Settings("Bitcoin has no tokens".into()));
+        }
+        let now = self.settled().await.map_err(ChainError::Unavailable)?;
+        Ok(now.balance().into())
+    }
+
+    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+        let header = self.rpc.header(self.rpc.hash_at(number).await?).await?;
+        Ok(u64::from(header.time) * 1_000)
+    }
+
+    fn expect_owners(&self, owners: Ownership) {
+        self.demand(|it| std::mem::replace(&mut it.owners, owners) != it.owners);
+    }
+
+    fn kind(&self) -> &'static str {
+        "bitcoin"
+    }
+}

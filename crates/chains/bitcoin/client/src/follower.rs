@@ -1,0 +1,344 @@
+//! Keeps the [`Scan`] at the endpoint's latest block, and publishes it once it is durable.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bitcoin::OutPoint;
+use bitcoin::block::Header;
+use quorate_bitcoin_rules::{Coin, Mined, View, root_of};
+use quorate_chain::{ChainError, Ownership, Trouble, TroubleKind};
+use quorate_protocol::attempt::Work;
+use quorate_protocol::{Rules, RulesDigest};
+use tokio::sync::watch;
+
+use crate::rpc::{LAG, Rpc, RpcError, Tip};
+use crate::scan::{Named, Scan};
+use crate::settings::BitcoinSettings;
+use crate::{store, trouble};
+
+/// How often a long scan stores and reports its progress.
+const PROGRESS: Duration = Duration::from_secs(10);
+
+/// How often a poll begins again because the chain has changed meanwhile.
+const TRIES: usize = 5;
+
+/// Between blocks, only one of so many polls asks for the fee rate.
+const POLLS_PER_ESTIMATE: u64 = 12;
+
+/// What the node has told the follower.
+#[derive(Clone)]
+pub(crate) struct Demand {
+    pub(crate) owners: Ownership,
+    pub(crate) work: Option<Arc<Work>>,
+    /// It rises with each change that needs a poll. Nothing is read while it is 0.
+    pub(crate) version: u64,
+}
+
+/// The result of the last poll.
+#[derive(Clone, Default)]
+pub(crate) struct Seen {
+    pub(crate) scan: Arc<Scan>,
+    pub(crate) latest: Option<Header>,
+    /// The fee rate in satoshis for 1,000 vB.
+    pub(crate) rate: Option<u64>,
+    /// The rules of the last work whose coins were looked up. Under any other rules, the root may
+    /// only seem to be missing.
+    pub(crate) checked: Option<RulesDigest>,
+    /// Why nothing may be concluded from the scan now.
+    pub(crate) unsure: Option<Trouble>,
+    /// The [`Demand::version`] that the poll has followed.
+    pub(crate) version: u64,
+}
+
+impl From<RpcError> for Trouble {
+    fn from(error: RpcError) -> Self {
+        match error {
+            RpcError::Refused(why) => trouble(TroubleKind::Refused, why),
+            other => trouble(TroubleKind::Away, other),
+        }
+    }
+}
+
+/// The height of the last final block.
+pub(crate) fn final_height(rules: &Rules, latest: u64) -> u64 {
+    (latest + 1).saturating_sub(rules.chain().confirmations.into())
+}
+
+/// Reads all blocks of the account for a command. This can take hours.
+pub(crate) async fn scan_once(
+    settings: &BitcoinSettings,
+    rules: &Arc<Rules>,
+) -> Result<View, ChainError> {
+    let mut follower = Follower::open(settings, rules, None).await?;
+    let demand = Demand {
+        owners: rules.clone().into(),
+        work: None,
+        version: 1,
+    };
+    follower
+        .poll(&demand)
+        .await
+        .map_err(|it| ChainError::Unavailable(it.detail))?;
+    Ok(follower.scan.view)
+}
+
+pub(crate) struct Follower {
+    pub(crate) rpc: Arc<Rpc>,
+    pub(crate) seen: watch::Sender<Seen>,
+    settings: BitcoinSettings,
+    dir: Option<PathBuf>,
+    scan: Scan,
+    /// Coins that were looked up in vain. If they are mined later, the scan finds them.
+    absent: BTreeSet<OutPoint>,
+    polls: u64,
+}
+
+impl Follower {
+    pub(crate) async fn open(
+        settings: &BitcoinSettings,
+        rules: &Rules,
+        dir: Option<&Path>,
+    ) -> Result<Self, ChainError> {
+        let read = |dir: &Path| {
+            store::read(dir).map_err(|why| {
+                ChainError::Settings(format!("{}: {why}", dir.join(store::FILE).display()))
+            })
+        };
+        let scan = dir.map(read).transpose()?.unwrap_or_default();
+        let rpc = Arc::new(settings.rpc(rules)?);
+        rpc.check_network().await?;
+        Ok(Self {
+            rpc,
+            seen: watch::Sender::default(),
+            settings: settings.clone(),
+            dir: dir.map(Path::to_owned),
+            scan,
+            absent: BTreeSet::new(),
+            polls: 0,
+        })
+    }
+
+    /// Polls until finality is broken.
+    pub(crate) async fn run(mut self, mut demands: watch::Receiver<Demand>) {
+        // A node that has lost its disk starts with old rules, and would miss later addresses.
+        while demands.wait_for(|it| it.version > 0).await.is_ok() {
+            let demand = demands.borrow_and_update().clone();
+            let unsure = self.poll(&demand).await.err();
+            let kind = unsure.as_ref().map(|it| it.kind);
+            self.seen
+                .send_modify(|it| (it.unsure, it.version) = (unsure, demand.version));
+            if kind == Some(TroubleKind::FinalityBroken) {
+                return;
+            }
+            let is_local = demand.owners.rules.chain().chain_id == "regtest";
+            let is_busy = kind.is_some() || demand.work.is_some_and(|it| !it.items.is_empty());
+            let pause_ms = self
+                .settings
+                .poll_ms
+                .unwrap_or(if is_local { 200 } else { 5_000 });
+            let pause = Duration::from_millis(pause_ms) * if is_busy || is_local { 1 } else { 6 };
+            let _ = tokio::time::timeout(pause, demands.changed()).await;
+        }
+    }
+
+    async fn poll(&mut self, demand: &Demand) -> Result<(), Trouble> {
+        let Demand { owners, work, .. } = demand;
+        let named = Named::new(owners, work.as_deref(), &self.settings.coins);
+        let before = self.seen.borrow().clone();
+        for _ in 0..TRIES {
+            let tip = self.rpc.tip().await?;
+            let reached = self
+                .scan
+                .last_final
+                .map_or(0, |it| it.height)
+                .max(self.scan.view.height);
+            if tip.height < reached {
+                // The servers behind one URL get a block at different times.
+                if tip.height + LAG >= reached && before.latest.is_some() && before.unsure.is_none()
+                {
+                    return Ok(());
+                }
+                let why = format!(
+                    "the endpoint is at block {}, but this node has already read block {reached}: \
+                     wait until it has caught up, or use another endpoint",
+                    tip.height
+                );
+                return Err(trouble(TroubleKind::Stale, why));
+            }
+            if self.scan.tip() != Some(tip.hash) {
+                self.undo_replaced_blocks(&owners.rules, tip).await?;
+                // One wrong answer must not hide the root for ever.
+                let root = root_of(&owners.rules);
+                self.absent.retain(|it| Some(*it) != root);
+            }
+            let height = self.scan.view.height;
+            self.scan.aim(&self.settings, owners, tip);
+            if self.scan.view.height != height {
+                self.absent.clear();
+            }
+            if self.read_blocks(tip, &named).await? && self.look_up(tip, &named).await? {
+                return self.publish(demand, tip, before).await;
+            }
+        }
+        let why = "the endpoint's latest block changes between calls: check that its servers agree";
+        Err(trouble(TroubleKind::Away, why))
+    }
+
+    async fn undo_replaced_blocks(&mut self, rules: &Rules, tip: Tip) -> Result<(), Trouble> {
+        if let Some(why) = self.rpc.disagreement(final_height(rules, tip.height)).await {
+            return Err(trouble(TroubleKind::EndpointsDisagree, why));
+        }
+        if let Some(Mined { height, hash }) = self.scan.last_final
+            && self.rpc.hash_at(height).await? != hash
+        {
+            let why = format!(
+                "block {height} was final, but has been replaced by a different block, so nothing \
+                 is observed, signed or sent. Compare with another endpoint and find out what \
+                 happened; then stop the node and run `quorate reconcile`"
+            );
+            return Err(trouble(TroubleKind::FinalityBroken, why));
+        }
+        while let Some(hash) = self.scan.tip()
+            && self.rpc.hash_at(self.scan.view.height).await? != hash
+        {
+            self.absent.clear();
+            self.scan.rewind(self.scan.view.height - 1);
+            if self.scan.tip().is_none() {
+                self.scan.restart(self.scan.from);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the chain was reorganised meanwhile.
+    async fn read_blocks(&mut self, tip: Tip, named: &Named) -> Result<bool, Trouble> {
+        let mut since = Instant::now();
+        for height in self.scan.view.height + 1..=tip.height {
+            if since.elapsed() >= PROGRESS {
+                self.keep().await?;
+                tracing::info!(height, latest = tip.height, "chain.scanning");
+                let why = format!(
+                    "this node is searching for deposits, and is at block {height} of {}: wait",
+                    tip.height
+                );
+                self.seen
+                    .send_modify(|it| it.unsure = Some(trouble(TroubleKind::Away, why)));
+                since = Instant::now();
+            }
+            let hash = match height == tip.height {
+                true => tip.hash,
+                false => self.rpc.hash_at(height).await?,
+            };
+            let (view, scripts) = (self.scan.view.clone(), self.scan.scripts.clone());
+            let read = move |view: &mut View, tx| view.read(&tx, Mined { height, hash }, &scripts);
+            let (header, view) = self.rpc.fold_block(hash, view, read).await?;
+            if self
+                .scan
+                .tip()
+                .is_some_and(|it| it != header.prev_blockhash)
+            {
+                return Ok(false);
+            }
+            self.scan.view = View { height, ..view };
+            self.scan.hashes.insert(height, hash);
+            self.scan.trim(named);
+        }
+        Ok(self.scan.tip() == Some(tip.hash))
+    }
+
+    /// Adds the named coins that the scan lacks. Returns false if the latest block has changed.
+    async fn look_up(&mut self, tip: Tip, named: &Named) -> Result<bool, RpcError> {
+        loop {
+            let mut lacking = self.scan.lacking(named, &self.absent);
+            if lacking.is_empty() {
+                self.scan.doubted.clear();
+                self.absent = &self.absent & &self.scan.lacking(named, &BTreeSet::new());
+                return Ok(true);
+            }
+            for at in lacking.clone() {
+                let found = self.rpc.unspent(at).await?;
+                let Some(it) = found.filter(|it| self.scan.scripts.contains(&it.script)) else {
+                    if self.settings.coins.contains(&at) {
+                        tracing::warn!(coin = %at, "chain.coin_unknown: an entry of chain.coins is not an unspent coin of the account");
+                    }
+                    continue;
+                };
+                if it.tip != tip.hash {
+                    return Ok(false);
+                }
+                let mined = self
+                    .block_at((tip.height + 1).saturating_sub(it.confirmations))
+                    .await?;
+                let coin = Coin {
+                    satoshis: it.satoshis,
+                    script: it.script,
+                    mined,
+                    is_coinbase: it.is_coinbase,
+                    spent: None,
+                };
+                self.scan.view.coins.insert(at, coin);
+                lacking.remove(&at);
+            }
+            // An answer without a coin does not say for which block it holds.
+            if !lacking.is_empty() && self.rpc.tip().await?.hash != tip.hash {
+                return Ok(false);
+            }
+            self.absent.extend(lacking);
+        }
+    }
+
+    async fn block_at(&self, height: u64) -> Result<Mined, RpcError> {
+        let hash = match self.scan.hashes.get(&height) {
+            Some(hash) => *hash,
+            None => self.rpc.hash_at(height).await?,
+        };
+        Ok(Mined { height, hash })
+    }
+
+    async fn publish(&mut self, demand: &Demand, tip: Tip, mut seen: Seen) -> Result<(), Trouble> {
+        let is_new = seen.scan.tip() != Some(tip.hash);
+        self.polls += 1;
+        if is_new || seen.version != demand.version || self.polls.is_multiple_of(POLLS_PER_ESTIMATE)
+        {
+            // The payments can still be observed, and a missing estimate is reported.
+            seen.rate = self
+                .settings
+                .rate(&self.rpc)
+                .await
+                .unwrap_or(seen.rate.filter(|_| !is_new));
+        }
+        if is_new {
+            seen.latest = Some(self.rpc.header(tip.hash).await?);
+            let height = final_height(&demand.owners.rules, tip.height);
+            if self.scan.last_final.is_none_or(|it| it.height < height) {
+                self.scan.last_final = Some(self.block_at(height).await?);
+            }
+        }
+        if *seen.scan != self.scan {
+            // The final block must be on disk before anything is signed that depends on it.
+            seen.scan = self.keep().await?;
+        }
+        (seen.checked, seen.unsure) = (demand.work.as_ref().map(|it| it.rules.digest()), None);
+        self.seen.send_replace(seen);
+        Ok(())
+    }
+
+    async fn keep(&self) -> Result<Arc<Scan>, Trouble> {
+        let (scan, dir) = (Arc::new(self.scan.clone()), self.dir.clone());
+        let write = move || {
+            dir.map_or(Ok(()), |it| store::write(&it, &scan))
+                .map(|()| scan)
+        };
+        let written = tokio::task::spawn_blocking(write)
+            .await
+            .unwrap_or_else(|it| Err(it.into()));
+        written.map_err(|why| {
+            trouble(
+                TroubleKind::Away,
+                format!("cannot store the account's coins: {why}"),
+            )
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! Pays decided ballots on Bitcoin, through endpoints that need neither a wallet nor `txindex`.
+//!
+//! The decisions are made in `quorate-bitcoin-rules`. This crate supplies their inputs.
+//!
+//! | module | job |
+//! |-|-|
+//! | `settings`, `provider` | read the configuration, and open the chain with it |
+//! | `rpc` | talk to Bitcoin Core, btcd or a hosted provider |
+//! | `scan`, `store` | hold what the blocks say about the account, in memory and in a file |
+//! | `follower` | keep that at the endpoint's latest block |
+//! | `chain`, `standing` | answer the engine, and report the balance and the problems |
+//! | `check` | test what a payment needs |
+//! | `recovery` | empty the account without a node |
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
+)]
+
+mod chain;
+mod check;
+mod follower;
+mod provider;
+mod recovery;
+mod rpc;
+mod scan;
+mod settings;
+mod standing;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use miniscript::{Descriptor, Threshold};
+use quorate_bitcoin_rules::Account;
+use quorate_chain::{Trouble, TroubleKind};
+use quorate_protocol::Rules;
+
+pub use check::check_root;
+pub use provider::CLIENT;
+pub use rpc::{Rpc, RpcError, Tip, Unspent};
+
+/// The account's output descriptor with its checksum, or `None` on another chain.
+pub fn descriptor(rules: &Rules) -> Option<String> {
+    let account = Account::of(rules)?;
+    let keys = account.keys.iter().map(|(_, key)| *key).collect();
+    let keys = Threshold::new(account.threshold, keys).ok()?;
+    Some(Descriptor::new_wsh_sortedmulti(keys).ok()?.to_string())
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn trouble(kind: TroubleKind, detail: impl ToString) -> Trouble {
+    let detail = detail.to_string();
+    Trouble { kind, detail }
+}

@@ -1,0 +1,253 @@
+//! Derives the account's balance, costs and problems from what the follower has seen.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use bitcoin::TxOut;
+use bitcoin::block::Header;
+use quorate_bitcoin_rules::{
+    Account, Coin, DUST, LEAST_RATE, MAX_DEPOSITS, MAX_NONCES, Trail, btc, id_of, root_of,
+};
+use quorate_chain::{Cost, Doubt, Trouble, TroubleKind};
+use quorate_protocol::Rules;
+use quorate_protocol::attempt::AttemptId;
+
+use crate::follower::{Demand, Seen};
+use crate::scan::{MOST_COINS, NOTABLE, script_of, scripts_of};
+use crate::trouble;
+
+/// A block's time can be an hour behind, and a gap of two hours occurs every few years.
+const STALE_HOURS: u64 = 3;
+
+/// The replicated log forgets an attempt after a day, so only half a day is compared with it.
+const COMPARED_BLOCKS: u64 = 72;
+
+pub(crate) const NO_ESTIMATE: &str = "no endpoint estimates fees, so transactions start at \
+     2 sat/vB and may wait for a long time: use Bitcoin Core, or set chain.fee_rate";
+
+pub(crate) fn no_root(rules: &Rules) -> String {
+    format!(
+        "the account has no root coin yet: send a deposit to {}, and name that coin with \
+         `quorate rules propose --no-handover --start TXID:VOUT`",
+        rules.chain().account
+    )
+}
+
+/// Says so if the latest block is too old. On regtest, blocks are mined on demand.
+pub(crate) fn stale(rules: &Rules, latest: &Header) -> Option<String> {
+    let hours = UNIX_EPOCH
+        .elapsed()
+        .ok()?
+        .as_secs()
+        .checked_sub(latest.time.into())?
+        / 3_600;
+    (hours >= STALE_HOURS && rules.chain().chain_id != "regtest")
+        .then(|| format!("the latest block is {hours} h old: check that the endpoint has peers"))
+}
+
+/// The fee of so many payments to the longest kind of address, with the deposits that they gather.
+pub(crate) fn fee(account: &Account, payments: usize, deposits: usize, rate: u64) -> u64 {
+    let transactions = payments.div_ceil(MAX_NONCES as usize);
+    let inputs = transactions + deposits.min(transactions * MAX_DEPOSITS);
+    let size = account.vsize(inputs, std::iter::repeat_n(34, payments + 2 * transactions));
+    size.saturating_mul(rate).div_ceil(1_000)
+}
+
+/// The latest demand together with the latest poll.
+pub(crate) struct Standing {
+    pub(crate) demand: Demand,
+    pub(crate) seen: Seen,
+}
+
+impl Standing {
+    pub(crate) fn rules(&self) -> &Arc<Rules> {
+        self.demand
+            .work
+            .as_ref()
+            .map_or(&self.demand.owners.rules, |it| &it.rules)
+    }
+
+    pub(crate) fn rate(&self) -> u64 {
+        self.seen.rate.unwrap_or(0).max(LEAST_RATE)
+    }
+
+    pub(crate) fn trail(&self) -> Option<Trail> {
+        self.seen
+            .scan
+            .view
+            .trail(self.demand.work.as_ref()?, self.rules())
+    }
+
+    pub(crate) fn is_checked(&self) -> bool {
+        self.seen.checked == Some(self.rules().digest())
+    }
+
+    /// The deposits that an attempt could spend now.
+    fn deposits(&self) -> Vec<&Coin> {
+        let (view, rules) = (&self.seen.scan.view, self.rules());
+        let (script, anchor) = (script_of(rules), self.trail().map(|it| it.coin));
+        let usable = view.coins.iter().filter(|(at, it)| {
+            Some(**at) != anchor
+                && Some(&it.script) == script.as_ref()
+                && view.is_spendable(it, rules.chain().confirmations.into())
+        });
+        let mut all: Vec<_> = usable.map(|(_, it)| it).collect();
+        all.sort_unstable_by_key(|it| it.satoshis);
+        let is_dust = |it: &&Coin| {
+            Account::of(rules).is_none_or(|own| !own.is_worth_spending(it.satoshis, self.rate()))
+        };
+        all.split_off(all.partition_point(is_dust))
+    }
+
+    /// What remains after the nonces that [`Self::trail`] has passed.
+    pub(crate) fn balance(&self) -> u64 {
+        let anchor = self
+            .trail()
+            .and_then(|it| self.seen.scan.view.coins.get(&it.coin));
+        let all = self
+            .deposits()
+            .into_iter()
+            .chain(anchor.filter(|it| it.spent.is_none()));
+        all.map(|it| it.satoshis).fold(0, u64::saturating_add)
+    }
+
+    fn fee(&self, payments: usize) -> Option<u64> {
+        Some(fee(
+            Account::of(self.rules())?,
+            payments,
+            self.deposits().len(),
+            self.rate(),
+        ))
+    }
+
+    pub(crate) fn cost(&self, payments: usize) -> Option<Cost> {
+        self.seen.latest?;
+        Some(Cost {
+            fee: self.fee(payments)?.into(),
+            reserve: DUST.into(),
+        })
+    }
+
+    /// Why nothing can be paid until the rules name a new root.
+    fn blocked(&self) -> Option<String> {
+        // An old work lacks the latest attempts, and an old scan may lack the root.
+        (self.demand.owners.is_current && self.is_checked()).then_some(())?;
+        match root_of(self.rules()) {
+            None => Some(no_root(self.rules())),
+            Some(_) => self.trail()?.trouble(),
+        }
+    }
+
+    pub(crate) fn doubt(&self, payment: &TxOut) -> Option<Doubt> {
+        let (needs, has) = (self.fee(1)? + payment.value.to_sat() + DUST, self.balance());
+        let (reason, detail) = if let Some(why) = self.blocked() {
+            ("ACCOUNT_BLOCKED", why)
+        } else if scripts_of(&self.demand.owners).contains(&payment.script_pubkey) {
+            (
+                "OWN_ADDRESS",
+                "the payee is one of the paying account's own addresses".into(),
+            )
+        } else if needs > has {
+            let (needs, has) = (btc(needs), btc(has));
+            let why = format!(
+                "the payment needs {needs} with its fee and change, but the account can spend \
+                 {has}: send a deposit first, or all later payments will wait"
+            );
+            ("INSUFFICIENT_FUNDS", why)
+        } else {
+            return None;
+        };
+        Some(Doubt {
+            reason: reason.into(),
+            detail,
+        })
+    }
+
+    pub(crate) fn unknown_spends(&self) -> Vec<AttemptId> {
+        let Some(work) = &self.demand.work else {
+            return Vec::new();
+        };
+        let scan = &self.seen.scan;
+        let own = scan
+            .view
+            .coins
+            .values()
+            .filter(|it| scan.scripts.contains(&it.script));
+        let recent = own
+            .filter_map(|it| it.spent)
+            .filter(|(_, at)| scan.view.depth(*at) <= COMPARED_BLOCKS);
+        let ids: BTreeSet<_> = recent.map(|(by, _)| id_of(by)).collect();
+        ids.into_iter()
+            .filter(|id| work.attempts.iter().all(|it| it.built.id != *id))
+            .collect()
+    }
+
+    fn left_behind(&self) -> Vec<String> {
+        let (scan, owners) = (&self.seen.scan, &self.demand.owners);
+        let mut told: BTreeSet<_> = owners
+            .next
+            .iter()
+            .chain([&owners.rules])
+            .map(|it| script_of(it))
+            .collect();
+        let old = owners
+            .rules
+            .history()
+            .filter(|it| told.insert(script_of(it)))
+            .filter_map(|rules| {
+                let (script, epoch, address) =
+                    (script_of(rules)?, rules.epoch(), &rules.chain().account);
+                let coins = scan.view.coins.values().filter(|it| {
+                    it.script == script && it.spent.is_none() && it.satoshis >= NOTABLE
+                });
+                let sum = btc(coins.map(|it| it.satoshis).reduce(u64::saturating_add)?);
+                Some(format!(
+                    "{sum} is at the old address {address}, where removed keys still count: move \
+                     it with `quorate chain recover plan --epoch {epoch}`"
+                ))
+            });
+        let dropped = scan.dropped_from.map(|height| {
+            format!(
+                "the account had more than {MOST_COINS} coins, so the smallest are not counted: \
+                 once payments have used the others, set chain.scan_from to {height}"
+            )
+        });
+        old.chain(dropped).collect()
+    }
+
+    /// Why this node cannot answer yet.
+    pub(crate) fn unread(&self) -> &'static str {
+        match self.demand.version {
+            0 => "this node reads the chain once it has caught up with the replicated log: wait",
+            _ => "this node is searching for the account's coins: wait",
+        }
+    }
+
+    pub(crate) fn troubles(&self) -> Vec<Trouble> {
+        let (seen, rules) = (&self.seen, self.rules());
+        let is_unread = seen.checked.is_none() && seen.unsure.is_none();
+        let lacks_rate =
+            seen.latest.is_some() && seen.rate.is_none() && rules.chain().chain_id == "bitcoin";
+        let all = [
+            (TroubleKind::AccountWrong, self.blocked()),
+            (TroubleKind::Away, is_unread.then(|| self.unread().into())),
+            (
+                TroubleKind::Stale,
+                seen.latest.and_then(|it| stale(rules, &it)),
+            ),
+            (
+                TroubleKind::NoFeeEstimate,
+                lacks_rate.then(|| NO_ESTIMATE.into()),
+            ),
+        ];
+        let all = all
+            .into_iter()
+            .filter_map(|(kind, why)| Some(trouble(kind, why?)));
+        let left = self
+            .left_behind()
+            .into_iter()
+            .map(|why| trouble(TroubleKind::MoneyLeftBehind, why));
+        all.chain(seen.unsure.clone()).chain(left).collect()
+    }
+}
