@@ -134,7 +134,8 @@ groups:
           summary: "A submission failed, was undone or cannot be sent. It may still be paid, so check its state before you vote again."
           runbook: docs/alerts.md#quoratesubmissionfailed
       - alert: QuorateSubmissionStuck
-        expr: 'max by (job) (quorate_submission_age_seconds) > 300 + 2 * max by (job) (quorate_chain_finality_seconds)'
+        # On a chain with attempts, only the nodes know which waits are normal.
+        expr: 'max by (job) (min_over_time(quorate_chain_trouble{trouble="payment_stuck"}[30s])) > 0 or (max by (job) (quorate_submission_age_seconds) > 300 + 2 * max by (job) (quorate_chain_finality_seconds) unless max by (job) (quorate_chain_trouble{trouble="payment_stuck"}))'
         labels:
           severity: critical
         annotations:
@@ -228,6 +229,22 @@ groups:
         annotations:
           summary: "Blocks are not becoming final in the usual time. Payments are still sent, but they are confirmed later."
           runbook: docs/alerts.md#quoratefinalitylate
+      - alert: QuorateMoneyLeftBehind
+        expr: 'max by (job, instance) (quorate_chain_trouble{trouble="money_left_behind"}) > 0'
+        for: 10s
+        labels:
+          severity: warning
+        annotations:
+          summary: "The trustees have money that no payment will use, such as at the address of an earlier epoch."
+          runbook: docs/alerts.md#quoratemoneyleftbehind
+      - alert: QuorateNoFeeEstimate
+        expr: 'max by (job, instance) (quorate_chain_trouble{trouble="no_fee_estimate"}) > 0'
+        for: 10s
+        labels:
+          severity: warning
+        annotations:
+          summary: "No endpoint estimates fees, so payments start at the lowest rate and can be slow."
+          runbook: docs/alerts.md#quoratenofeeestimate
       - alert: QuorateWalletLow
         expr: 'max by (job, instance) (quorate_chain_trouble{trouble="wallet_low"}) > 0'
         for: 10s

@@ -335,6 +335,28 @@ tests:
             exp_annotations:
               summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
               runbook: docs/alerts.md#quoratesubmissionstuck
+  # On a chain with attempts, the age does not count, and the node says when a payment is stuck.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_finality_seconds{job="quorate",instance="node2"}'
+        values: '100x110'
+      - series: 'quorate_submission_age_seconds{job="quorate",instance="node2"}'
+        values: '9000+5x110'
+      - series: 'quorate_chain_trouble{job="quorate",instance="node2",trouble="payment_stuck"}'
+        values: '0x100 1x10'
+    alert_rule_test:
+      - eval_time: 8m20s
+        alertname: QuorateSubmissionStuck
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: QuorateSubmissionStuck
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "quorate"
+            exp_annotations:
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
+              runbook: docs/alerts.md#quoratesubmissionstuck
   # Node 1 raised the alert.
   - interval: 5s
     input_series:
@@ -1427,3 +1449,41 @@ tests:
             exp_annotations:
               summary: "A trustee votes differently than it used to."
               runbook: docs/alerts.md#quoratetrusteeanomaly
+  # Node 1 reports money_left_behind.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="money_left_behind"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 50s
+        alertname: QuorateMoneyLeftBehind
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateMoneyLeftBehind
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "The trustees have money that no payment will use, such as at the address of an earlier epoch."
+              runbook: docs/alerts.md#quoratemoneyleftbehind
+  # Node 1 reports no_fee_estimate.
+  - interval: 5s
+    input_series:
+      - series: 'quorate_chain_trouble{job="quorate",instance="node1",trouble="no_fee_estimate"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - eval_time: 50s
+        alertname: QuorateNoFeeEstimate
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: QuorateNoFeeEstimate
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "quorate"
+              instance: "node1"
+            exp_annotations:
+              summary: "No endpoint estimates fees, so payments start at the lowest rate and can be slow."
+              runbook: docs/alerts.md#quoratenofeeestimate

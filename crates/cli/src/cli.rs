@@ -140,7 +140,7 @@ impl Cli {
             Command::Unban(args) => unban::run(args, out).await,
             Command::GiveUp(args) => give_up::run(args, out).await,
             Command::Send(args) => send::run(args, out).await,
-            Command::Monitor(args) => monitor::run(args, out).await,
+            Command::Monitor(args) => Box::pin(monitor::run(args, out)).await,
             Command::Ui(args) => ui::run(args, out).await,
             Command::Gateway(args) => gateway::run(args, out).await,
             Command::Benchmark(args) => benchmark::run(args, out).await,

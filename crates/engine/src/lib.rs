@@ -14,4 +14,5 @@ pub mod signals;
 
 pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;
+pub use engine::replacements;
 pub use engine::{Claims, Config, Engine, Holding, Load, PROTOCOL_MIN, PROTOCOL_VERSION};

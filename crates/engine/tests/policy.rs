@@ -408,3 +408,66 @@ fn a_trustee_that_starts_to_abstain_is_noticed_and_nobody_else() {
         ["node3 abstained or declined in 10 of its last 20 samples, against 0 of the 80 before"]
     );
 }
+
+#[test]
+fn only_a_person_approves_a_replacement() {
+    let mut world = ByHand::new(Cluster::with(
+        1,
+        1,
+        Options::default().bitcoin().times(10_000, 100, 1_000),
+    ));
+    let (failed, id) = (tx("x"), tx("replace:x"));
+    // The account cannot afford this, so the cancellation wins.
+    let value = quorate_testkit::bitcoin_payment(1, 2_000_000_000_000_000);
+    let say = |world: &mut ByHand, client: &str, act, value: &quorate_protocol::Value| {
+        let said = RequestBody::new(act, id.clone(), value.clone(), NOW + 600 * MINUTE);
+        let call = world.operate(0, OperatorAct::Request(said, client.into()));
+        world.run(2_500);
+        world.seen().operated[&call]
+            .clone()
+            .err()
+            .map(|it| it.to_string())
+            .unwrap_or_default()
+    };
+    world.submit(0, &failed, value.clone(), Wait::Recorded);
+    world.until(|it| it.state(&failed) == Some(BallotState::Submitted));
+    assert!(say(&mut world, "ann", Request, &value).contains("not a FAILED payment"));
+    world.operate(
+        0,
+        OperatorAct::GiveUp {
+            tx_id: failed.clone(),
+        },
+    );
+    world.until(|it| it.state(&failed) == Some(BallotState::Failed));
+
+    let other = quorate_testkit::bitcoin_payment(2, 1_000);
+    assert!(say(&mut world, "ann", Request, &other).contains("the same payee"));
+    let call = world.submit(0, &id, value.clone(), Wait::Recorded);
+    world.run(500);
+    assert!(
+        world
+            .answer(call)
+            .clone()
+            .unwrap_err()
+            .to_string()
+            .contains("no direct votes")
+    );
+
+    assert_eq!(say(&mut world, "ann", Request, &value), "");
+    let hold = Hold {
+        approvers: ["callback:erp".to_owned()].into(),
+        needed: 1,
+        delay_ms: 0,
+    };
+    for verdict in [Verdict::Approve, Verdict::Allow, Verdict::Hold(hold)] {
+        let mut policy = only(verdict);
+        policy.rules[0].scope = Scope::default();
+        world.set_policy(0, policy);
+        for program in ["watcher:bridge", "callback:erp"] {
+            assert!(say(&mut world, program, Approve, &value).contains("a person must approve"));
+        }
+        assert_eq!(world.state(&id), None);
+    }
+    assert_eq!(say(&mut world, "ben", Approve, &value), "");
+    world.until(|it| it.state(&id) == Some(BallotState::Submitted));
+}

@@ -8,13 +8,14 @@ use crate::quoted;
 pub const SPACES: [char; 6] = [' ', '\u{a0}', '\u{202f}', '\u{2009}', '\'', '’'];
 
 /// The names of a currency, and what the symbols of the assets in that currency contain.
-const CURRENCIES: [(&[&str], &[&str]); 6] = [
+const CURRENCIES: [(&[&str], &[&str]); 7] = [
     (&["$", "US$", "USD"], &["USD", "DAI"]),
     (&["€", "EUR"], &["EUR"]),
     (&["£", "GBP"], &["GBP"]),
     (&["CHF"], &["CHF"]),
     (&["¥", "JPY"], &["JPY"]),
     (&["Ξ", "ETHER"], &["ETH"]),
+    (&["₿", "BITCOIN"], &["BTC"]),
 ];
 
 /// The character between the whole number and the decimals.
@@ -68,7 +69,7 @@ impl FromStr for Written {
         if text.len() > 200 {
             return Err(malformed());
         }
-        let is_unit = |c: char| c.is_alphabetic() || c.is_whitespace() || "$€£¥".contains(c);
+        let is_unit = |c: char| c.is_alphabetic() || c.is_whitespace() || "$€£¥₿".contains(c);
         let number = text.trim_matches(is_unit);
         let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
         let exponent = i32::from(exponent.parse::<i8>().map_err(|_| malformed())?);

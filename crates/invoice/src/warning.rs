@@ -8,7 +8,9 @@ use quorate_protocol::wire::{ItemError, Payment, Warning};
 use crate::{id, listed};
 
 /// The reasons that could change a decision, in the order in which a review shows them.
-const DECISIVE: [&str; 18] = [
+const DECISIVE: [&str; 20] = [
+    "REPLACEMENT",
+    "ACCOUNT_BLOCKED",
     "DECLINED",
     "DECLINED_BEFORE",
     "DUPLICATE_ROW",

@@ -40,6 +40,7 @@ impl Chain for Played {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
         let mut world = self.world.lock().unwrap();
         match ask {
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => unreachable!("this chain has no attempts"),
             ChainAsk::Look { reservation, .. } => {
                 let sighting = |outcome: &ChainOutcome| Sighting::Final {
                     outcome: *outcome,

@@ -13,5 +13,7 @@ mod session;
 
 pub use notices::{Group, Notice, groups, warnings_of};
 pub use plan::{Entry, Plan, Source};
-pub use rules::rules_warnings;
-pub use session::{Answered, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid};
+pub use rules::{rules_warnings, start_warning};
+pub use session::{
+    Answered, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid, transaction_hash,
+};

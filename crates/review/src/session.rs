@@ -6,7 +6,7 @@ use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, CreateRequestsRequest,
     CreateRequestsResponse, ItemError, Payment, RequestAct, RequestItem, RequestName,
-    ReviewRequest, ReviewResponse,
+    ReviewRequest, ReviewResponse, Submission,
 };
 use tonic::{Code, Status};
 
@@ -21,6 +21,20 @@ pub fn is_open(payment: &Payment) -> bool {
 /// Whether this very value is paid, or is decided and on its way to the chain.
 pub fn is_paid(payment: &Payment) -> bool {
     ["THRESHOLD_REACHED", "SUBMITTED", "CONFIRMED"].contains(&&*payment.status)
+}
+
+/// The hash that block explorers know, once the node has found it.
+pub fn transaction_hash(submission: &Submission) -> Option<String> {
+    match (&submission.transaction_hash, &submission.chain_tx_hash) {
+        (_, bytes) if bytes.is_empty() => None,
+        // An older node sends only the bytes.
+        (text, bytes) if text.is_empty() => Some(
+            bytes
+                .iter()
+                .fold("0x".to_owned(), |all, it| format!("{all}{it:02x}")),
+        ),
+        (text, _) => Some(text.clone()),
+    }
 }
 
 /// The item for exactly the reviewed bytes, which no later change of the address book can alter.

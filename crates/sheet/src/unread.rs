@@ -33,6 +33,22 @@ fn has_digit(text: &str) -> bool {
     text.bytes().any(|byte| byte.is_ascii_digit())
 }
 
+/// Whether a text looks like an address of Ethereum or Bitcoin. Only the node validates addresses.
+fn is_address(text: &str) -> bool {
+    let begins = |it: &str| {
+        text.get(..it.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(it))
+    };
+    let is_base58 = (33..=35).contains(&text.len())
+        && text.starts_with(['1', '2', '3', 'm', 'n'])
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() && !"0OIl".contains(it));
+    is_base58
+        || text.len() >= 42
+            && (text.contains("0x") || ["bc1", "tb1", "bcrt1"].into_iter().any(begins))
+}
+
 fn is_number(text: &str) -> bool {
     has_digit(text)
         && text
@@ -47,7 +63,7 @@ impl<'a> Unread<'a> {
             .iter()
             .flat_map(|line| ["payee", "asset"].map(|it| layout.columns.text(line, it)));
         let names = named
-            .chain(["eth", "usdc", "usdt", "dai"])
+            .chain(["eth", "usdc", "usdt", "dai", "btc", "sats"])
             .filter(|it| (1..100).contains(&it.len()));
         Self {
             layout,
@@ -56,9 +72,7 @@ impl<'a> Unread<'a> {
     }
 
     fn is_name(&self, text: &str) -> bool {
-        text.len() < 100
-            && (self.names.contains(&text.to_lowercase())
-                || text.len() >= 42 && text.contains("0x"))
+        text.len() < 100 && (self.names.contains(&text.to_lowercase()) || is_address(text))
     }
 
     /// Whether some fields have a number, a payee or an asset, and something else.

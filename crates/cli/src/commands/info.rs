@@ -107,7 +107,7 @@ fn print(info: &InfoResponse, out: Out) {
     out.line(out.pairs(rows));
 }
 
-/// The rows that describe an Ethereum chain.
+/// The rows that describe a chain.
 fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
     let plain = |name, text| (name, Tone::Plain, text);
     let mut rows = vec![
@@ -126,8 +126,18 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
             "account",
             format!("{}, next nonce {}", chain.account, chain.next_nonce),
         ),
-        plain("approves as", or_dash(&chain.approver)),
     ];
+    let known = [
+        ("approves as", &chain.approver),
+        ("balance", &chain.balance),
+        ("fee", &chain.fee),
+    ];
+    rows.extend(
+        known
+            .into_iter()
+            .filter(|(_, it)| !it.is_empty())
+            .map(|(name, it)| plain(name, it.clone())),
+    );
     if let Some(wallet) = &chain.wallet {
         let has = ether(u128::from(wallet.balance_gwei) * 1_000_000_000);
         let text = format!(

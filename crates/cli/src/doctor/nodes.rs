@@ -134,6 +134,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             }
             "transactions_unrecorded"
             | "vote_requests_unrecorded"
+            | "payment_stuck"
             | "waits_for_money"
             | "no_node_to_spare"
             | "paused"
@@ -141,6 +142,10 @@ fn one(node: &Seen, findings: &mut Findings) {
             | "webhook_failing"
             | "watcher_doubtful"
             | "address_book_invalid" => Level::Warn,
+            "payment_waits" => {
+                findings.good("payments", name, &warning.detail);
+                continue;
+            }
             // The checks of the chain and of the trustees report the other warnings.
             _ => continue,
         };
@@ -149,6 +154,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => "bridge",
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
             "signer_slow" => "keys",
+            "payment_stuck" => "alerts",
             "webhook_failing" => "notifications",
             "address_book_invalid" | "waits_for_money" => "approvals",
             _ => "operations",
@@ -242,8 +248,7 @@ fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
             _ => Level::Warn,
         };
         let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice =
-            "see docs/chains/ethereum.md, which lists what a payment can wait for and what to do";
+        let advice = "see the page of this chain in docs/chains, which lists what a payment can wait for and what to do";
         findings.add(level, "chain", (name, found), advice);
     }
     if chain.troubles.is_empty() {

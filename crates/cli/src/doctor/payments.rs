@@ -47,6 +47,18 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
             continue;
         };
         let sequel = if rules.is_none() && ballot.continued_as.is_empty() {
+            // A replacement that has failed too is named by itself.
+            let next = quorate_engine::replacements::successor(&tx_id);
+            if ballot.advice.contains(&next)
+                && client
+                    .get_payment(&next)
+                    .await?
+                    .payments
+                    .iter()
+                    .any(|it| ["CONFIRMED", "FAILED"].contains(&&*it.status))
+            {
+                continue;
+            }
             None
         } else if let Some(rules) = &rules
             && let Some(failed) = Failed::find(&client, rules, &tx_id).await?

@@ -134,12 +134,17 @@ fn facts(out: Out, ballot: &Ballot, now: u64) -> Vec<(&'static str, String)> {
     ));
     if let Some(submission) = &ballot.submission {
         facts.push(("submission", submission_text(submission)));
-        if !submission.chain_tx_hash.is_empty() {
-            let (hash, block) = (
-                hex::encode(&submission.chain_tx_hash),
-                submission.block_number,
-            );
-            facts.push(("transaction", format!("0x{hash} in block {block}")));
+        match quorate_review::transaction_hash(submission) {
+            Some(hash) => facts.push((
+                "transaction",
+                format!("{hash} in block {}", submission.block_number),
+            )),
+            None => facts.extend(
+                submission
+                    .attempt_ids
+                    .iter()
+                    .map(|id| ("attempt", hex::encode(id))),
+            ),
         }
         if !submission.explorer_url.is_empty() {
             facts.push(("explorer", submission.explorer_url.clone()));

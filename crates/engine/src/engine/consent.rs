@@ -57,7 +57,11 @@ impl Consents {
 impl Consent {
     /// Whether somebody has declined or withdrawn, and no person has approved since.
     pub(super) fn needs_person(&self) -> bool {
-        self.vetoed && self.approvers.iter().all(|it| is_program(&it.name))
+        self.vetoed && !self.has_person()
+    }
+
+    fn has_person(&self) -> bool {
+        self.approvers.iter().any(|it| !is_program(&it.name))
     }
 
     /// Why a client's approval does not count towards a hold, if it does not.
@@ -188,7 +192,11 @@ impl Engine {
         let policy = self.policy()?;
         let rule = |clients| self.with_case(now_ms, asked, clients, |case| policy.rule(case));
         let clients = consent.clients();
-        let ruling = rule(Some(&clients));
+        let mut ruling = rule(Some(&clients));
+        let lacks_person = self.is_replacement(asked.0) && !consent.has_person();
+        if lacks_person && *ruling.verdict == Verdict::Approve {
+            ruling.verdict = &Verdict::Allow;
+        }
         let mut view = policy.view(ruling);
         let grant = match ruling.verdict {
             Verdict::Allow if consent.approvers.is_empty() => Grant::Wanting,
@@ -211,6 +219,10 @@ impl Engine {
                 _ => Grant::No,
             },
         };
+        if lacks_person && !matches!(grant, Grant::No | Grant::Never) {
+            view.message += ". It replaces a failed payment, so a person must approve it";
+            return Some((Grant::Wanting, view));
+        }
         Some((grant, view))
     }
 
@@ -239,6 +251,7 @@ impl Engine {
         let has_approved = consent.approvers.iter().any(|it| it.name == program);
         !consent.needs_person()
             && !has_approved
+            && self.check_replacement(tx_id, &request.value).is_ok()
             && self.is_in_service()
             && self.signing_stopped(now).is_none()
     }
@@ -259,6 +272,9 @@ impl Engine {
         };
         if !self.state.takes_request(&self.config.node_id, &said)? {
             return Ok(());
+        }
+        if matches!(said.act, RequestAct::Request | RequestAct::Approve) {
+            self.check_replacement(&said.tx_id, &said.value)?;
         }
         let digest = request_digest(self.state.rules().cluster_id(), &said.tx_id, &said.value);
         let mut consents = self.consents(&said.tx_id);
@@ -345,7 +361,11 @@ impl Engine {
             return Ok(None);
         };
         let (why, is_enforced) = (ruling.message.clone(), ruling.enforced);
-        if is_enforced && self.ignores(&ruling.rule, consent, &client) {
+        // A replacement needs a person even if its hold names only programs.
+        if is_enforced
+            && !self.is_replacement(&said.tx_id)
+            && self.ignores(&ruling.rule, consent, &client)
+        {
             *consent = before;
         }
         self.report_ruling("approval", asked, client, ruling);

@@ -172,6 +172,9 @@ impl Engine {
         choice: &Choice,
         client: &str,
     ) -> Result<(), Reject> {
+        if choice.value().is_some() {
+            self.check_replacing_vote(tx_id)?;
+        }
         let (Some(value), Some(policy)) = (choice.value(), self.policy().cloned()) else {
             return Ok(());
         };

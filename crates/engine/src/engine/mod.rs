@@ -46,6 +46,7 @@ mod operator;
 mod outcomes;
 mod peers;
 mod presence;
+pub mod replacements;
 mod reports;
 mod requests;
 mod revocation;

@@ -107,6 +107,8 @@ impl Engine {
         {
             return None;
         }
+        // The chain may have undone the failure since the approval.
+        self.check_replacement(tx_id, &request.value).ok()?;
         let approvers = self.state.approvers(request);
         let reachable = approvers.filter(|it| self.reaches(it));
         // A ballot that has started will time out whether or not this node votes.

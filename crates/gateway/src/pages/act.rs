@@ -256,8 +256,10 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
             let text = html! {
                 p { (own) " approves cancelling " strong { (choice(rules.encoding(), ballot.value.as_ref())) } ". That cannot be taken back." }
                 p .notice.warn {
-                    "When " (t) " trustees have approved, an empty transaction competes with the payment for its nonce. "
-                    "Until the ballot is FAILED the payment may still come. To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice."
+                    "When " (t) " trustees have approved, a cancellation competes with the payment for its nonce. "
+                    "Until the ballot is FAILED the payment may still come. "
+                    @if rules.encoding() == quorate_protocol::wire::PayloadEncoding::EvmCall { "To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice." }
+                    @else { "Do not repeat it before then, and follow the advice on its page afterwards." }
                 }
             };
             (format!("Give up {tx_id}"), text, ballot_url(tx_id))

@@ -89,9 +89,11 @@ pub(super) async fn page(
                 }
                 @if let Some(submission) = &ballot.submission {
                     @if let Some(it) = &submission.reservation { dt { "Nonce" } dd { (it.nonce) " of " (it.account) } }
+                    @for id in submission.attempt_ids.iter().filter(|_| submission.chain_tx_hash.is_empty()) {
+                        dt { "Attempt" } dd { (copyable(&hex::encode(id), "hash")) }
+                    }
                     @if !submission.tx_hash.is_empty() && submission.block_number > 0 {
-                        @let real = format!("0x{}", hex::encode(&submission.chain_tx_hash));
-                        @if !submission.chain_tx_hash.is_empty() {
+                        @if let Some(real) = quorate_review::transaction_hash(submission) {
                             dt { "Transaction" }
                             dd {
                                 "block " (submission.block_number) ", "
@@ -101,13 +103,13 @@ pub(super) async fn page(
                                 (copy(&real, "hash"))
                             }
                         }
-                        @if encoding != PayloadEncoding::QuorateV1 {
+                        @if matches!(encoding, PayloadEncoding::EvmCall | PayloadEncoding::EvmTemplate) {
                             dt { "Safe's own hash" }
                             dd {
                                 @if submission.chain_tx_hash.is_empty() { "block " (submission.block_number) ", " }
                                 (copyable(&format!("0x{}", hex::encode(&submission.tx_hash)), "hash"))
                             }
-                        } @else {
+                        } @else if encoding == PayloadEncoding::QuorateV1 {
                             dt { "Receipt" }
                             dd { "block " (submission.block_number) ", " (copyable(&format!("0x{}", hex::encode(&submission.tx_hash)), "hash")) }
                         }

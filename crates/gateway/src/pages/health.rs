@@ -62,12 +62,15 @@ pub(super) async fn page(mut view: View) -> Page {
                 (table(["Alert", "Severity", "What", "Since"], info.alerts.iter().map(alert)))
             }
             h2 { "Account" }
+            @for wait in info.warnings.iter().filter(|it| it.cause.starts_with("payment_")) {
+                p .notice.warn[wait.cause == "payment_stuck"] { (wait.detail) }
+            }
             @for trouble in info.chain_status.iter().flat_map(|chain| &chain.troubles) {
                 p .notice.warn { strong { (trouble.trouble) } ": " (trouble.detail) }
             }
             dl {
                 @match &info.chain_status {
-                    Some(chain) => (account(chain)),
+                    Some(chain) => { (account(chain)) @if info.chain == "ethereum" { (gas(chain)) } }
                     None if info.chain == "none" => { dt { "Chain" } dd { "none, because this cluster only issues decision certificates" } }
                     None => { dt { "Chain" } dd { "the embedded ledger, which has no balance and no fees" } }
                 }
@@ -111,10 +114,16 @@ fn alert(alert: &FiringAlert) -> (&'static str, [Markup; 4]) {
 fn account(chain: &ChainStatus) -> Markup {
     html! {
         dt { "Account" } dd { code { (chain.account) } " on chain " (chain.chain_id) }
-        dt { "Balance" } dd { @match chain.balance_wei.parse() { Ok(wei) => (ether(wei)), Err(_) => "not known" } }
+        dt { "Balance" } dd { @match chain.balance_wei.parse() { Ok(wei) => (ether(wei)), Err(_) if !chain.balance.is_empty() => (chain.balance), Err(_) => "not known" } }
         dt { "Next nonce" } dd { (chain.next_nonce) }
         dt { "Blocks" }
         dd { (chain.latest_block) " is the latest, " (chain.final_block) " is final; finality takes " (span(chain.finality_ms)) }
+        @if !chain.fee.is_empty() { dt { "Fee" } dd { "about " (chain.fee) " for a single payment, paid by the account" } }
+    }
+}
+
+fn gas(chain: &ChainStatus) -> Markup {
+    html! {
         dt { "Base fee" } dd { (format!("{:.3}", chain.base_fee_wei as f64 / WEI_IN_GWEI as f64)) " gwei" }
         dt { "Gas wallet" }
         dd {

@@ -134,6 +134,12 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
             dt { "Id" } dd { (copyable(&payment.tx_id, "id")) }
             @if request.is_some() { dt { "Digest" } dd { (copyable(&hex::encode(&payment.digest), "digest")) } }
         }
+        @if payment.advice.contains("--replace") {
+            form method="post" action="./new" {
+                input type="hidden" name="days" value="7";
+                button .quiet name="replace" value=(payment.tx_id) { "Replace…" }
+            }
+        }
         @if is_open(payment) {
             form method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));

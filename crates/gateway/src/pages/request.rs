@@ -28,6 +28,9 @@ pub(super) struct Typed {
     value: String,
     memo: String,
     days: String,
+    /// The id of the FAILED payment whose page has led here.
+    #[serde(skip_serializing)]
+    replace: String,
 }
 
 pub(super) async fn form(view: View, Query(typed): Query<Typed>) -> Page {
@@ -76,6 +79,7 @@ pub(super) async fn submit(view: View, Form(typed): Form<Typed>) -> Page {
     let what = match typed.kind.map(|kind| kind.read(&view, &typed.value)) {
         Some(Ok(choice)) => What::Value((&choice).into()),
         Some(Err(problem)) => return show(view, &typed, Some(problem.message)).await,
+        None if !typed.replace.is_empty() => What::Replace(typed.replace.clone()),
         None => What::Order(PaymentOrder {
             payee: typed.payee.trim().to_owned(),
             amount: typed.amount.trim().to_owned(),

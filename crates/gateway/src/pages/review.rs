@@ -153,6 +153,9 @@ pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page
                     html! { @if it.balance.is_empty() { "could not be read" } @else { (amount(&it.balance, &it.asset)) } },
                     amount(&it.committed, &it.asset),
                 ]))))
+                @for total in plan.totals.iter().filter(|it| !it.fee.is_empty()) {
+                    p { "The account also pays a fee of about " (amount(&total.fee, &total.asset)) "." }
+                }
             }
         }
         @if !left_out.is_empty() {

@@ -121,7 +121,12 @@ pub(super) fn count(number: usize, noun: &str) -> String {
 
 /// The two ends of an address, for a list. A review always shows the whole address.
 pub(super) fn short(address: &str) -> String {
-    match (address.get(..8), address.get(36..)) {
+    match (
+        address.get(..8),
+        address
+            .get(address.len().max(20) - 6..)
+            .filter(|_| address.len() > 25),
+    ) {
         (Some(start), Some(end)) => format!("{start}…{end}"),
         _ => address.to_owned(),
     }

@@ -41,16 +41,20 @@ impl Funds {
             let next_nonce = self.payments.chain().report().map_or(0, |it| it.next_nonce);
             let look = move |engine: &Engine, _| {
                 let began = Instant::now();
-                (engine.claims(next_nonce), began.elapsed())
+                let released = engine
+                    .state()
+                    .requests()
+                    .filter(|(_, it)| it.release.is_some());
+                (engine.claims(next_nonce), released.count(), began.elapsed())
             };
-            let (claims, took) = self.mailbox.look(look).await?;
+            let (claims, count, took) = self.mailbox.look(look).await?;
             if claims != known {
                 (known, since, next) = (claims, Instant::now(), Instant::now());
             }
             match &known {
                 None => self.payments.funded(&self.book, &BTreeMap::new()),
                 Some(claims) if next <= Instant::now() => {
-                    let funding = claims.allot(&self.balances(claims).await);
+                    let funding = claims.allot(&self.balances(claims, count).await);
                     self.payments.funded(&self.book, &funding);
                     self.mailbox.event(Event::Funding(funding)).await?;
                     next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
@@ -64,8 +68,22 @@ impl Funds {
     }
 
     /// A contract without `balanceOf` is left out, because no wait would make it readable.
-    async fn balances(&self, claims: &Claims) -> BTreeMap<Token, Result<u128, String>> {
+    async fn balances(
+        &self,
+        claims: &Claims,
+        count: usize,
+    ) -> BTreeMap<Token, Result<u128, String>> {
         let read = stream::iter(claims.tokens()).map(|token| async move {
+            if let Some(why) = self.payments.blocked() {
+                return Some((token, Err(why)));
+            }
+            // A payment that leaves too little for its fee would block all later nonces.
+            let cost = self
+                .payments
+                .chain()
+                .cost(count)
+                .filter(|_| token.is_none());
+            let kept = cost.map_or(0, |it| it.fee + it.reserve);
             let balance = match timeout(ANSWER, self.payments.chain().balance(token.clone())).await
             {
                 Ok(Err(ChainError::Settings(_))) => return None,
@@ -75,7 +93,7 @@ impl Funds {
                     ANSWER.as_secs()
                 )),
             };
-            Some((token, balance))
+            Some((token, balance.map(|it| it.saturating_sub(kept))))
         });
         let all: Vec<_> = read.buffer_unordered(AT_ONCE).collect().await;
         all.into_iter().flatten().collect()

@@ -1,6 +1,7 @@
 //! Words what may be claimed about a payment that has failed or was undone, and how to repeat it.
 //! Commands, pages, exports and notifications show these sentences, and add no advice of their own.
 
+use quorate_engine::replacements::{failed_value, successor};
 use quorate_protocol::TxId;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::state::LogState;
@@ -15,6 +16,7 @@ pub(crate) struct Tries {
     is_requested: bool,
     is_used: bool,
     shares_markers: bool,
+    has_attempts: bool,
 }
 
 impl Tries {
@@ -26,6 +28,7 @@ impl Tries {
             is_requested: state.requested(&tx_id).is_some(),
             is_used: state.is_used(&tx_id),
             shares_markers: state.rules().settlement().shares_markers(),
+            has_attempts: state.rules().settlement().attempts().is_some(),
             tx_id,
         }
     }
@@ -45,7 +48,16 @@ impl Tries {
                 .to_owned();
         }
         let failure = self.failure();
+        let lost_its_nonce = self
+            .ballots
+            .iter()
+            .flat_map(|it| &it.submission)
+            .any(|it| it.outcome() == ChainOutcome::NonceTaken);
         let claim = match failure {
+            FailureEvidence::Observed if self.has_attempts && lost_its_nonce => {
+                "It may have been paid, because Quorate does not know which transaction has taken \
+                 its nonce."
+            }
             FailureEvidence::Unspecified => {
                 return format!(
                     "Another try has paid {id} or can still pay it, so do not use a new id."
@@ -73,9 +85,18 @@ impl Tries {
                  `quorate vote --again {id}`. Both keep the payment marker, so they cannot pay twice. \
                  Their review shows why the call would fail now, if it would."
             ),
+            // Under a new id, a replacement would lose its guards.
+            FailureEvidence::Proven if self.has_attempts => {
+                format!("If it is still owed, {request}.")
+            }
             FailureEvidence::Proven => {
                 format!("If it is still owed, {request}, or vote for it under a new id.")
             }
+            FailureEvidence::Observed if self.has_attempts => format!(
+                "Check the account's transactions at an independent endpoint or block explorer. \
+                 Only if none has made this payment, run `quorate request --replace {id}`. See \
+                 docs/guides/repeat.md."
+            ),
             FailureEvidence::Observed => "Attempts share no payment marker in this cluster, so \
                  check the failure at an independent endpoint before you repeat the payment. See \
                  docs/guides/repeat.md."
@@ -116,6 +137,21 @@ fn repeated(state: &LogState, tx_id: &TxId, failed: &Ballot) -> Option<String> {
     ))
 }
 
+/// Names the replacement of a failed payment, if that is requested or decided.
+fn replaced(state: &LogState, tx_id: &TxId) -> Option<String> {
+    state.rules().settlement().attempts()?;
+    let (next, value) = (
+        TxId::new(&successor(tx_id)).ok()?,
+        failed_value(state, &tx_id.user_id())?,
+    );
+    let is_requested = state
+        .requested(&next)
+        .is_some_and(|it| it.of_value(&value).is_some());
+    (is_requested || state.is_used(&next)).then(|| {
+        format!("It has a replacement, so see `quorate status {next}` before you do anything.")
+    })
+}
+
 /// The text of [`Ballot::advice`].
 pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String {
     if tx_id.is_rules() {
@@ -136,7 +172,8 @@ pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String 
     let failed = has_failed.then(|| {
         repeated(state, tx_id, ballot).unwrap_or_else(|| Tries::of(state, tx_id).advice())
     });
-    Vec::from_iter(undone.into_iter().chain(failed)).join(" ")
+    let replaced = has_failed.then(|| replaced(state, tx_id)).flatten();
+    Vec::from_iter(undone.into_iter().chain(replaced).chain(failed)).join(" ")
 }
 
 #[cfg(test)]
@@ -156,6 +193,7 @@ mod tests {
             is_requested: false,
             is_used: evidence.last() == Some(&Observed),
             shares_markers,
+            has_attempts: false,
         }
     }
 
@@ -179,6 +217,18 @@ mod tests {
             tries.is_requested = true;
             assert_eq!(said(tries.advice()), "", "{evidence:?}");
         }
+    }
+
+    #[test]
+    fn an_unknown_transaction_may_have_made_the_payment() {
+        let mut tries = Tries {
+            has_attempts: true,
+            ..tries(&[Observed], false)
+        };
+        let submission = tries.ballots[0].submission.get_or_insert_default();
+        submission.set_outcome(ChainOutcome::NonceTaken);
+        assert!(tries.advice().starts_with("It may have been paid"));
+        assert!(tries.advice().contains("--replace inv"));
     }
 
     #[test]

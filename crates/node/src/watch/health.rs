@@ -112,7 +112,7 @@ causes! {
          embedded store, check the disk and whether a process has locked board.db. With PBFT, \
          run `quorate info` for every node. The node keeps trying.";
     AuditUnavailable, "audit_unavailable", "Check PostgreSQL, or the disk that holds \
-         embedded_dir. Votes are still accepted. Payments on Ethereum continue and are recorded \
+         embedded_dir. Votes are still accepted. Payments on a network continue and are recorded \
          later. Submissions to the development ledger wait.";
     ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add \
          another one. Votes are still accepted, and payments continue if t other trustees can \
@@ -124,11 +124,11 @@ causes! {
          confirmed payments for now. Compare the block with an endpoint of another provider. \
          Then stop the node, run `quorate reconcile --config FILE`, and start it again. Votes are \
          still accepted, but until then this node does not approve, send or confirm payments.";
-    AccountWrong, "account_wrong", "The paying account does not match the rules, and the detail \
-         says how. First check whether this node has missed a change of rules: compare `quorate \
-         rules show` with the other trustees. Find out who changed the account before anybody \
-         changes it back, because that could restore a removed key. Votes are still accepted, \
-         but this node does not approve or send payments until the account matches.";
+    AccountWrong, "account_wrong", "The paying account is not as the rules expect, so this node \
+        does not approve or send payments. First check whether this node has missed a change of \
+        rules: compare `quorate rules show` with the other trustees. Then follow the detail, and \
+        QuorateAccountWrong in docs/alerts.md. If the account's owners were changed, find out why \
+        before anybody changes them back, because that could restore a removed key.";
     EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, for example by \
          asking a third one, and remove the wrong one from chain.endpoints. Votes are still \
          accepted, but until then this node does not approve, send or confirm payments.";

@@ -2,7 +2,8 @@
 //! such a transaction has the ledger's account key, or the chain keys of t trustees.
 //!
 //! Each node checks through its own endpoint. On the ledger it scans the blocks. On
-//! Ethereum it checks that the account has not used a nonce beyond the last reservation.
+//! Ethereum it checks that the account has not used a nonce beyond the last reservation. On a chain
+//! with attempts it checks that every transaction which spends the account's money is an attempt.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use quorate_chain::{Block, BlockTransaction, Chain, ChainError};
 use quorate_engine::Engine;
 use quorate_log::LogStore;
 use quorate_protocol::Rules;
+use quorate_protocol::state::LogState;
 use tokio::sync::watch;
 
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
@@ -55,7 +57,11 @@ impl Watch {
         }
         loop {
             // The health monitor reports an unavailable chain.
-            if let Some(report) = self.chain.report() {
+            if self.rules.settlement().attempts().is_some() {
+                if self.look_at_spends(&mut told).await.is_err() {
+                    return;
+                }
+            } else if let Some(report) = self.chain.report() {
                 match self.look_at_nonce(report.next_nonce, told_nonce).await {
                     Ok(told) => told_nonce = told,
                     Err(Gone) => return,
@@ -140,16 +146,43 @@ impl Watch {
         Ok(next)
     }
 
-    /// Whether the log has reserved this nonce. A reservation is in the log before anything is
-    /// sent, but this node may not have read it yet, so it catches up first. Returns `None`
-    /// while the log is unavailable.
+    /// Reports the transactions that have spent the account's money and are not attempts.
+    async fn look_at_spends(&mut self, told: &mut BTreeSet<Vec<u8>>) -> Result<(), Gone> {
+        let spends = self.chain.unknown_spends();
+        told.retain(|hash| spends.iter().any(|it| it[..] == **hash));
+        for id in spends {
+            if told.contains(&id[..])
+                || self.is_in_log(move |it| it.attempt(&id).is_some()).await? != Some(false)
+            {
+                continue;
+            }
+            told.insert(id.to_vec());
+            let tx_hash = self.chain.hash_text(&id);
+            tracing::error!(%tx_hash, "alert.orphan_submission");
+            let detail = format!(
+                "transaction {tx_hash} has spent the account's money, but is not in the replicated \
+                 log: t chain keys signed it outside Quorate, or on another branch of the log"
+            );
+            self.alerts
+                .raise(Name::OrphanSubmission, vec![("tx_hash", tx_hash)], detail);
+        }
+        Ok(())
+    }
+
     async fn is_explained(&mut self, nonce: u64) -> Result<Option<bool>, Gone> {
-        let reserved = async |mailbox: &Mailbox| {
-            mailbox
-                .look(move |engine, _| engine.state().reserved_for(nonce).is_some())
-                .await
-        };
-        if reserved(&self.mailbox).await? {
+        self.is_in_log(move |it| it.reserved_for(nonce).is_some())
+            .await
+    }
+
+    /// Whether the log has a reservation or an attempt. Both are in the log before anything is
+    /// sent, but this node may not have read them yet, so it catches up first. Returns `None`
+    /// while the log is unavailable.
+    async fn is_in_log(
+        &mut self,
+        has: impl Fn(&LogState) -> bool + Copy + Send + 'static,
+    ) -> Result<Option<bool>, Gone> {
+        let look = move |engine: &Engine, _| has(engine.state());
+        if self.mailbox.look(look).await? {
             return Ok(Some(true));
         }
         let Ok(last) = self.store.last().await else {
@@ -164,7 +197,7 @@ impl Watch {
             Err(_) if self.mailbox.look(|engine, _| engine.is_stopped()).await? => {}
             Err(_) => return Ok(None),
         }
-        reserved(&self.mailbox).await.map(Some)
+        self.mailbox.look(look).await.map(Some)
     }
 
     fn tell(&self, sent: &BlockTransaction, block: u64) {

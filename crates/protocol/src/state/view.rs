@@ -236,6 +236,8 @@ fn submission(ballot: &Ballot) -> Option<Submission> {
         // A node adds these from its own endpoints.
         chain_tx_hash: Vec::new(),
         explorer_url: String::new(),
+        transaction_hash: String::new(),
+        attempt_ids: Vec::new(),
         block_number: seen.map_or(0, |seen| seen.block_number),
         attempts: 0,
         certified: ballot.certificate.is_some(),

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
     out.json_pretty(&message_json("GetAddressBookResponse", &book));
     out.line(format!("address book on the node: {}", book.path));
     if book.assets.is_empty() {
-        out.line("this cluster does not pay on Ethereum, so it has no assets");
+        out.line("this cluster does not vote on payments, so it has no assets");
     } else {
         let mut table = out.table(&["asset", "token", "decimals", "balance"]);
         for asset in &book.assets {

@@ -14,6 +14,7 @@ use serde_json::json;
 use super::file::{self, ReadArgs};
 use super::{payments_json, progress, review};
 use crate::args::parse_tx_id;
+use crate::attempts::with_markers;
 use crate::client::Client;
 use crate::commands::vote;
 use crate::failure::{Failure, Outcome};
@@ -30,6 +31,8 @@ Examples:
   quorate request release-3 --data @release.sha256
   quorate request tx_001 --value 42
   quorate request --again inv-17
+  quorate request inv-18 --pay bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4 --amount \"0.05 BTC\"
+  quorate request --replace inv-18
 
 A request is not an approval, so your own trustee must still run `quorate approve`. It is safe to
 repeat the command, because what is already requested or paid does not change.
@@ -45,10 +48,10 @@ doubtful number format is refused even with --yes.";
 /// Ask the trustees to approve a payment, a value, or every row of a spreadsheet
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file", "again"]))]
+#[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file", "again", "replace"]))]
 pub(crate) struct RequestArgs {
     /// The transaction id, such as an invoice number. An id is paid at most once
-    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present_any = ["file", "invoice", "again"], conflicts_with = "reading")]
+    #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present_any = ["file", "invoice", "again", "replace"], conflicts_with = "reading")]
     id: Option<TxId>,
 
     /// Derive the id from the payee and this invoice number, as for a file's column named invoice
@@ -62,6 +65,11 @@ pub(crate) struct RequestArgs {
     /// payment marker, so only one can be paid
     #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["invoice", "amount", "reading"])]
     again: Option<TxId>,
+
+    /// Repeat this FAILED payment on Bitcoin, as replace:ID. This pays twice if the failure was faked,
+    /// so check the account in an independent block explorer first
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["id", "invoice", "amount", "reading"])]
+    replace: Option<TxId>,
 
     /// Request every row of this CSV or xlsx file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount"])]
@@ -93,7 +101,7 @@ pub(crate) struct ValueArgs {
     #[arg(long, value_name = "PAYEE", requires = "amount")]
     pay: Option<String>,
 
-    /// The amount and its asset, such as "1250.50 USDC" or "0.1 ETH"
+    /// The amount and its asset, such as "1250.50 USDC", "0.1 ETH", "0.05 BTC" or "5000 sat"
     #[arg(long, value_parser = amount, requires = "pay", conflicts_with_all = ["value", "data"])]
     amount: Option<(String, String)>,
 
@@ -116,7 +124,7 @@ fn amount(text: &str) -> Result<(String, String), String> {
     };
     match text.rsplit_once(char::is_whitespace).or_else(joined) {
         Some((number, asset)) if !number.is_empty() => Ok((number.trim().into(), asset.into())),
-        _ => Err("give a number and an asset, such as \"1250.50 USDC\" or \"0.1 ETH\"".into()),
+        _ => Err("give a number and an asset, such as \"1250.50 USDC\" or \"0.05 BTC\"".into()),
     }
 }
 
@@ -157,7 +165,10 @@ impl RequestArgs {
                 .map(TxId::to_string)
                 .or(derived)
                 .unwrap_or_default(),
-            what: self.value.what()?,
+            what: match &self.replace {
+                Some(failed) => Some(What::Replace(failed.to_string())),
+                None => self.value.what()?,
+            },
             memo: self.memo.clone().unwrap_or_default(),
         })
     }
@@ -179,7 +190,7 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
     if let Some(first) = plan.skipped.first() {
         return Err(match sheet.zip(args.file) {
             Some((sheet, path)) => file::invalid(&path, &plan.errors(&sheet)),
-            None if first.error.reason == "ID_USED" => {
+            None if first.error.reason == "ID_USED" && with_markers(&client).await?.is_some() => {
                 Failure::named("ID_USED", &first.error.message)
                     .hint("if that payment has FAILED, repeat it with `quorate request --again ID`")
             }
@@ -211,7 +222,7 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
     if created > 0 {
         let which = match &args.file {
             Some(_) => "--file FILE` with its own copy of the file".to_owned(),
-            None => format!("{}`", items[0].tx_id),
+            None => format!("{}`", new[0].tx_id),
         };
         out.line(format!(
             "A request is not an approval. Each trustee can now run `quorate approve {which}."

@@ -69,6 +69,12 @@ fn print(out: Out, plan: &Plan) {
                 count(total.count as usize, "payment"),
                 total.committed
             ));
+            if !total.fee.is_empty() {
+                out.line(format!(
+                    "fee: about {} {}, which the account pays too",
+                    total.fee, total.asset
+                ));
+            }
         }
     });
     print_skipped(out, &plan.skipped);

@@ -1,7 +1,7 @@
 //! Compares the reservations in the replicated log with what the chain shows for their
 //! nonces.
 
-use quorate_chain::Chain;
+use quorate_chain::{Chain, TroubleKind};
 use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
 use quorate_protocol::TxId;
 use quorate_protocol::state::LogState;
@@ -47,6 +47,14 @@ pub(crate) async fn compare(
     }
     // The hash of a payment depends on the rules of its epoch.
     chain.expect_owners(log_state.rules().clone().into());
+    let has_attempts = log_state.rules().settlement().attempts().is_some();
+    // A look recognises only the attempts of the latest plan.
+    if has_attempts
+        && let ChainAnswer::Unavailable(why) =
+            chain.ask(ChainAsk::Plan(log_state.work().into())).await
+    {
+        return (all, Some(format!("cannot read the chain: {why}")));
+    }
     let ballots = log_state.ballots().filter_map(|ballot| {
         let reservation = ballot.reservation.clone()?;
         Some((ballot.tx_id.clone(), ballot.state, reservation))
@@ -57,7 +65,15 @@ pub(crate) async fn compare(
         let done = state == BallotState::Confirmed;
         let failed = state == BallotState::Failed;
         let hint = log_state.ballot(&tx_id).map_or(NO_SEARCH, LookHint::of);
+        let mut attempts = log_state.attempts().iter();
+        let has_none =
+            has_attempts && !attempts.any(|it| it.draft.nonces.contains(&reservation.nonce));
         let (shows, fits) = match look(chain, reservation.clone(), hint).await {
+            // An attempt is forgotten only after a later one was paid, and that one is compared.
+            _ if has_none && (done || failed) => (
+                "not compared, because the replicated log keeps no attempt for it".to_owned(),
+                true,
+            ),
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),
             Ok(Sighting::Pending { payload, .. }) => match payload == reservation.payload {
                 true => ("its transaction, pending".to_owned(), !done),
@@ -102,6 +118,9 @@ pub(crate) async fn compare(
             fits,
         });
     }
+    if has_attempts {
+        return (all, beside_attempts(chain));
+    }
     let target = log_state.rules().chain();
     let next = target.first_nonce.saturating_add(log_state.reservations());
     let behind = Reservation {
@@ -119,6 +138,18 @@ pub(crate) async fn compare(
         Err(why) => Some(format!("cannot check nonce {next} on the chain: {why}")),
     };
     (all, unexplained)
+}
+
+/// What has happened to the account that no attempt explains.
+fn beside_attempts(chain: &dyn Chain) -> Option<String> {
+    let mut troubles = chain.report()?.troubles.into_iter();
+    let wrong = troubles.find(|it| it.kind == TroubleKind::AccountWrong);
+    wrong.map(|it| it.detail).or_else(|| {
+        let hash = chain.hash_text(chain.unknown_spends().first()?);
+        Some(format!(
+            "the unknown transaction {hash} has spent the account's money"
+        ))
+    })
 }
 
 async fn look(

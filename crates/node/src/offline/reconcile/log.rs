@@ -24,6 +24,9 @@ pub(super) struct Compared {
     pub(super) found: LogState,
     /// What only this node has.
     pub(super) lost: Vec<BoardEntry>,
+    /// On a chain with attempts, whether this node and the store have segments that the other lacks.
+    /// Attempts make no entries, so the revisions do not show that.
+    pub(super) has_more: (bool, bool),
     /// Ballots that have left this node's log.
     collected: BTreeSet<TxId>,
 }
@@ -81,6 +84,11 @@ pub(super) async fn compare(stores: &Stores, log: &Log) -> Result<Compared, Reco
         }
     };
     found.state = own.state.clone();
+    let has_attempts = state.rules().settlement().attempts().is_some();
+    let has_more = (
+        has_attempts && ours.is_some(),
+        has_attempts && theirs.is_some(),
+    );
     let mut lost = Vec::new();
     while let Some(segment) = ours {
         let applied = own.state.apply_segment(&segment, verifier);
@@ -98,6 +106,7 @@ pub(super) async fn compare(stores: &Stores, log: &Log) -> Result<Compared, Reco
         own: own.state,
         found: found.state,
         lost,
+        has_more,
         collected,
     })
 }
@@ -149,7 +158,46 @@ fn contradictions(
             conflicts.push(format!("{tx_id} was {was}; now it is {says}"));
         }
     }
+    if believed.rules().settlement().attempts().is_some() {
+        conflicts.extend(lost_approvals(believed, state));
+    }
     conflicts
+}
+
+/// Lists the decision certificates and the attempts that only `believed` has. Under `state`, nodes
+/// would take such an attempt for an unknown transaction, and could report its payments as failed.
+fn lost_approvals(believed: &LogState, state: &LogState) -> Vec<String> {
+    let certified = believed.ballots().filter(|it| it.certificate.is_some());
+    let uncertified = certified.filter(|it| {
+        state
+            .ballot(&it.tx_id)
+            .is_some_and(|it| it.certificate.is_none())
+    });
+    let mut lost: Vec<_> = uncertified
+        .map(|it| format!("{} had a decision certificate; now it has none", it.tx_id))
+        .collect();
+    // Signatures are not counted, because the store can hide them.
+    for attempt in believed.attempts() {
+        let ids = attempt
+            .draft
+            .nonces
+            .clone()
+            .filter_map(|it| believed.reserved_for(it));
+        let is_forgotten = ids
+            .clone()
+            .next()
+            .is_some_and(|it| state.collected(it) == Some(BallotState::Confirmed));
+        if state.attempt(&attempt.built.id).is_none() && !is_forgotten {
+            lost.push(format!(
+                "the transaction {} for [{}] can still be executed; now it is unknown. If you \
+                 accept this loss, check the account's history before you replace any payment or \
+                 name a new starting point, because either could pay twice",
+                hex::encode(attempt.built.id),
+                quorate_invoice::listed(ids, 5)
+            ));
+        }
+    }
+    lost
 }
 
 /// Whether two logs that gave a nonce to the same transaction hold the same reservation for

@@ -155,9 +155,11 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
     log.read_earlier().await.map_err(ReconcileError::Earlier)?;
     let compared = log::compare(&stores, &log).await?;
     let (kept, found) = (compared.own.revision(), compared.found.revision());
-    let others = match compared.lost.is_empty() {
-        true => 0,
-        false => found - compared.same,
+    let (holds_more, store_has_more) = compared.has_more;
+    let has_lost = holds_more || !compared.lost.is_empty();
+    let others = match has_lost {
+        false => 0,
+        true => (found - compared.same).max(store_has_more.into()),
     };
     let mut state = compared.found.clone();
     let lost = compared.lost.iter().map(|entry| {
@@ -187,8 +189,10 @@ pub async fn reconcile(config: Config, options: Options) -> Result<Reconciliatio
         may_sign: others == 0,
     };
     let state = match others {
+        // The chain may have executed attempts that this node has not read yet.
+        0 if store_has_more => compared.found,
         0 => {
-            if !options.dry_run && !compared.lost.is_empty() {
+            if !options.dry_run && has_lost {
                 let journal = SharedJournal::new(stores.journal);
                 let put_back = put_back(stores.store.as_ref(), journal, 0).await;
                 put_back.map_err(|error| ReconcileError::PutBack(error.to_string()))?;

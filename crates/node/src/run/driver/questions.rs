@@ -36,13 +36,14 @@ impl Driver {
                 head.into_iter().map(answer).collect()
             });
         }
-        let is_look = |(_, ask): &(Ticket, ChainAsk)| matches!(ask, ChainAsk::Look { .. });
-        let (looks, deliveries): (Vec<_>, Vec<_>) = chain.into_iter().partition(is_look);
+        // Only deliveries may wait for the audit store.
+        let delivers = |(_, ask): &(Ticket, ChainAsk)| matches!(ask, ChainAsk::Deliver(_));
+        let (deliveries, others): (Vec<_>, Vec<_>) = chain.into_iter().partition(delivers);
         self.ask_chain(deliveries);
         match self.engine.state().rules().settlement().is_immediate() {
-            true => self.ask_chain(looks),
-            // One slow answer of an endpoint must not delay the others.
-            false => looks.into_iter().for_each(|ask| self.ask_chain(vec![ask])),
+            true => self.ask_chain(others),
+            // One slow answer of an endpoint or a signer must not delay the others.
+            false => others.into_iter().for_each(|ask| self.ask_chain(vec![ask])),
         }
         for (ticket, tx_id, span) in journal {
             // Reading three rows by key takes less time than waking another thread.

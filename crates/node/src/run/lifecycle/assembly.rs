@@ -97,7 +97,7 @@ pub(super) async fn assemble(
         parts.chain.clone(),
         meter.clone(),
         alerts.clone(),
-        (clock, rules.clock_skew_ms()),
+        (clock, &rules),
         parts.explorer_url,
     ));
     let shares_files = parts.storage.embedded_dir != parts.data_dir;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_chain::{Report, Wallet};
 use quorate_engine::{PROTOCOL_MIN, PROTOCOL_VERSION};
+use quorate_invoice::amount;
 use quorate_protocol::wire::{
     BallotCount, ChainStatus, ChainTrouble, GasWallet, InfoResponse, NotReadyCause, Queues,
 };
@@ -116,14 +117,27 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
         trouble: trouble::word(trouble.kind).to_owned(),
         detail: trouble.detail,
     });
+    // The released fields count in wei, which no chain with attempts does.
+    let format = rules
+        .settlement()
+        .attempts()
+        .and(rules.settlement().payments());
+    let native = format.and_then(|it| it.assets().into_iter().next());
+    let written = |units: Option<u128>| match units.zip(native.as_ref()) {
+        Some((units, it)) => format!("{} {}", amount::write(units, it.decimals), it.symbol),
+        None => String::new(),
+    };
     ChainStatus {
         chain_id: rules.chain().chain_id.clone(),
         account: rules.settlement().account().unwrap_or_default(),
-        approver: approver.map_or_else(String::new, |address| address.to_string()),
+        approver: approver
+            .filter(|_| native.is_none())
+            .map_or_else(String::new, |address| address.to_string()),
         latest_block: report.latest_block,
         final_block: report.final_block,
         balance_wei: report
             .balance
+            .filter(|_| native.is_none())
             .map(|wei| wei.to_string())
             .unwrap_or_default(),
         next_nonce: report.next_nonce,
@@ -132,6 +146,8 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
         base_fee_wei: u64::try_from(report.base_fee).unwrap_or(u64::MAX),
         wallet: report.wallet.map(wallet),
         troubles: troubles.collect(),
+        balance: written(report.balance),
+        fee: written(node.chain.cost(1).map(|it| it.fee)),
     }
 }
 

@@ -28,7 +28,7 @@ use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::health::{Cause, Finding, HealthLimits, Readiness};
 use crate::watch::metrics::{Meter, seconds};
-use crate::watch::payments::Payments;
+use crate::watch::payments::{Payments, attempts};
 
 /// How long a problem must last before it raises an alert. Other nodes cover shorter ones.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
@@ -238,12 +238,14 @@ impl Monitor {
                 engine.too_few_trustees(),
                 progress::writes(engine, now, silence),
                 warnings,
+                attempts::delays(engine, now.wall_ms),
             )
         });
         let answered = tokio::time::timeout(self.limits.answer, look).await;
-        let Ok(Ok((stopped, ahead, too_few, writes, warnings))) = answered else {
+        let Ok(Ok((stopped, ahead, too_few, writes, warnings, delays))) = answered else {
             return (Vec::new(), Vec::new());
         };
+        self.payments.delayed(delays);
         let stopped = self.streams.retirement().or(stopped);
         let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
         let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));

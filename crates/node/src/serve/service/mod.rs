@@ -11,6 +11,7 @@ mod route;
 mod simulate;
 mod stream;
 mod unban;
+mod view;
 mod watch;
 
 use std::sync::Arc;
@@ -19,10 +20,9 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
 use quorate_grpc::v1::vote_service_server::VoteService;
-use quorate_protocol::ballot::is_final;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{
-    self, Ballot, ExchangeRequest, ExchangeResponse, GetCertificateRequest, GetCertificateResponse,
+    self, ExchangeRequest, ExchangeResponse, GetCertificateRequest, GetCertificateResponse,
     GetRulesRequest, GetRulesResponse, ListRequest, ListResponse, MessageReceived, SimulateRequest,
     SimulateResponse, StatusRequest, StatusResponse, SubmitRequest, SubmitResponse, WaitFor,
     WatchRequest, submit_request,
@@ -46,12 +46,11 @@ use crate::record::seen::SeenAudit;
 use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
-use crate::shared::outcome::advice;
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, invalid, no_room, unavailable};
 use crate::watch::metrics::Meter;
 use crate::watch::payments::Payments;
-use crate::watch::payments::waits::Waits;
+use view::ballot_of;
 
 pub(crate) use gate::{GateLayer, Rules as GateRules};
 pub(crate) use quota::Quota;
@@ -178,6 +177,19 @@ impl Api {
             return Err(why);
         }
         let tx_id = named(&submit);
+        // A ballot that others have opened still takes votes, so that nobody is marked silent.
+        if let Some(why) = self.payments.blocked()
+            && let Some(id) = tx_id.clone().filter(|it| !it.is_rules())
+            && self
+                .look(move |it| it.state().view_of_any_age(&id).is_none())
+                .await?
+        {
+            self.meter.client_votes.of(["refused"]).inc();
+            return Err(ApiError::NotPossible {
+                reason: "ACCOUNT_BLOCKED",
+                why,
+            });
+        }
         let entered = match client.zip(tx_id.as_ref()) {
             Some((client, tx_id)) => self.enter(client, tx_id).await?,
             None => None,
@@ -358,33 +370,6 @@ fn parse_timeout(text: &str) -> Option<Duration> {
         "n" => Duration::from_nanos(number),
         _ => return None,
     })
-}
-
-/// Returns the view of a ballot of any age, with the reason why its payment waits.
-fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
-    let state = engine.state();
-    let mut view = engine
-        .view(tx_id)
-        .or_else(|| state.view_of_any_age(tx_id))?;
-    if let Some(waits) = waits.and_then(|waits| waits.of(state.ballot(tx_id)?, state)) {
-        view.reason = format!("{}; {waits}", view.reason);
-    }
-    // Somebody who sees only this ballot could otherwise pay a second time under a new id.
-    if is_final(view.state()) && view.state() != wire::BallotState::Confirmed {
-        let user_id = tx_id.user_id();
-        if let Some(last) = state
-            .ballots_of(&user_id)
-            .pop()
-            .filter(|last| last != tx_id)
-        {
-            view.reason = format!("{}; a request continues it as {last}", view.reason);
-            view.continued_as = last.to_string();
-        } else if state.requested(&user_id).is_some() {
-            view.reason = format!("{}; an open request can still pay it", view.reason);
-        }
-    }
-    view.advice = advice(state, tx_id, &view);
-    Some(view)
 }
 
 /// What is proposed for the next epoch, and how far each ballot has come.

@@ -1,6 +1,7 @@
 //! Translates between payments as people write them and the bytes that trustees sign. A description
 //! is always decoded from those bytes, and never taken from the requester.
 
+use quorate_engine::replacements::predecessors;
 use quorate_invoice::amount;
 use quorate_invoice::warning::{item_error, warning};
 use quorate_protocol::payment::{Address, Denomination, Kind, Transfer};
@@ -59,13 +60,20 @@ impl Book {
                 "the amount must be more than zero",
             ));
         }
-        let token = asset.token;
-        let value = self.format.encode(&Transfer {
-            payee,
-            token,
-            units,
-        });
-        value.map_err(|why| item_error("payee", "BAD_ADDRESS", why))
+        let pay = |units| {
+            self.format.encode(&Transfer {
+                payee: payee.clone(),
+                token: asset.token.clone(),
+                units,
+            })
+        };
+        // If the payee can be paid one whole unit, then the chain has refused the amount.
+        pay(units).map_err(|why| {
+            match pay(10_u128.saturating_pow(self.asset_of(&asset.token).decimals)) {
+                Ok(_) => item_error("amount", "BAD_AMOUNT", why),
+                Err(_) => item_error("payee", "BAD_ADDRESS", why),
+            }
+        })
     }
 
     /// Says what a value does, with the warnings that follow from the value and this book alone.
@@ -134,6 +142,15 @@ impl Book {
                 "it uses the payment marker of {first}, so only one of the two can be paid"
             );
             payment.warnings.push(warning("SHARED_MARKER", message));
+        }
+        if let Some(failed) = predecessors(rules, tx_id).next() {
+            payment.description += &format!(", in the place of {failed}");
+            let message = format!(
+                "if {failed} was paid after all, this pays it twice. Before you approve, check at \
+                 an endpoint or block explorer that is independent of the trustees' providers that \
+                 the account has not made that payment (see docs/guides/repeat.md)"
+            );
+            payment.warnings.push(warning("REPLACEMENT", message));
         }
         payment.asset = asset.symbol;
         payment

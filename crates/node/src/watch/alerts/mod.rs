@@ -127,6 +127,10 @@ names! {
     RateLimited, "rate_limited", "QuorateRateLimited", Warning;
     /// A payment makes no progress.
     SubmissionStuck, "submission_stuck", "QuorateSubmissionStuck", Critical;
+    /// The trustees have money that no payment will use.
+    MoneyLeftBehind, "money_left_behind", "QuorateMoneyLeftBehind", Warning;
+    /// No endpoint estimates fees.
+    NoFeeEstimate, "no_fee_estimate", "QuorateNoFeeEstimate", Warning;
     /// An approved request waits for money.
     WaitsForMoney, "waits_for_money", "QuorateWaitsForMoney", Warning;
     /// The gas wallet is nearly empty.

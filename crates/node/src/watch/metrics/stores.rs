@@ -220,6 +220,18 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         self.inner.block_time_ms(number).await
     }
 
+    fn hash_text(&self, hash: &[u8]) -> String {
+        self.inner.hash_text(hash)
+    }
+
+    fn cost(&self, payments: usize) -> Option<quorate_chain::Cost> {
+        self.inner.cost(payments)
+    }
+
+    fn unknown_spends(&self) -> Vec<[u8; 32]> {
+        self.inner.unknown_spends()
+    }
+
     fn expect_owners(&self, owners: Ownership) {
         self.inner.expect_owners(owners);
     }

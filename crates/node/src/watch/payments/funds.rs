@@ -7,49 +7,54 @@ use quorate_engine::Funding;
 use quorate_invoice::amount;
 use quorate_protocol::TxId;
 
-use super::Payments;
+use super::{BLOCKED, Payments};
 use crate::shared::book::{AddressBook, Book};
 use crate::watch::metrics::number;
 
 /// How many requests a warning names.
 const NAMED: usize = 3;
 
-/// Says what a request waits for, as a sentence without its subject.
-pub(crate) fn lack(book: &Book, funding: &Funding) -> Option<String> {
-    match funding {
-        Funding::Covered { .. } => None,
-        Funding::Unknown(why) => Some(format!(
-            "waits until this node can read the account's balance: {why}"
-        )),
-        &Funding::Short {
-            ref token,
-            units,
-            balance,
-            taken,
-        } => {
-            let asset = book.asset_of(token);
-            let write =
-                |units| format!("{} {}", amount::write(units, asset.decimals), asset.symbol);
-            let others = match taken {
-                0 => String::new(),
-                _ => format!(" in addition to {} for earlier payments", write(taken)),
-            };
-            Some(format!(
-                "waits for money: it needs {}{others}, and the account has {}",
-                write(units),
-                write(balance)
-            ))
+impl Payments {
+    /// Says what a request waits for, as a sentence without its subject.
+    pub(crate) fn lack(&self, book: &Book, funding: &Funding) -> Option<String> {
+        match funding {
+            Funding::Covered { .. } => None,
+            Funding::Unknown(why) if why.starts_with(BLOCKED) => {
+                Some(format!("waits, because {why}"))
+            }
+            Funding::Unknown(why) => Some(format!(
+                "waits until this node can read the account's balance: {why}"
+            )),
+            &Funding::Short {
+                ref token,
+                units,
+                balance,
+                taken,
+            } => {
+                let asset = book.asset_of(token);
+                let write =
+                    |units| format!("{} {}", amount::write(units, asset.decimals), asset.symbol);
+                let pays_fees = token.is_none() && self.has_attempts;
+                let fees = if pays_fees { " after fees" } else { "" };
+                let others = match taken {
+                    0 => String::new(),
+                    _ => format!(" in addition to {} for earlier payments", write(taken)),
+                };
+                Some(format!(
+                    "waits for money: it needs {}{others}, and the account has {}{fees}",
+                    write(units),
+                    write(balance)
+                ))
+            }
         }
     }
-}
 
-impl Payments {
     /// Notes the latest comparison of the released requests with the balances.
     pub(crate) fn funded(&self, book: &AddressBook, funding: &BTreeMap<TxId, Funding>) {
         let book = LazyCell::new(|| book.current_or_empty());
         let lacks = funding
             .iter()
-            .filter_map(|(ballot, it)| Some((ballot, lack(&book, it)?)));
+            .filter_map(|(ballot, it)| Some((ballot, self.lack(&book, it)?)));
         let mut all: Vec<_> = lacks
             .map(|(ballot, lack)| format!("{} {lack}", ballot.user_id()))
             .collect();

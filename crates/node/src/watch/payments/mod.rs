@@ -2,8 +2,9 @@
 //!
 //! The chain describes its condition in a [`Report`]. This module turns the report into
 //! readiness causes, metrics and alerts ([`trouble`]), and into the reason why a payment
-//! waits ([`waits`]).
+//! waits ([`waits`] and [`attempts`]).
 
+pub(crate) mod attempts;
 pub(crate) mod funds;
 mod transactions;
 pub(crate) mod trouble;
@@ -12,12 +13,14 @@ pub(crate) mod waits;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_chain::{Chain, ChainError, Report};
+use quorate_chain::{Chain, ChainError, Report, TroubleKind};
+use quorate_protocol::Rules;
 
 use crate::shared::clock::Clock;
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::health::{Cause, Finding};
 use crate::watch::metrics::Meter;
+use attempts::{Delay, Delays, STUCK};
 use waits::{Passed, Waits};
 
 /// A failed approval is forgotten after this time without another request. The engine asks
@@ -27,6 +30,9 @@ const WITHHELD: Duration = Duration::from_secs(60);
 /// How long requests wait for money before that raises an alert.
 const UNFUNDED: Duration = Duration::from_secs(60);
 
+/// How the text of [`Payments::blocked`] begins.
+const BLOCKED: &str = "the account takes no new payments";
+
 /// Turns the chain's reports into readiness causes, metrics and alerts.
 pub(crate) struct Payments {
     chain: Arc<dyn Chain>,
@@ -35,6 +41,7 @@ pub(crate) struct Payments {
     clock: Clock,
     /// What two clocks may differ by.
     skew_ms: u64,
+    has_attempts: bool,
     explorer_url: Option<String>,
     seen: Mutex<Seen>,
 }
@@ -42,6 +49,7 @@ pub(crate) struct Payments {
 struct Seen {
     lasting: Lasting,
     passed: Passed,
+    delays: Delays,
     /// When the chain key did not sign last, and why.
     withheld: Option<(Instant, String)>,
     /// The latest block, and whether this node's clock was far from its time when it came.
@@ -57,7 +65,7 @@ impl Payments {
         chain: Arc<dyn Chain>,
         meter: Arc<Meter>,
         alerts: Arc<Alerts>,
-        (clock, skew_ms): (Clock, u64),
+        (clock, rules): (Clock, &Rules),
         explorer_url: Option<String>,
     ) -> Self {
         for kind in trouble::KINDS {
@@ -66,6 +74,7 @@ impl Payments {
         let seen = Seen {
             lasting: Lasting::new(alerts.clone()),
             passed: Passed::default(),
+            delays: Delays::default(),
             withheld: None,
             head: None,
             unrecorded: None,
@@ -76,7 +85,8 @@ impl Payments {
             meter,
             alerts,
             clock,
-            skew_ms,
+            skew_ms: rules.clock_skew_ms(),
+            has_attempts: rules.settlement().attempts().is_some(),
             explorer_url,
             seen: Mutex::new(seen),
         }
@@ -90,7 +100,11 @@ impl Payments {
         let mut seen = self.seen();
         seen.passed.note(report.next_nonce, self.clock.wall_ms());
         let mut found = trouble::alerts(&report, &self.alerts.this_node());
-        found.extend(self.clock_off(&mut seen, &report));
+        found.extend(match self.has_attempts {
+            // The time of a block can be hours off there, so it cannot check this node's clock.
+            true => self.stuck(&seen, &report),
+            false => self.clock_off(&mut seen, &report),
+        });
         found.extend(seen.unfunded.clone().map(|detail| Found {
             name: Name::WaitsForMoney,
             about: self.alerts.this_node(),
@@ -107,13 +121,52 @@ impl Payments {
     /// Returns the problems that do not make this node unready, each as a stable name and a
     /// description.
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
-        let troubles = self.chain.report().into_iter().flat_map(trouble::warnings);
+        let troubles = self.chain.report().into_iter().flat_map(|report| {
+            let delays = self
+                .seen()
+                .delays
+                .judged(Instant::now(), report.finality_seconds);
+            trouble::warnings(report).chain(delays)
+        });
         let unrecorded = self.seen().unrecorded.clone();
         let unfunded = self.seen().unfunded.clone();
         troubles
             .chain(unfunded.map(|why| (Name::WaitsForMoney.word(), why)))
             .chain(unrecorded.map(|why| ("transactions_unrecorded", why)))
             .collect()
+    }
+
+    /// Notes what the SUBMITTED ballots wait for.
+    pub(crate) fn delayed(&self, found: Vec<Delay>) {
+        self.seen().delays.note(found, Instant::now());
+    }
+
+    /// Updates the metric of stuck payments, and returns the alert for the first one.
+    fn stuck(&self, seen: &Seen, report: &Report) -> Option<Found> {
+        let delays = seen.delays.judged(Instant::now(), report.finality_seconds);
+        let stuck = delays.into_iter().find(|(word, _)| *word == STUCK);
+        self.meter
+            .chain_trouble
+            .of([STUCK])
+            .set(f64::from(stuck.is_some()));
+        Some(Found {
+            name: Name::SubmissionStuck,
+            about: self.alerts.this_node(),
+            detail: stuck?.1,
+            after: trouble::WORTH_AN_ALERT,
+        })
+    }
+
+    /// Why no new payment may get a nonce. Operators would have to give each one up before new
+    /// rules could name another starting point.
+    pub(crate) fn blocked(&self) -> Option<String> {
+        let mut troubles = self
+            .has_attempts
+            .then(|| self.chain.report())??
+            .troubles
+            .into_iter();
+        let wrong = troubles.find(|it| it.kind == TroubleKind::AccountWrong)?;
+        Some(format!("{BLOCKED}: {}", wrong.detail))
     }
 
     /// The chain that is paid on.

@@ -1,4 +1,4 @@
-//! Finds the Ethereum transaction that carried a payment. Trustees sign only the Safe's own
+//! Finds the transaction that carried a payment. On Ethereum, trustees sign only the Safe's own
 //! hash, which no block explorer knows, so each node reads the transaction's hash from its
 //! endpoints.
 
@@ -48,8 +48,9 @@ impl Payments {
             return;
         };
         submission.chain_tx_hash = hash.to_vec();
+        submission.transaction_hash = self.chain.hash_text(&hash);
         if let Some(explorer) = &self.explorer_url {
-            submission.explorer_url = format!("{explorer}/tx/0x{}", hex::encode(hash));
+            submission.explorer_url = format!("{explorer}/tx/{}", submission.transaction_hash);
         }
     }
 

@@ -13,6 +13,8 @@
 //! | `fee_too_high`, `nonce_blocked` | `QuorateSubmissionStuck`, after 25 blocks | |
 //! | `wallet_low` | `QuorateWalletLow` | |
 //! | `wallet_shared` | `QuorateWalletShared` | |
+//! | `money_left_behind` | `QuorateMoneyLeftBehind` | |
+//! | `no_fee_estimate` | `QuorateNoFeeEstimate` | |
 
 use std::time::Duration;
 
@@ -22,14 +24,14 @@ use crate::watch::alerts::{About, Found, Name};
 use crate::watch::health::{Cause, Finding};
 
 /// How long a problem must last before it raises an alert. Shorter ones resolve themselves.
-const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
+pub(super) const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
 
 /// A payment is stuck after this many blocks without progress. A block counts as two seconds at
 /// least, as it does when nodes take turns.
 const STUCK_BLOCKS: f64 = 25.0;
 
 /// Every kind there is.
-pub(crate) const KINDS: [TroubleKind; 13] = [
+pub(crate) const KINDS: [TroubleKind; 15] = [
     TroubleKind::FinalityBroken,
     TroubleKind::AccountWrong,
     TroubleKind::Away,
@@ -43,6 +45,8 @@ pub(crate) const KINDS: [TroubleKind; 13] = [
     TroubleKind::NonceBlocked,
     TroubleKind::WalletLow,
     TroubleKind::WalletShared,
+    TroubleKind::MoneyLeftBehind,
+    TroubleKind::NoFeeEstimate,
 ];
 
 /// A row of the table: the problem's name, its alert, and its cause in `/ready`.
@@ -82,6 +86,8 @@ fn row(kind: TroubleKind) -> (&'static str, Name, Option<Cause>) {
         T::NonceBlocked => ("nonce_blocked", Name::SubmissionStuck, None),
         T::WalletLow => ("wallet_low", Name::WalletLow, None),
         T::WalletShared => ("wallet_shared", Name::WalletShared, None),
+        T::MoneyLeftBehind => ("money_left_behind", Name::MoneyLeftBehind, None),
+        T::NoFeeEstimate => ("no_fee_estimate", Name::NoFeeEstimate, None),
     }
 }
 

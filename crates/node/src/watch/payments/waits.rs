@@ -93,6 +93,10 @@ impl Waits {
             ]);
             return held.strip_prefix("; ").map(str::to_owned);
         }
+        if ballot.rules.settlement().attempts().is_some() {
+            // The engine says where such a payment is.
+            return held(&AFTERWARDS).strip_prefix("; ").map(str::to_owned);
+        }
         let (stands, held) = if nonce < next {
             let stands = format!("nonce {nonce} is used on the chain{}", self.is_final(nonce));
             (stands, held(&AFTERWARDS))

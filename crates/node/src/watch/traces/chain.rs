@@ -105,21 +105,29 @@ impl Traces {
         let ChainAsk::Deliver(delivery) = ask else {
             return;
         };
-        let Some(tx_id) = state.reserved_for(delivery.nonce).cloned() else {
-            return;
-        };
-        self.ballot(&tx_id)
-            .submission
-            .get_or_insert_with(|| Submission {
-                began: Instant::now(),
-                events: Vec::new(),
-            });
-        self.deliveries.insert(ticket, tx_id);
+        // A delivery names only the last nonce of a transaction that several ballots share.
+        let end = delivery.nonce + 1;
+        let shared = state.attempts().iter().rfind(|it| {
+            it.is_complete() && it.draft.nonces.end == end && !it.draft.nonces.is_empty()
+        });
+        let nonces = shared.map_or(delivery.nonce, |it| it.draft.nonces.start)..end;
+        let ids: Vec<_> = nonces
+            .filter_map(|it| state.reserved_for(it).cloned())
+            .collect();
+        for tx_id in &ids {
+            self.ballot(tx_id)
+                .submission
+                .get_or_insert_with(|| Submission {
+                    began: Instant::now(),
+                    events: Vec::new(),
+                });
+        }
+        self.deliveries.insert(ticket, ids);
     }
 
     /// The chain has answered.
     pub(crate) fn chain_answered(&mut self, ticket: Ticket, answer: &ChainAnswer) {
-        let Some(tx_id) = self.deliveries.remove(&ticket) else {
+        let Some(ids) = self.deliveries.remove(&ticket) else {
             return;
         };
         let at_ns = self.ns(Instant::now());
@@ -130,9 +138,11 @@ impl Traces {
             | ChainAnswer::Signed(_) => "accepted",
             ChainAnswer::Unavailable(_) => "unavailable",
         };
-        if let Some(ballot) = self.ballots.get_mut(&tx_id)
-            && let Some(submission) = &mut ballot.submission
-        {
+        for tx_id in ids {
+            let ballot = self.ballots.get_mut(&tx_id);
+            let Some(submission) = ballot.and_then(|it| it.submission.as_mut()) else {
+                continue;
+            };
             let attempt = submission.events.len() + 1;
             submission.events.push(SpanEvent {
                 at_ns,

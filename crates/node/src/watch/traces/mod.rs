@@ -121,7 +121,7 @@ pub(crate) struct Traces {
     ended: VecDeque<TxId>,
     held: usize,
     waits: BTreeSet<(u64, TxId)>,
-    deliveries: HashMap<Ticket, TxId>,
+    deliveries: HashMap<Ticket, Vec<TxId>>,
     /// What is in the batches on their way to the log.
     writing: HashMap<Ticket, Vec<Question>>,
     requests: HashMap<RequestId, VoteKey>,

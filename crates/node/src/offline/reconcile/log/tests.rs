@@ -1,6 +1,11 @@
 //! Tests which differences between two logs count as conflicts.
 
+use prost::Message as _;
+use quorate_protocol::attempt::Draft;
 use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{BitcoinAttempt, BitcoinCoin};
+use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, bitcoin_payment, coin, tx};
 
 use crate::offline::reconcile::log::*;
 use crate::offline::reconcile::script::Script;
@@ -108,4 +113,58 @@ fn another_payload_for_the_same_nonce_is_a_conflict() {
     let mut now = Script::new();
     now.ended("a", 1, Confirmed);
     assert_eq!(said(&believed, [], &now), [] as [String; 0]);
+}
+
+#[test]
+fn a_lost_certificate_and_a_lost_attempt_are_conflicts() {
+    let cluster = Cluster::with(1, 1, Options::default().bitcoin());
+    let (id, value) = (tx("a"), bitcoin_payment(1, 1_000));
+    let after = |state: &LogState, said: Said, later_ms| {
+        let mut state = state.clone();
+        let head = Said::Head(cluster.head(0, &state.head(), NOW + later_ms));
+        state.apply_segment(
+            &cluster.segment(0, &state.head(), [head, said], NOW + later_ms),
+            &FakeVerifier,
+        );
+        state
+    };
+    let vote = Said::Vote(cluster.vote(0, &id, value.clone(), NOW));
+    let voted = after(&LogState::new(cluster.rules().clone()), vote.clone(), 0);
+    let reserved = after(&voted, vote, 10_000);
+    let reservation = reserved.ballot(&id).unwrap().reservation.as_ref();
+    let certified = after(
+        &reserved,
+        Said::Decision(cluster.decision(0, &id, &value, reservation)),
+        10_000,
+    );
+    let root = BitcoinCoin {
+        txid: hex::decode(coin(0).txid.to_string()).unwrap(),
+        vout: coin(0).vout,
+        satoshis: 9_000,
+    };
+    let parameters = BitcoinAttempt {
+        inputs: vec![root],
+        fee: 500,
+    }
+    .encode_to_vec();
+    let attempted = after(
+        &certified,
+        Said::Attempt(cluster.attempt(
+            0,
+            1,
+            Draft {
+                nonces: 0..1,
+                parameters,
+            },
+        )),
+        10_000,
+    );
+
+    let said = |own, found| contradictions(own, &BTreeSet::new(), found).concat();
+    assert!(said(&certified, &reserved).contains("a had a decision certificate"));
+    assert!(said(&attempted, &certified).contains("for [a] can still be executed"));
+    assert_eq!(
+        said(&certified, &attempted) + &said(&attempted, &attempted),
+        ""
+    );
 }

@@ -19,7 +19,6 @@ use crate::shared::book::Book;
 use crate::shared::clock::wall_ms;
 use crate::shared::outcome::Tries;
 use crate::shared::status::ApiError;
-use crate::watch::payments::funds::lack;
 
 /// How many payments are looked up in one query of the engine, so that votes are not delayed.
 const LOOKED_UP: usize = 200;
@@ -320,7 +319,11 @@ impl<'a> Viewer<'a> {
             }
             .to_owned();
         }
-        if let Some(lack) = facts.funding.as_ref().and_then(|it| lack(&self.book, it)) {
+        if let Some(lack) = facts
+            .funding
+            .as_ref()
+            .and_then(|it| self.api.payments.lack(&self.book, it))
+        {
             let lack = format!("it {lack}");
             let reason = match facts.funding {
                 Some(Funding::Unknown(_)) => "BALANCE_UNKNOWN",

@@ -114,7 +114,7 @@ impl Found {
                     .ok_or_else(|| format!("no endpoint shows its transaction in block {block}"))?
             }
         };
-        self.payment.transaction_hash = format!("0x{}", hex::encode(hash));
+        self.payment.transaction_hash = chain.hash_text(&hash);
         let time_ms = chain.block_time_ms(block).await;
         self.payment.block_time_ms = time_ms.map_err(|error| error.to_string())?;
         Ok(())

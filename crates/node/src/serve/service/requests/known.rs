@@ -1,6 +1,7 @@
 //! Collects the payments that a review compares with each other.
 
 use quorate_engine::Engine;
+use quorate_engine::replacements::predecessors;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::payment::{Action, Transfer};
 use quorate_protocol::wire::{BallotState, FailureEvidence, RequestAct};
@@ -42,12 +43,15 @@ pub(super) struct Known {
     pub(super) stage: Stage,
     /// Whether its money is spoken for, as far as this trustee is concerned.
     pub(super) is_committed: bool,
+    /// The first of the failed payments that it replaces.
+    replaces: Option<TxId>,
 }
 
 impl Known {
     pub(super) fn new(rules: &Rules, tx_id: TxId, value: Value, stage: Stage) -> Self {
         let call = rules.payment(&value);
         Self {
+            replaces: predecessors(rules, &tx_id).last(),
             tx_id,
             value,
             call,
@@ -61,10 +65,12 @@ impl Known {
     }
 
     /// The id of its payment marker. Of the payments that share a marker, at most one is made.
+    /// A replacement counts as sharing one, because it has a warning of its own.
     pub(super) fn marker(&self) -> &TxId {
         self.call
             .as_ref()
             .and_then(|it| it.again.as_ref())
+            .or(self.replaces.as_ref())
             .unwrap_or(&self.tx_id)
     }
 }

@@ -140,7 +140,9 @@ impl RequestService for Api {
     ) -> Result<Response<GetAddressBookResponse>, Status> {
         let (book, with_balances) = (self.address_book()?, request.get_ref().balances);
         let pays = self.rules.get().settlement().payments().is_some();
-        let assets: Vec<_> = book.assets().filter(|_| pays).collect();
+        let mut assets: Vec<_> = book.assets().filter(|_| pays).collect();
+        // A second unit of one asset would look like more money.
+        assets.dedup_by_key(|it| it.token.clone());
         let assets = stream::iter(assets).map(|asset| async move {
             let balance = match with_balances {
                 true => self

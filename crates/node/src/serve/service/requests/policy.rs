@@ -85,7 +85,7 @@ impl PolicyService for Api {
         let caller = name_of(request.extensions().get());
         let ExplainPolicyRequest { item, client } = request.into_inner();
         let client = if client.is_empty() { caller } else { client };
-        let item = read_item(&viewer, &item.unwrap_or_default());
+        let item = read_item(&viewer, &item.unwrap_or_default()).await;
         let item = item.map_err(|it| invalid("item", it.message))?;
         let mut payment = viewer
             .book

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use quorate_engine::Engine;
+use quorate_engine::replacements::{failed_value, successor};
 use quorate_invoice::warning::{compare, item_error, warning};
 use quorate_invoice::{amount, id, quoted};
 use quorate_protocol::request::RequestError;
@@ -48,15 +49,72 @@ pub(super) struct Standing {
     user: Option<Facts>,
     /// Why it cannot be requested.
     pub(super) refusal: Option<RequestError>,
+    /// Why it cannot replace the payment that its id names.
+    not_failed: Option<String>,
 }
 
-pub(super) fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result<Item, ItemError> {
-    let tx_id = TxId::new(&id::typed(&item.tx_id)).map_err(|error| {
+impl Standing {
+    /// Why this node would not pay the item now, as a stable reason and a description.
+    pub(super) fn obstacle(&self, api: &Api) -> Option<(&'static str, String)> {
+        let blocked = || Some(("ACCOUNT_BLOCKED", api.payments.blocked()?));
+        self.not_failed
+            .clone()
+            .map(|why| ("NOT_FAILED", why))
+            .or_else(blocked)
+    }
+}
+
+fn read_id(text: &str) -> Result<TxId, ItemError> {
+    TxId::new(&id::typed(text)).map_err(|error| {
         item_error(
             "tx_id",
             "BAD_ID",
-            format!("{} is not a valid id: {error}", quoted(&item.tx_id)),
+            format!("{} is not a valid id: {error}", quoted(text)),
         )
+    })
+}
+
+/// The item that replaces a FAILED payment.
+async fn replacement(viewer: &Viewer<'_>, failed: TxId) -> Result<Item, ItemError> {
+    let refuse = |reason, why: &str| {
+        let message = format!("{why}. `quorate status {failed}` says whether and how to repeat it");
+        item_error("tx_id", reason, message)
+    };
+    if viewer.rules.settlement().attempts().is_none() {
+        return Err(refuse(
+            "NOT_REPLACEABLE",
+            "a payment cannot be replaced on this chain",
+        ));
+    }
+    let id = failed.user_id();
+    let value = viewer
+        .api
+        .look(move |it| failed_value(it.state(), &id))
+        .await;
+    let value = value.map_err(|_| {
+        item_error(
+            "tx_id",
+            "UNAVAILABLE",
+            "the node is busy or stopping: try again",
+        )
+    })?;
+    let not_failed = || {
+        refuse(
+            "NOT_FAILED",
+            &format!("{failed} is not a payment that has FAILED on the chain"),
+        )
+    };
+    Ok(Item {
+        value: value.ok_or_else(not_failed)?,
+        tx_id: read_id(&successor(&failed))?,
+        doubt: None,
+    })
+}
+
+pub(super) async fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result<Item, ItemError> {
+    let tx_id = read_id(match &item.what {
+        Some(What::Replace(failed)) => failed,
+        _ => &item.tx_id,
     })?;
     check_memo(&item.memo).map_err(|why| item_error("memo", "BAD_MEMO", why))?;
     let mut doubt = None;
@@ -67,6 +125,11 @@ pub(super) fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result<Item,
         }
         Some(What::Value(value)) => {
             Value::try_from(value).map_err(|error| item_error("value", "BAD_VALUE", error))?
+        }
+        Some(What::Replace(_)) if item.tx_id.is_empty() => return replacement(viewer, tx_id).await,
+        Some(What::Replace(_)) => {
+            let why = "the id of a replacement is derived, so leave tx_id empty";
+            return Err(item_error("tx_id", "BAD_ID", why));
         }
         None => {
             return Err(item_error(
@@ -119,6 +182,10 @@ pub(super) fn standing(engine: &Engine, item: &Item) -> Standing {
             .flatten()
             .map(|it| Facts::of_ballot(engine, &it)),
         facts: known,
+        not_failed: engine
+            .check_replacement(tx_id, &item.value)
+            .err()
+            .map(|it| it.to_string()),
         others: others.into_iter().map(facts).collect(),
     }
 }
@@ -154,7 +221,7 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
     let mut viewer = Viewer::new(api)?;
     let (mut reviews, mut items, mut places) = (Vec::new(), Vec::new(), Vec::new());
     for (at, item) in request.items.iter().enumerate() {
-        let read = read_item(&viewer, item);
+        let read = read_item(&viewer, item).await;
         reviews.push(ItemReview {
             error: read.as_ref().err().cloned(),
             ..ItemReview::default()
@@ -174,6 +241,7 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
     let (mut unpaid, mut unpaid_at) = (Vec::new(), Vec::new());
     for ((item, standing), at) in items.iter().zip(standings).zip(places) {
         let is_decided = standing.facts.as_ref().is_some_and(Facts::is_decided);
+        let obstacle = standing.obstacle(api).filter(|_| !is_decided);
         let mut payment = describe(&viewer, item, standing.facts);
         if let Some((ruling, mut signals)) = judged.next().filter(|_| !is_decided) {
             // The warning of that name below searches the whole history.
@@ -217,6 +285,14 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
                  because a new id would pay it twice"
                 ),
             };
+        }
+        match obstacle {
+            // An open request can still be declined.
+            Some((reason, why)) if payment.request.is_some() => {
+                payment.warnings.push(warning(reason, why))
+            }
+            Some((reason, why)) => error = error.or(Some(item_error("tx_id", reason, why))),
+            None => {}
         }
         let others = standing.others.into_iter();
         reviews[at] = ItemReview {
@@ -313,7 +389,12 @@ async fn simulate(viewer: &Viewer<'_>, unpaid: &[Known]) -> Vec<Option<Warning>>
             false => None,
         };
         let why = match simulated {
-            Some(Ok(doubt)) => return doubt.map(|it| warning(&it.reason, it.detail)),
+            // The review reports a blocked account by itself.
+            Some(Ok(doubt)) => {
+                return doubt
+                    .filter(|it| it.reason != "ACCOUNT_BLOCKED")
+                    .map(|it| warning(&it.reason, it.detail));
+            }
             Some(Err(error)) => error.to_string(),
             None => format!(
                 "the review's {} s for simulations were used up",

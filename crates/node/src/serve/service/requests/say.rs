@@ -131,10 +131,11 @@ impl<'a> Call<'a> {
                 format!("item {}: {why}. Nothing was requested", at + 1),
             )
         };
-        let items = request.items.iter().enumerate();
-        let items = items
-            .map(|(at, it)| read_item(&viewer, it).map_err(|error| refused(at, &error.message)));
-        let items = items.collect::<Result<Vec<_>, _>>()?;
+        let mut items = Vec::with_capacity(request.items.len());
+        for (at, item) in request.items.iter().enumerate() {
+            let read = read_item(&viewer, item).await;
+            items.push(read.map_err(|error| refused(at, &error.message))?);
+        }
         check_distinct("items", items.iter().map(|it| &it.tx_id))?;
         let expires_ms = self.api.clock.wall_ms() + lifetime_ms;
         let mut new = Vec::new();
@@ -143,9 +144,14 @@ impl<'a> Call<'a> {
             if let Some(error) = error_of(item, None) {
                 return Err(refused(at, &error.message));
             }
+            let obstacle = standing.obstacle(self.api);
             standing
                 .refusal
                 .map_or(Ok(()), |it| Err(Reject::Request(it)))?;
+            if let (Some((reason, why)), None) = (obstacle, &standing.facts) {
+                let why = format!("{why}. Nothing was requested");
+                return Err(ApiError::NotPossible { reason, why });
+            }
             new.extend(standing.facts.is_none().then(|| RequestBody {
                 memo: request.items[at].memo.clone(),
                 ..RequestBody::new(
@@ -251,7 +257,7 @@ impl<'a> Call<'a> {
                     outcomes[at].error = Some(item_error("tx_id", error.reason(), error))
                 }
                 Err(Reject::Policy {
-                    reason: reason @ ("POLICY_REFUSED" | "DECLINED"),
+                    reason: reason @ ("POLICY_REFUSED" | "DECLINED" | "NOT_FAILED"),
                     why,
                 }) => outcomes[at].error = Some(item_error("value", reason, why)),
                 Err(Reject::Held(why)) => outcomes[at].held = why,

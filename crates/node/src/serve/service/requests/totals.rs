@@ -77,11 +77,25 @@ pub(super) async fn totals(
     for ((token, sum), balance) in sums.into_iter().zip(balances) {
         let asset = viewer.book.asset_of(&token);
         let (symbol, write) = (&asset.symbol, |units| amount::write(units, asset.decimals));
+        let cost = viewer
+            .api
+            .payments
+            .chain()
+            .cost(sum.count as usize)
+            .filter(|_| token.is_none());
+        let kept = cost.as_ref().map_or(0, |it| it.fee + it.reserve);
         match &balance {
-            Ok(balance) if *balance >= sum.units.saturating_add(sum.committed) => {}
+            Ok(balance)
+                if balance.saturating_sub(kept) >= sum.units.saturating_add(sum.committed) => {}
             Ok(balance) => {
-                let (has, needs, committed) =
+                let (has, mut needs, committed) =
                     (write(*balance), write(sum.units), write(sum.committed));
+                if kept > 0 {
+                    needs += &format!(
+                        ", and about {} for the fee and the least balance,",
+                        write(kept)
+                    );
+                }
                 let message = format!(
                     "the account has {has} {symbol}, but this needs {needs} in addition to the \
                      {committed} that are already approved. What it cannot cover waits until it is funded"
@@ -101,6 +115,7 @@ pub(super) async fn totals(
             balance: balance.map(write).unwrap_or_default(),
             committed: write(sum.committed),
             limits: Vec::new(),
+            fee: cost.map(|it| write(it.fee)).unwrap_or_default(),
         });
     }
     Ok((totals, warnings))

@@ -1,0 +1,55 @@
+//! Adds to the view of a ballot what its payment waits for, and what to do after a failure.
+
+use quorate_engine::Engine;
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::wire::{self, Ballot};
+
+use crate::shared::outcome::advice;
+use crate::watch::payments::attempts::wait_of;
+use crate::watch::payments::waits::Waits;
+
+/// Returns the view of a ballot of any age, with the reason why its payment waits.
+pub(super) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
+    let state = engine.state();
+    let mut view = engine
+        .view(tx_id)
+        .or_else(|| state.view_of_any_age(tx_id))?;
+    if let Some(ballot) = state.ballot(tx_id) {
+        let planned = wait_of(engine, ballot).map(|it| it.detail.clone());
+        for wait in waits
+            .and_then(|it| it.of(ballot, state))
+            .into_iter()
+            .chain(planned)
+        {
+            if !view.reason.contains(&wait) {
+                view.reason = format!("{}; {wait}", view.reason);
+            }
+        }
+    }
+    if let Some(submission) = &mut view.submission
+        && let Some(reserved) = &submission.reservation
+    {
+        let signed = state
+            .attempts()
+            .iter()
+            .filter(|it| it.draft.nonces.contains(&reserved.nonce) && it.is_complete());
+        submission.attempt_ids = signed.map(|it| it.built.id.to_vec()).collect();
+    }
+    // Somebody who sees only this ballot could otherwise pay a second time under a new id.
+    if is_final(view.state()) && view.state() != wire::BallotState::Confirmed {
+        let user_id = tx_id.user_id();
+        if let Some(last) = state
+            .ballots_of(&user_id)
+            .pop()
+            .filter(|last| last != tx_id)
+        {
+            view.reason = format!("{}; a request continues it as {last}", view.reason);
+            view.continued_as = last.to_string();
+        } else if state.requested(&user_id).is_some() {
+            view.reason = format!("{}; an open request can still pay it", view.reason);
+        }
+    }
+    view.advice = advice(state, tx_id, &view);
+    Some(view)
+}

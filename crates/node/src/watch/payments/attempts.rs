@@ -1,0 +1,150 @@
+//! Says what payments wait for on a chain with attempts, and when a wait needs an operator.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use quorate_engine::Engine;
+use quorate_protocol::attempt::{Cause, Waiting};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::wire::BallotState;
+
+/// The name of a wait that is part of normal operation.
+const WAITS: &str = "payment_waits";
+
+/// The name of a wait that needs an operator.
+pub(super) const STUCK: &str = "payment_stuck";
+
+/// How long decisions and signatures may be missing, and sending may fail.
+const UNSIGNED: Duration = Duration::from_secs(5 * 60);
+
+/// How long any payment may take in addition to twice the time until finality. Blocks can come at
+/// random intervals, so a tighter limit would raise false alerts.
+const UNCONFIRMED: Duration = Duration::from_secs(3 * 3600);
+
+/// What the account's transactions make a SUBMITTED ballot wait for.
+pub(crate) fn wait_of<'a>(engine: &'a Engine, ballot: &Ballot) -> Option<&'a Waiting> {
+    let wait = engine.attempt_wait(ballot.reservation.as_ref()?.nonce)?;
+    let is_approved = ballot.certificate.is_some() || ballot.given_up;
+    let applies = is_approved || matches!(wait.cause, Cause::Account | Cause::Unavailable);
+    (ballot.state == BallotState::Submitted && applies).then_some(wait)
+}
+
+/// The first of the ballots that wait for the same cause.
+#[derive(Clone)]
+pub(crate) struct Delay {
+    nonce: u64,
+    cause: Cause,
+    detail: String,
+    /// For how long the ballot has been SUBMITTED.
+    age: Duration,
+}
+
+/// One delay for each cause, in the order of the nonces.
+pub(crate) fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
+    let (state, mut found) = (engine.state(), Vec::<Delay>::new());
+    if state.rules().settlement().attempts().is_none() || !engine.is_in_service() {
+        return found;
+    }
+    let submitted = state
+        .ballots()
+        .filter(|it| it.state == BallotState::Submitted);
+    let submitted = submitted.filter_map(|it| Some((it.reservation.as_ref()?.nonce, it)));
+    for (nonce, ballot) in submitted.collect::<BTreeMap<_, _>>() {
+        let (cause, detail) = match wait_of(engine, ballot) {
+            Some(wait) => (wait.cause, &*wait.detail),
+            None if ballot.certificate.is_some() => {
+                (Cause::Unavailable, "this node is still reading the chain")
+            }
+            None => (
+                Cause::Signatures,
+                "fewer than t trustees have signed its decision",
+            ),
+        };
+        if found.iter().all(|it| it.cause != cause) {
+            found.push(Delay {
+                nonce,
+                cause,
+                detail: format!("{}: {detail}", ballot.tx_id.user_id()),
+                age: Duration::from_millis(now_ms.saturating_sub(ballot.since_ms)),
+            });
+        }
+    }
+    found
+}
+
+/// The current delays, and since when each has lasted.
+#[derive(Default)]
+pub(super) struct Delays(Vec<(Delay, Instant)>);
+
+impl Delays {
+    pub(super) fn note(&mut self, found: Vec<Delay>, now: Instant) {
+        let dated = |new: Delay| {
+            let same = self
+                .0
+                .iter()
+                .find(|(it, _)| (it.nonce, it.cause) == (new.nonce, new.cause));
+            (new, same.map_or(now, |(_, since)| *since))
+        };
+        self.0 = found.into_iter().map(dated).collect();
+    }
+
+    /// Each delay as a stable name and a description.
+    pub(super) fn judged(
+        &self,
+        now: Instant,
+        finality_seconds: f64,
+    ) -> Vec<(&'static str, String)> {
+        let judge = |(delay, since): &(Delay, Instant)| {
+            let is_stuck = match delay.cause {
+                Cause::Fee | Cause::Funds => true,
+                Cause::Signatures | Cause::Unavailable | Cause::Pause => now - *since >= UNSIGNED,
+                // The chain reports a lost starting point itself. A new one only needs more blocks.
+                Cause::Account | Cause::Turn | Cause::Block | Cause::Finality => false,
+            };
+            let is_late =
+                delay.age.saturating_sub(UNCONFIRMED).as_secs_f64() > 2.0 * finality_seconds;
+            (
+                if is_stuck || is_late { STUCK } else { WAITS },
+                delay.detail.clone(),
+            )
+        };
+        self.0.iter().map(judge).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wait_that_needs_an_operator_is_stuck() {
+        for (cause, nonce, minutes, expected) in [
+            (Cause::Finality, 0, 150, WAITS),
+            (Cause::Block, 0, 301, STUCK),
+            (Cause::Fee, 0, 0, STUCK),
+            (Cause::Funds, 0, 0, STUCK),
+            (Cause::Signatures, 0, 4, WAITS),
+            (Cause::Signatures, 0, 5, STUCK),
+            // In a busy cluster, some payment always waits for signatures.
+            (Cause::Signatures, 1, 5, WAITS),
+        ] {
+            let (start, age) = (Instant::now(), Duration::from_secs(60 * minutes));
+            let delay = |nonce| {
+                vec![Delay {
+                    nonce,
+                    cause,
+                    detail: String::new(),
+                    age,
+                }]
+            };
+            let mut delays = Delays::default();
+            delays.note(delay(0), start);
+            delays.note(delay(nonce), start + age);
+            assert_eq!(
+                delays.judged(start + age, 3600.0)[0].0,
+                expected,
+                "{cause:?} {minutes}"
+            );
+        }
+    }
+}
